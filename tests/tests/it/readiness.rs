@@ -1,4 +1,5 @@
-//! Waiting for readiness, on a cluster with controllers and simulated pods.
+//! Waiting for readiness. What controllers report is tested on a cluster with controllers and
+//! simulated pods; timeouts, broken watches and statuses that a test writes, on a scripted one.
 
 mod custom;
 mod workloads;
@@ -15,14 +16,17 @@ use switchyard_proto::v1::{
     SummaryRow, TargetResult, Verdict, execute_response::Event,
 };
 use switchyard_tests::{
-    client,
-    fault::{Canned, Fault, Proxy, Rule, Seen},
-    sandbox::{Cluster, Credential},
+    client::{self, Execution},
+    fault::{Canned, Fault, Rule, Seen},
+    sandbox::Cluster,
 };
+use tokio::time::{Instant, sleep};
 
 use crate::{
     design::Design,
-    world::{LIMIT, RUNS_OUT, World},
+    relations::reconcile,
+    stage::Stage,
+    world::{World, within},
 };
 
 /// Deploys and waits for each object, up to this number of seconds.
@@ -40,6 +44,28 @@ fn requiring(design: &Design, seconds: i64) -> PlanRequest {
     let mut request = waiting(design, seconds);
     request.options.get_or_insert_default().require_ready = true;
     request
+}
+
+/// Starts a run whose cluster `main` is the stage's cluster east.
+async fn start(stage: &Stage, request: PlanRequest) -> Execution {
+    let plan = client::plan_in_process(request).await.unwrap();
+    let access = vec![client::kubeconfig("main", stage.east.kubeconfig().to_string())];
+    stage.client.execute(plan, access).await.unwrap()
+}
+
+/// Does the same, and reads all events.
+async fn run(stage: &Stage, request: PlanRequest) -> client::Outcome {
+    within(start(stage, request).await.finish()).await.unwrap()
+}
+
+/// A Service that is not ready until a load balancer gives it an address.
+const BALANCED: &str =
+    "{metadata: {namespace: shop}, spec: {type: LoadBalancer, ports: [{port: 80}]}}";
+
+/// Returns a design with the Service `db`, which does not become ready, and its dependent `api`.
+fn never_ready() -> Design {
+    let design = Design::new().component("db", ("v1", "Service"), &[], BALANCED);
+    design.config_map("api", "shop", &["db"])
 }
 
 /// Spec of pods that kwok simulates.
@@ -176,21 +202,14 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
 }
 
 /// A wait that times out is reported beside the outcome, and withholds nothing.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn wait_that_runs_out_withholds_nothing() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("never-ready").await.unwrap();
-    let balanced = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
-         80}}]}}}}"
-    );
-    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
-        "api",
-        &namespace,
-        &["db"],
-    );
-    let outcome = world.run(waiting(&design, RUNS_OUT)).await;
+    let stage = Stage::in_memory().await;
+    let began = Instant::now();
 
+    let outcome = run(&stage, waiting(&never_ready(), 30)).await;
+
+    assert_eq!(began.elapsed().as_secs(), 30);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.result("db").unwrap().outcome(), Outcome::Succeeded);
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
@@ -205,24 +224,19 @@ async fn wait_that_runs_out_withholds_nothing() {
 }
 
 /// The component counts as applied, and what depends on it is withheld. Others are not affected.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("has-to-be-ready").await.unwrap();
-    let balanced = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
-         80}}]}}}}"
-    );
+    let stage = Stage::in_memory().await;
     let design = Design::new()
-        .component("db", ("v1", "Service"), &[], &balanced)
-        .config_map("config", &namespace, &[])
-        .config_map("api", &namespace, &["db"])
-        .config_map("page", &namespace, &["config"]);
-    let mut request = waiting(&design, RUNS_OUT);
+        .component("db", ("v1", "Service"), &[], BALANCED)
+        .config_map("config", "shop", &[])
+        .config_map("api", "shop", &["db"])
+        .config_map("page", "shop", &["config"]);
+    let mut request = waiting(&design, 30);
     let options = request.options.get_or_insert_default();
     options.wait_until_ready = false;
     options.require_ready = true;
-    let outcome = world.run(request.clone()).await;
+    let outcome = run(&stage, request.clone()).await;
 
     let outcomes = ["db", "config", "api", "page"].map(|name| outcome.outcomes()[name]);
     assert_eq!(
@@ -240,9 +254,9 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
     let mut changed = design.next_version();
     changed =
-        changed.component("db", ("v1", "Service"), &[], &balanced.replace("port: 80", "port: 81"));
+        changed.component("db", ("v1", "Service"), &[], &BALANCED.replace("port: 80", "port: 81"));
     request.design = client::deploy(changed.text(), &["main"]).design;
-    let outcome = world.run(request).await;
+    let outcome = run(&stage, request).await;
     assert_eq!(outcome.outcomes()["db"], Outcome::RolledBack, "{:#?}", outcome.results);
     let because = &outcome.summary.rows[0].because;
     assert!(because.starts_with("on cluster main: not ready after"), "{because}");
@@ -254,26 +268,16 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
         (outcome.verdict(), outcome.summary.cancelled_by()),
         (Verdict::Failed, CancelledBy::Failure)
     );
-    let service = api(world.cluster(), "", "Service", &namespace).await.get("db").await.unwrap();
-    assert_eq!(service.data["spec"]["ports"][0]["port"], 80);
+    let service = stage.object("v1/services", "db").await.unwrap();
+    assert_eq!(service["spec"]["ports"][0]["port"], 80);
 }
 
 /// During the wait the client gets progress, and the summary reports that the object did not become
 /// ready.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn wait_for_readiness_is_reported_while_it_lasts() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("long-wait").await.unwrap();
-    let balanced = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
-         80}}]}}}}"
-    );
-    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
-        "api",
-        &namespace,
-        &["db"],
-    );
-    let outcome = world.run(waiting(&design, 14)).await;
+    let stage = Stage::in_memory().await;
+    let outcome = run(&stage, waiting(&never_ready(), 14)).await;
 
     let progress: Vec<_> = outcome
         .events
@@ -286,7 +290,7 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
     let db = &outcome.result("db").unwrap().step_id;
     let progress: Vec<_> =
         progress.into_iter().filter(|progress| progress.step_id == *db).collect();
-    assert!((1..=3).contains(&progress.len()), "at most one every five seconds: {progress:?}");
+    assert_eq!(progress.len(), 2, "at most one every five seconds: {progress:?}");
     let last = progress[progress.len() - 1];
     assert_eq!((last.readiness(), last.attempts), (Readiness::Progressing, 1));
     assert!(
@@ -326,27 +330,13 @@ async fn lost_cause_ends_the_wait() {
 }
 
 /// A cancel ends the wait, and the write counts.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancel_interrupts_the_wait_and_not_the_write() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("interrupted").await.unwrap();
-    let proxy = Proxy::before(world.cluster()).await.unwrap();
-    let balanced = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
-         80}}]}}}}"
-    );
-    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
-        "api",
-        &namespace,
-        &["db"],
-    );
-    let client = world.client().await;
-    let plan = client.plan(waiting(&design, 600)).await.unwrap();
-    let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-    let mut execution = client.execute(plan, access).await.unwrap();
-    proxy.wait_for(1, Seen::is_watch).await.unwrap();
+    let stage = Stage::in_memory().await;
+    let mut execution = start(&stage, waiting(&never_ready(), 600)).await;
+    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
     execution.cancel("enough").await;
-    let outcome = tokio::time::timeout(LIMIT, execution.finish()).await.expect("it ends").unwrap();
+    let outcome = within(execution.finish()).await.unwrap();
 
     assert_eq!(outcome.outcomes()["db"], Outcome::Succeeded);
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
@@ -360,11 +350,11 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
 }
 
 /// Watches that are closed, silent or never answered are opened again, without a busy loop.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_that_died_is_opened_again() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("watch-died").await.unwrap();
-    let proxy = Proxy::before(world.cluster()).await.unwrap();
+    let stage = Stage::in_memory().await;
+    let proxy = &stage.east;
+    proxy.scripted().control(reconcile);
     let expired = Canned::refusal(410, "Expired", "too old resource version", Value::Null);
     // Closed at once three times, refused as expired once, and never answered once.
     proxy.add(Rule::watch("/deployments", Fault::Respond(Canned::status(200))).times(3));
@@ -374,17 +364,11 @@ async fn watch_that_died_is_opened_again() {
         "/deployments/web",
         Fault::Respond(Canned::refusal(403, "Forbidden", "no", Value::Null)),
     ));
-    // Ready once its controller has seen it, which only a watch may show. The simulated kubelet has
-    // no part in this.
-    let design = Design::new().component(
-        "web",
-        ("apps/v1", "Deployment"),
-        &[],
-        &workload(&namespace, ", replicas: 0"),
-    );
-    let began = tokio::time::Instant::now();
-    let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-    let outcome = world.run_with(waiting(&design, 110), access).await;
+    // Ready once its controller has seen it, which only a watch may show.
+    let design =
+        Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload("shop", ""));
+    let began = Instant::now();
+    let outcome = run(&stage, waiting(&design, 110)).await;
 
     let watches: Vec<_> =
         proxy.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.at - began).collect();
@@ -404,66 +388,62 @@ async fn watch_that_died_is_opened_again() {
 }
 
 /// Without permission to watch, the object is polled.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_the_right_to_watch_objects_are_read() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("may-not-watch").await.unwrap();
-    let (token, user) = World::DEPLOYER;
-    world
-        .cluster()
-        .grant(user, &["get", "patch", "create"], "apps", &["deployments"])
-        .await
-        .unwrap();
-    let design = Design::new().component(
-        "web",
-        ("apps/v1", "Deployment"),
-        &[],
-        &workload(&namespace, ", replicas: 1"),
-    );
-    let kubeconfig = world.cluster().kubeconfig(Credential::Token(token.into()));
-    let access = || vec![client::kubeconfig("main", kubeconfig.to_string())];
-    let outcome = world.run_with(waiting(&design, 110), access()).await;
+    let stage = Stage::in_memory().await;
+    let forbidden = Fault::Respond(Canned::recorded("right is missing"));
+    for collection in ["/apis/apps/v1/deployments", "/apis/apps/v1/namespaces/shop/deployments"] {
+        stage.east.add(Rule::get(collection, forbidden.clone()).whole());
+    }
+    let design =
+        Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload("shop", ""));
+
+    let execution = start(&stage, waiting(&design, 110)).await;
+    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    stage.east.scripted().edit(&stage.path("apps/v1/deployments", "web"), reconcile);
+    let outcome = within(execution.finish()).await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "web"), Readiness::Ready, "{:#?}", outcome.results);
+    assert_eq!(target(&outcome, "web").elapsed.unwrap().seconds, 2, "the second read shows it");
 }
 
+/// The API group of custom resources on scripted clusters.
+const GROUP: &str = "motors.example";
+
+/// The configuration of an object that has nothing but its namespace.
+const IN_SHOP: &str = "{metadata: {namespace: shop}}";
+
 /// A custom resource that its controller has not processed yet is not ready.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn custom_resource_is_ready_when_its_controller_says_so() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("custom").await.unwrap();
-    let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+    let stage = Stage::in_memory().await;
     let crd_manifest = |kind: &str, subresources: &str| {
         let plural = format!("{}s", kind.to_lowercase());
         let text = format!(
-            "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: {plural}, singular: \
+            "{{spec: {{group: {GROUP}, scope: Namespaced, names: {{plural: {plural}, singular: \
              {}, kind: {kind}}}, versions: [{{name: v1, served: true, storage: true, \
              {subresources} schema: {{openAPIV3Schema: {{type: object, \
              x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}",
             kind.to_lowercase()
         );
-        (format!("{plural}.{group}"), text)
+        (format!("{plural}.{GROUP}"), text)
     };
-    let version = format!("{group}/v1");
+    let version = format!("{GROUP}/v1");
     let with = crd_manifest("Engine", "subresources: {status: {}},");
     let without = crd_manifest("Plain", "");
-    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
     let crd = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let design = Design::new()
         .component(&with.0, crd, &[], &with.1)
         .component(&without.0, crd, &[], &without.1)
-        .component("reported", (&version, "Engine"), &[], &own)
-        .component("silent", (&version, "Engine"), &[], &own)
-        .component("plain", (&version, "Plain"), &[], &own);
-    let client = world.client().await;
-    let plan = client.plan(waiting(&design, 110)).await.unwrap();
-    let execution = client.execute(plan, world.access()).await.unwrap();
-    let run = tokio::spawn(tokio::time::timeout(LIMIT, execution.finish()));
-    let api = api(world.cluster(), &group, "Engine", &namespace).await;
-    report(&api, "reported", "False", "Starting").await;
-    report(&api, "reported", "True", "Started").await;
-    let outcome = run.await.unwrap().expect("it ends").unwrap();
+        .component("reported", (&version, "Engine"), &[], IN_SHOP)
+        .component("silent", (&version, "Engine"), &[], IN_SHOP)
+        .component("plain", (&version, "Plain"), &[], IN_SHOP);
+    let execution = start(&stage, waiting(&design, 110)).await;
+    report(&stage, "reported", "False", "Starting").await;
+    report(&stage, "reported", "True", "Started").await;
+    let outcome = within(execution.finish()).await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for name in ["reported", "plain"] {
@@ -476,25 +456,23 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
 }
 
 /// A condition from before a change does not count for the changed object.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ready_counts_only_for_what_was_written() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("said-before").await.unwrap();
-    let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+    let stage = Stage::in_memory().await;
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: engines, singular: engine, \
+        "{{spec: {{group: {GROUP}, scope: Namespaced, names: {{plural: engines, singular: engine, \
          kind: Engine}}, versions: [{{name: v1, served: true, storage: true, subresources: \
          {{status: {{}}}}, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     );
-    let version = format!("{group}/v1");
+    let version = format!("{GROUP}/v1");
     let versions = Design::new();
     let design = |size: u32| {
-        let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
+        let own = format!("{{metadata: {{namespace: shop}}, spec: {{size: {size}}}}}");
         versions
             .next_version()
             .component(
-                &format!("engines.{group}"),
+                &format!("engines.{GROUP}"),
                 ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
                 &[],
                 &crd,
@@ -502,27 +480,16 @@ async fn ready_counts_only_for_what_was_written() {
             .component("quiet", (&version, "Engine"), &[], &own)
             .component("busy", (&version, "Engine"), &[], &own)
     };
-    let api = api(world.cluster(), &group, "Engine", &namespace).await;
     let first = async {
-        report(&api, "quiet", "True", "Started").await;
-        report(&api, "busy", "True", "Started").await;
+        report(&stage, "quiet", "True", "Started").await;
+        report(&stage, "busy", "True", "Started").await;
     };
-    let (outcome, ()) = tokio::join!(world.run(waiting(&design(1), 110)), first);
+    let (outcome, ()) = tokio::join!(run(&stage, waiting(&design(1), 110)), first);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Ready, "{:#?}", outcome.results);
 
     // One controller notices the change after the write, the other never updates the status again.
-    let changed = async {
-        let deadline = tokio::time::Instant::now() + LIMIT;
-        loop {
-            assert!(tokio::time::Instant::now() < deadline, "the change was not written");
-            let object = api.get("busy").await.unwrap();
-            if object.data["spec"]["size"] == 2 {
-                return report(&api, "busy", "True", "Resized").await;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let (outcome, ()) = tokio::join!(world.run(waiting(&design(2), 110)), changed);
+    let changed = report(&stage, "busy", "True", "Resized");
+    let (outcome, ()) = tokio::join!(run(&stage, waiting(&design(2), 110)), changed);
     assert_eq!(target(&outcome, "busy").change(), Change::Configured);
     assert_eq!(readiness(&outcome, "busy"), Readiness::Ready, "{:#?}", outcome.results);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Unknown, "{:#?}", outcome.results);
@@ -533,16 +500,19 @@ async fn ready_counts_only_for_what_was_written() {
     );
 }
 
-/// Sets the status of an object as a controller would, as soon as it exists.
-async fn report(api: &Api<DynamicObject>, name: &str, status: &str, reason: &str) {
+/// Sets the condition of an Engine as a controller would that takes a second.
+async fn report(stage: &Stage, name: &str, status: &str, reason: &str) {
+    sleep(Duration::from_secs(1)).await;
+
     let condition =
         json!({"type": "Ready", "status": status, "reason": reason, "message": "as the test says"});
-    let patch = Patch::Merge(json!({"status": {"conditions": [condition]}}));
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while let Err(error) = api.patch_status(name, &PatchParams::default(), &patch).await {
-        assert!(tokio::time::Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    set_status(stage, "engines", name, json!({"conditions": [condition]}));
+}
+
+/// Replaces the status of a custom resource on the cluster east.
+fn set_status(stage: &Stage, plural: &str, name: &str, status: Value) {
+    let path = stage.path(&format!("{GROUP}/v1/{plural}"), name);
+    stage.east.scripted().edit(&path, |object| object["status"] = status);
 }
 
 async fn api(cluster: &Cluster, group: &str, kind: &str, namespace: &str) -> Api<DynamicObject> {
@@ -583,29 +553,25 @@ async fn what_waits_for_others_by_design_is_ready() {
     assert_eq!(readiness(&outcome, "front"), Readiness::Ready, "{:#?}", outcome.results);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn claim_is_ready_once_its_class_comes_and_binds_it_later() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("class-later").await.unwrap();
-    let claim = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{storageClassName: {namespace}, \
-         accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}}}"
-    );
-    let class = "{provisioner: example.com/none, volumeBindingMode: WaitForFirstConsumer}";
-    let design = Design::new()
-        .component("claim", ("v1", "PersistentVolumeClaim"), &[], &claim)
-        .component(
-            "slow",
-            ("apps/v1", "Deployment"),
-            &[],
-            &workload(&namespace, ", minReadySeconds: 2"),
-        )
-        .component(&namespace, ("storage.k8s.io/v1", "StorageClass"), &["slow"], class);
+    let stage = Stage::in_memory().await;
+    let claim = "{metadata: {namespace: shop}, spec: {storageClassName: late, accessModes: \
+                 [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+    let design = Design::new().component("claim", ("v1", "PersistentVolumeClaim"), &[], claim);
+    let execution = start(&stage, requiring(&design, 110)).await;
 
-    says(
-        &world.run(requiring(&design, 110)).await,
-        "claim",
-        Readiness::Ready,
-        &["WaitForFirstConsumer"],
-    );
+    sleep(Duration::from_secs(20)).await;
+    stage.east.scripted().create(&json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "late"},
+        "provisioner": "example.com/none",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }));
+    let outcome = within(execution.finish()).await.unwrap();
+
+    says(&outcome, "claim", Readiness::Ready, &["WaitForFirstConsumer"]);
+    let waited = target(&outcome, "claim").elapsed.unwrap().seconds;
+    assert!((19..=22).contains(&waited), "the class is read every two seconds: {waited}");
 }

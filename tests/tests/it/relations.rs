@@ -1,5 +1,5 @@
 //! What objects mean to each other, in a deployment, a deletion and a rollback of manifests, on
-//! clusters with controllers.
+//! clusters with controllers. Timeouts and the order of requests are tested on scripted clusters.
 
 mod argo;
 mod deleting;
@@ -12,11 +12,18 @@ mod third_party;
 mod writing;
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::Cluster;
+use switchyard_proto::v1::{Change, PlanRequest};
+use switchyard_tests::{
+    client::{self, Outcome},
+    fault::Proxy,
+    sandbox::Cluster,
+    scripted::ScriptedCluster,
+};
 
 use crate::{
     command::{Going, Ran, User},
-    deletion::{Api, object, until, with},
+    deletion::{Api, Request, object, path, text, until, with},
+    stage::{Stage, scripted_cluster},
     world::World,
 };
 
@@ -26,9 +33,9 @@ const RBAC: &str = "rbac.authorization.k8s.io";
 const FINALIZER: &str = "example.com/cleanup";
 
 /// A user of the command. The deployment, its namespace and its API group all have the name `id`.
-struct Case {
-    cluster: &'static Cluster,
-    api: Api,
+struct Case<C = &'static Cluster, A = Api> {
+    cluster: C,
+    api: A,
     user: User,
     id: String,
 }
@@ -40,6 +47,50 @@ impl Case {
         Self { cluster, api: Api::of(cluster).await, user, id }
     }
 
+    async fn live(&self, object: &Value) -> Value {
+        self.api.get(object).await.unwrap_or_else(|| panic!("{} is gone", object["metadata"]))
+    }
+
+    async fn until_image(&self, workload: &Value, wanted: &str) {
+        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted))
+            .await;
+    }
+}
+
+/// The same on a scripted cluster, whose controllers are played by [`reconcile`].
+type ScriptedCase = Case<ScriptedCluster, Proxy>;
+
+impl ScriptedCase {
+    async fn on_loopback() -> Self {
+        let cluster = scripted_cluster("main");
+        cluster.control(reconcile);
+
+        let api = Proxy::before_scripted(&cluster).await.unwrap();
+        let user = User::in_namespace(&api.kubeconfig(), "shop");
+        Self { cluster, api, user, id: "shop".into() }
+    }
+
+    fn get(&self, object: &Value) -> Option<Value> {
+        self.cluster.get(&path(object))
+    }
+
+    fn has(&self, object: &Value) -> bool {
+        self.get(object).is_some()
+    }
+
+    /// Changes an object, and lets its controller see the change.
+    fn edit(&self, object: &Value, change: impl FnOnce(&mut Value)) {
+        self.cluster.edit(&path(object), change);
+        self.cluster.edit(&path(object), reconcile);
+    }
+
+    async fn delete(&self, object: &Value) {
+        let request = http::Request::delete(path(object)).body(Default::default()).unwrap();
+        assert_eq!(self.api.bypass(request).await.code(), 200);
+    }
+}
+
+impl<C, A> Case<C, A> {
     fn object(&self, kind: &str, name: &str) -> Value {
         with(&object(kind, name, &self.id), "metadata namespace", &*self.id)
     }
@@ -70,15 +121,57 @@ impl Case {
     async fn start(&self, arguments: &str, objects: &[&Value]) -> Going {
         self.user.start(&self.line(arguments, objects)).await
     }
+}
 
-    async fn live(&self, object: &Value) -> Value {
-        self.api.get(object).await.unwrap_or_else(|| panic!("{} is gone", object["metadata"]))
-    }
+/// Returns a stage in memory, on whose cluster east [`reconcile`] plays the controllers.
+async fn controlled_stage() -> Stage {
+    let stage = Stage::in_memory().await;
+    stage.east.scripted().control(reconcile);
+    stage
+}
 
-    async fn until_image(&self, workload: &Value, wanted: &str) {
-        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted))
-            .await;
-    }
+/// Returns an object in the namespace of a stage in memory.
+fn in_shop(kind: &str, name: &str) -> Value {
+    with(&object(kind, name, "shop"), "metadata namespace", "shop")
+}
+
+/// Returns a request to deploy these manifests to the cluster east of a stage in memory.
+fn manifests(objects: &[&Value]) -> Request {
+    let request = client::deploy(documents(objects.iter().copied()), &["east"]);
+    Request(PlanRequest { name: "shop".into(), ..request }).default_namespace("shop")
+}
+
+/// Returns the number of objects with this change, hooks apart.
+fn changed(outcome: &Outcome, change: Change) -> usize {
+    let targets = outcome.results.iter().flat_map(|result| &result.targets);
+    targets.filter(|target| target.hook.is_none() && target.change() == change).count()
+}
+
+/// Gives a Deployment or a Job the status that it ends with on a cluster with controllers. Pods
+/// with the image `never` do not start.
+pub(crate) fn reconcile(object: &mut Value) {
+    let spec = &object["spec"];
+    let starts = image(object) != "never" && spec["paused"] != true;
+
+    object["status"] = match text(&object["kind"]) {
+        "Deployment" => {
+            let replicas = spec["replicas"].as_u64().unwrap_or(1);
+            json!({
+                "observedGeneration": object["metadata"]["generation"],
+                "replicas": replicas,
+                "updatedReplicas": replicas,
+                "availableReplicas": if starts { replicas } else { 0 },
+            })
+        }
+        "Job" if spec["suspend"] == true => job_status("Suspended", "JobSuspended"),
+        "Job" if starts => job_status("Complete", "CompletionsReached"),
+        "Job" if spec["activeDeadlineSeconds"].is_u64() => job_status("Failed", "DeadlineExceeded"),
+        _ => return,
+    };
+}
+
+fn job_status(condition: &str, reason: &str) -> Value {
+    json!({"conditions": [{"type": condition, "status": "True", "reason": reason}]})
 }
 
 pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {

@@ -1,28 +1,24 @@
 //! Custom resources, whose controllers the tests play.
 
-use switchyard_proto::v1::{Change, Readiness, Verdict};
-use switchyard_tests::{
-    client,
-    fault::{Proxy, Seen},
-};
+use std::time::Duration;
+
+use switchyard_proto::v1::{Change, PlanRequest, Readiness, Verdict};
+use switchyard_tests::{client, fault::Seen};
+use tokio::time::sleep;
 
 use super::{
-    Api, DynamicObject, Patch, PatchParams, Value, api, json, requiring, says, target, waiting,
+    GROUP, IN_SHOP, Patch, PatchParams, Value, api, json, requiring, run, says, set_status, start,
+    target, waiting,
 };
 use crate::{
     command::User,
     design::Design,
-    world::{RUNS_OUT, World, eventually},
+    stage::Stage,
+    world::{World, within},
 };
 
-const CRD: (&str, &str) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
-
-fn new_group() -> String {
-    format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
-}
-
-/// Deploys the CRD of a kind. `more` replaces fields of its version.
-async fn define(world: &World, group: &str, kind: &str, more: Value) {
+/// Returns the CRD of a kind. `more` replaces fields of its version.
+fn crd(group: &str, kind: &str, more: Value) -> Value {
     let plural = format!("{}s", kind.to_lowercase());
     let mut version = json!({
         "name": "v1",
@@ -34,30 +30,28 @@ async fn define(world: &World, group: &str, kind: &str, more: Value) {
         },
     });
     version.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    let spec = json!({
+
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("{plural}.{group}")},
         "spec": {
             "group": group,
             "scope": "Namespaced",
             "names": {"plural": plural, "kind": kind},
             "versions": [version],
         },
-    });
-    let design = Design::new().component(&format!("{plural}.{group}"), CRD, &[], &spec.to_string());
-    let outcome = world.run(client::deploy(design.text(), &["main"])).await;
-    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
+    })
 }
 
-async fn set_status(api: &Api<DynamicObject>, name: &str, status: Value) {
-    api.patch_status(name, &PatchParams::default(), &Patch::Merge(json!({"status": status})))
-        .await
-        .unwrap();
+/// Defines a kind of [`GROUP`] on the cluster east.
+fn define(stage: &Stage, kind: &str, more: Value) {
+    stage.east.scripted().create(&crd(GROUP, kind, more));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("conventions").await.unwrap();
-    let group = new_group();
+    let stage = Stage::in_memory().await;
     let column = json!({
         "name": "Ready",
         "type": "string",
@@ -66,11 +60,10 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
     let closed = json!({
         "openAPIV3Schema": {"type": "object", "properties": {"status": {"type": "object"}}},
     });
-    define(world, &group, "Engine", json!({})).await;
-    define(world, &group, "Lamp", json!({"additionalPrinterColumns": [column]})).await;
-    define(world, &group, "Note", json!({"schema": closed})).await;
-    let version = format!("{group}/v1");
-    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
+    define(&stage, "Engine", json!({}));
+    define(&stage, "Lamp", json!({"additionalPrinterColumns": [column]}));
+    define(&stage, "Note", json!({"schema": closed}));
+    let version = format!("{GROUP}/v1");
     let objects = [
         ("up", "Engine"),
         ("degraded", "Engine"),
@@ -79,18 +72,21 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
         ("note", "Note"),
     ];
     let design = objects.iter().fold(Design::new(), |design, (name, kind)| {
-        design.component(name, (&version, kind), &[], &own)
+        design.component(name, (&version, kind), &[], IN_SHOP)
     });
-    world.run(client::deploy(design.text(), &["main"])).await;
-    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
-    set_status(&engines, "up", json!({"phase": "Running"})).await;
+    run(&stage, client::deploy(design.text(), &["main"])).await;
+    set_status(&stage, "engines", "up", json!({"phase": "Running"}));
     let conditions =
         json!([{"type": "Available", "status": "False"}, {"type": "Degraded", "status": "True"}]);
-    set_status(&engines, "degraded", json!({"conditions": conditions})).await;
-    set_status(&engines, "odd", json!({"colour": "mauve"})).await;
-    let lamps = api(world.cluster(), &group, "Lamp", &namespace).await;
-    set_status(&lamps, "dark", json!({"conditions": [{"type": "Synced", "status": "True"}]})).await;
-    let outcome = world.run(requiring(&design, RUNS_OUT)).await;
+    set_status(&stage, "engines", "degraded", json!({"conditions": conditions}));
+    set_status(&stage, "engines", "odd", json!({"colour": "mauve"}));
+    set_status(
+        &stage,
+        "lamps",
+        "dark",
+        json!({"conditions": [{"type": "Synced", "status": "True"}]}),
+    );
+    let outcome = run(&stage, requiring(&design, 30)).await;
 
     says(&outcome, "up", Readiness::Ready, &[]);
     says(&outcome, "note", Readiness::Ready, &[]);
@@ -100,89 +96,67 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
     assert_eq!((outcome.verdict(), outcome.summary.not_ready), (Verdict::Partial, 3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn partial_status_counts_only_if_it_lasts() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("partial").await.unwrap();
-    let group = new_group();
-    define(world, &group, "Engine", json!({})).await;
-    let version = format!("{group}/v1");
-    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
+    let stage = Stage::in_memory().await;
+    define(&stage, "Engine", json!({}));
+    let version = format!("{GROUP}/v1");
     let kind = (version.as_str(), "Engine");
-    let design =
-        Design::new().component("lasting", kind, &[], &own).component("fleeting", kind, &[], &own);
-    let proxy = Proxy::before(world.cluster()).await.unwrap();
-    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
-    eventually("the kind's cache", async || engines.list(&Default::default()).await.is_ok()).await;
-    let controller = async {
-        eventually("the objects", async || {
-            engines.list(&Default::default()).await.unwrap().items.len() == 2
-        })
-        .await;
-        proxy.wait_for(1, Seen::is_watch).await.unwrap();
-        let synced = json!({"type": "Synced", "status": "True"});
-        for name in ["lasting", "fleeting"] {
-            set_status(&engines, name, json!({"conditions": [synced]})).await;
-        }
-        // The pause is the behaviour of this controller.
-        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        set_status(
-            &engines,
-            "fleeting",
-            json!({"conditions": [synced, {"type": "Ready", "status": "False"}]}),
-        )
-        .await;
-    };
-    let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-    let (outcome, ()) =
-        tokio::join!(world.run_with(requiring(&design, RUNS_OUT), access), controller);
+    let design = Design::new().component("lasting", kind, &[], IN_SHOP);
+    let design = design.component("fleeting", kind, &[], IN_SHOP);
+
+    let execution = start(&stage, requiring(&design, 30)).await;
+    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let synced = json!({"type": "Synced", "status": "True"});
+    for name in ["lasting", "fleeting"] {
+        set_status(&stage, "engines", name, json!({"conditions": [synced]}));
+    }
+
+    // Just before the status has lasted for three seconds.
+    sleep(Duration::from_millis(2900)).await;
+    let not_ready = json!({"type": "Ready", "status": "False"});
+    set_status(&stage, "engines", "fleeting", json!({"conditions": [synced, not_ready]}));
+    let outcome = within(execution.finish()).await.unwrap();
 
     says(&outcome, "lasting", Readiness::Ready, &[]);
     says(&outcome, "fleeting", Readiness::Progressing, &["Ready is False"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn configuration_of_known_operators_is_ready_at_once() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("configuration").await.unwrap();
-    define(world, "telemetry.istio.io", "Sample", json!({})).await;
-    let own = format!("{{metadata: {{namespace: {namespace}}}}}");
-    let design = Design::new().component("sample", ("telemetry.istio.io/v1", "Sample"), &[], &own);
+    let stage = Stage::in_memory().await;
+    stage.east.scripted().create(&crd("telemetry.istio.io", "Sample", json!({})));
+    let design =
+        Design::new().component("sample", ("telemetry.istio.io/v1", "Sample"), &[], IN_SHOP);
     // Longer than the test's limit, so no wait may run out.
-    says(&world.run(requiring(&design, 600)).await, "sample", Readiness::Ready, &[]);
+    says(&run(&stage, requiring(&design, 600)).await, "sample", Readiness::Ready, &[]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("left-status").await.unwrap();
-    let group = new_group();
-    define(world, &group, "Engine", json!({})).await;
+    let stage = Stage::in_memory().await;
+    define(&stage, "Engine", json!({}));
     let versions = Design::new();
     let design = |size: u32, label: &str| {
         let own = format!(
-            "{{metadata: {{namespace: {namespace}, labels: {{a: {label}}}}}, spec: {{size: \
+            "{{metadata: {{namespace: shop, labels: {{a: {label}}}}}, spec: {{size: \
              {size}}}}}"
         );
-        versions.next_version().component("engine", (&format!("{group}/v1"), "Engine"), &[], &own)
+        versions.next_version().component("engine", (&format!("{GROUP}/v1"), "Engine"), &[], &own)
     };
-    world.run(client::deploy(design(1, "b").text(), &["main"])).await;
-    set_status(
-        &api(world.cluster(), &group, "Engine", &namespace).await,
-        "engine",
-        json!({"phase": "Ready"}),
-    )
-    .await;
+    run(&stage, client::deploy(design(1, "b").text(), &["main"])).await;
+    set_status(&stage, "engines", "engine", json!({"phase": "Ready"}));
     let edited = design(2, "b");
     says(
-        &world.run(waiting(&edited, RUNS_OUT)).await,
+        &run(&stage, waiting(&edited, 30)).await,
         "engine",
         Readiness::Unknown,
         &["earlier generation"],
     );
 
     for (design, change) in [(edited, Change::Unchanged), (design(2, "c"), Change::Configured)] {
-        let outcome = world.run(requiring(&design, 110)).await;
+        let outcome = run(&stage, requiring(&design, 110)).await;
         says(&outcome, "engine", Readiness::Ready, &[]);
         assert_eq!(target(&outcome, "engine").change(), change);
     }
@@ -192,8 +166,10 @@ async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
 async fn status_written_right_after_the_object_counts_in_every_run() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("prompt").await.unwrap();
-    let group = new_group();
-    define(world, &group, "Engine", json!({})).await;
+    let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+    let definition = client::deploy(crd(&group, "Engine", json!({})).to_string(), &["main"]);
+    let outcome = world.run(PlanRequest { name: namespace.clone(), ..definition }).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
     let engines = api(world.cluster(), &group, "Engine", &namespace).await;
     let versions = Design::new();
     for size in 1..=4 {
@@ -211,7 +187,8 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
                 .unwrap()
                 .is_none_or(|engine| engine.data["spec"]["size"] != size)
             {}
-            set_status(&engines, "engine", json!({"phase": "Ready", "size": size})).await;
+            let status = Patch::Merge(json!({"status": {"phase": "Ready", "size": size}}));
+            engines.patch_status("engine", &PatchParams::default(), &status).await.unwrap();
         };
         let (outcome, ()) = tokio::join!(world.run(requiring(&design, 110)), controller);
         says(&outcome, "engine", Readiness::Ready, &[]);
@@ -221,18 +198,17 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
 
 #[tokio::test]
 async fn health_rules_of_the_installation_decide() {
-    let world = World::shared().await;
-    let (user, namespace) = User::of(world.cluster(), "rules").await;
-    let group = new_group();
-    define(world, &group, "Engine", json!({})).await;
+    let stage = Stage::on_loopback().await;
+    let user = User::in_namespace(&stage.east.kubeconfig(), "shop");
+    define(&stage, "Engine", json!({}));
     user.write(
         "engine.yaml",
         &format!(
-            "apiVersion: {group}/v1\nkind: Engine\nmetadata: {{name: one}}\nspec: {{size: 2}}\n"
+            "apiVersion: {GROUP}/v1\nkind: Engine\nmetadata: {{name: one}}\nspec: {{size: 2}}\n"
         ),
     );
     let rule = format!(
-        "- apiVersion: {group}/v1\n  kind: Engine\n  failed: status.pistons < 0\n  \
+        "- apiVersion: {GROUP}/v1\n  kind: Engine\n  failed: status.pistons < 0\n  \
          current: status.pistons == spec.size\n"
     );
     user.write("rules.yaml", &rule);
@@ -241,12 +217,12 @@ async fn health_rules_of_the_installation_decide() {
     let refused = user.run(&format!("{deploy} --health-rules typo.yaml")).await;
     refused
         .notes(&["--health-rules typo.yaml: rule 1 (Engine): `current`: unknown variable `spek`"]);
-    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
-    assert!(refused.code != 0 && engines.get_opt("one").await.unwrap().is_none());
+    let engine = stage.object(&format!("{GROUP}/v1/engines"), "one").await;
+    assert!(refused.code != 0 && engine.is_none());
 
     user.run(deploy).await.ends(0, &[]);
     let waits = format!("{deploy} --wait --timeout 10m --health-rules rules.yaml");
-    set_status(&engines, "one", json!({"pistons": -1})).await;
+    set_status(&stage, "engines", "one", json!({"pistons": -1}));
     let failed = user.run(&waits).await;
     assert!(
         failed.code != 0 && failed.out.contains("status.pistons < 0"),
@@ -254,6 +230,6 @@ async fn health_rules_of_the_installation_decide() {
         failed.out,
         failed.err
     );
-    set_status(&engines, "one", json!({"pistons": 2})).await;
+    set_status(&stage, "engines", "one", json!({"pistons": 2}));
     user.run(&waits).await.ends(0, &[]);
 }

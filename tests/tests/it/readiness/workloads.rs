@@ -1,25 +1,57 @@
 //! Workloads that are late, repaired or not readable.
 
+use std::{collections::BTreeMap, time::Duration};
+
 use switchyard_proto::v1::{
     Change, OnFailure, Outcome, Readiness, Verdict, execute_response::Event,
 };
 use switchyard_tests::{
     client,
-    fault::{Fault, Proxy, Rule, Seen},
+    fault::{Fault, Proxy, Rule},
     sandbox::Credential,
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
-    PODS, Patch, PatchParams, api, json, readiness, requiring, says, target, waiting, workload,
+    PODS, Patch, PatchParams, Value, api, json, readiness, requiring, says, start, target, waiting,
+    workload,
 };
 use crate::{
     design::Design,
-    world::{RUNS_OUT, World},
+    relations::reconcile,
+    stage::Stage,
+    world::{World, within},
 };
 
 /// Makes the pods of a workload unschedulable.
 fn nowhere(workload: &str) -> String {
     workload.replace("containers:", "nodeSelector: {on: nothing}, containers:")
+}
+
+/// Deploys a design, and cancels the wait once the progress of each component has had its texts.
+/// Asserts that its result has them too.
+async fn is_late(world: &World, design: &Design, wanted: &[(&str, &[&str])]) {
+    let client = world.client().await;
+    let plan = client.plan(waiting(design, 110)).await.unwrap();
+    let step_id = |component: &str| plan.step(component).unwrap().id.clone();
+    let mut awaited: BTreeMap<_, _> =
+        wanted.iter().map(|(component, texts)| (step_id(component), *texts)).collect();
+
+    let mut execution = client.execute(plan, world.access()).await.unwrap();
+    while !awaited.is_empty() {
+        let event = within(execution.next()).await.unwrap();
+        let event = event.unwrap_or_else(|| panic!("no progress has said {awaited:?}")).event;
+        if let Some(Event::StepProgress(progress)) = event {
+            let is_said = |text: &&str| progress.waiting_for.contains(text);
+            awaited.retain(|id, texts| *id != progress.step_id || !texts.iter().all(is_said));
+        }
+    }
+    execution.cancel("enough").await;
+
+    let outcome = within(execution.finish()).await.unwrap();
+    for (component, texts) in wanted {
+        says(&outcome, component, Readiness::Progressing, texts);
+    }
 }
 
 #[tokio::test]
@@ -53,17 +85,42 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
         })
     };
     assert!(!reads_pods());
-    let outcome = world.run(waiting(&design, 2 * RUNS_OUT)).await;
 
-    says(
-        &outcome,
-        "web",
-        Readiness::Progressing,
-        &["0 of 1 replicas are available", "pod web-", "Unschedulable"],
-    );
-    says(&outcome, "api", Readiness::Progressing, &["exceeded quota"]);
-    says(&outcome, "db", Readiness::Progressing, &["exceeded quota"]);
+    let wanted: [(_, &[_]); 3] = [
+        ("web", &["0 of 1 replicas are available", "pod web-", "Unschedulable"]),
+        ("api", &["exceeded quota"]),
+        ("db", &["exceeded quota"]),
+    ];
+    is_late(world, &design, &wanted).await;
     assert!(reads_pods());
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_that_runs_out_says_what_the_pods_show_at_its_end() {
+    let stage = Stage::in_memory().await;
+    let design =
+        Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &workload("shop", ""));
+    let execution = start(&stage, waiting(&design, 30)).await;
+
+    // The pods were last read after 24 seconds.
+    sleep(Duration::from_secs(29)).await;
+    let set = stage.object("apps/v1/statefulsets", "db").await.unwrap();
+    let owner = json!({"kind": "StatefulSet", "uid": set["metadata"]["uid"], "controller": true});
+    let unscheduled = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
+    stage.east.scripted().create(&json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": "db-0",
+            "namespace": "shop",
+            "labels": {"a": "b"},
+            "ownerReferences": [owner],
+        },
+        "status": {"phase": "Pending", "conditions": [unscheduled]},
+    }));
+
+    let outcome = within(execution.finish()).await.unwrap();
+    says(&outcome, "db", Readiness::Progressing, &["after 30.0s", "pod db-0: Unschedulable"]);
 }
 
 #[tokio::test]
@@ -102,11 +159,9 @@ async fn pod_that_stays_on_an_unwanted_revision_is_named() {
     let design =
         |spec: &str| versions.next_version().component("db", ("apps/v1", "StatefulSet"), &[], spec);
     let working = workload(&namespace, ", serviceName: db");
-    let outcome = world.run(waiting(&design(&nowhere(&working)), 2 * RUNS_OUT)).await;
-    says(&outcome, "db", Readiness::Progressing, &["pod db-0: Unschedulable"]);
-    let outcome = world.run(waiting(&design(&working), 2 * RUNS_OUT)).await;
+    is_late(world, &design(&nowhere(&working)), &[("db", &["pod db-0: Unschedulable"])]).await;
     let advice = format!("kubectl delete pod -n {namespace} db-0");
-    says(&outcome, "db", Readiness::Progressing, &["no longer wanted", &advice]);
+    is_late(world, &design(&working), &[("db", &["no longer wanted", &advice])]).await;
 
     api(world.cluster(), "", "Pod", &namespace)
         .await
@@ -144,12 +199,7 @@ async fn stateful_set_is_not_ready_before_its_min_ready_seconds() {
     let set = workload(&namespace, ", serviceName: db, minReadySeconds: 3600");
     let design = Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &set);
 
-    says(
-        &world.run(waiting(&design, RUNS_OUT)).await,
-        "db",
-        Readiness::Progressing,
-        &["0 of 1 replicas are"],
-    );
+    is_late(world, &design, &[("db", &["0 of 1 replicas are available"])]).await;
 }
 
 #[tokio::test]
@@ -181,64 +231,65 @@ async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misse
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn workload_without_the_label_is_seen_to_become_ready() {
+    let stage = Stage::in_memory().await;
+    stage.east.scripted().create(&deployment_of_others("shop", "kept"));
+    let ours = workload("shop", "");
+    let create_only = "metadata: {annotations: {switchyard.dev/apply: create-only}, ";
+    let kept = ours.replacen("metadata: {", create_only, 1);
+
+    // The second loses its label during the wait.
+    for (name, spec) in [("kept", kept), ("disowned", ours)] {
+        let design = Design::new().component(name, ("apps/v1", "Deployment"), &[], &spec);
+        let path = stage.path("apps/v1/deployments", name);
+        let began = Instant::now();
+        let execution = start(&stage, requiring(&design, 60)).await;
+
+        sleep(Duration::from_secs(4)).await;
+        stage.east.scripted().edit(&path, |object| object["metadata"]["labels"] = json!({}));
+        sleep(Duration::from_secs(2)).await;
+        stage.east.scripted().edit(&path, reconcile);
+
+        says(&within(execution.finish()).await.unwrap(), name, Readiness::Ready, &[]);
+        assert!(began.elapsed().as_secs() < 15, "a watch shows {name} before the next read");
+    }
+}
+
+#[tokio::test]
+async fn adopted_workload_is_seen_to_be_ready_after_the_rollback_has_removed_its_label() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("unlabelled").await.unwrap();
     let deployments = api(world.cluster(), "apps", "Deployment", &namespace).await;
-    let patch = async |name: &str, patch| {
-        deployments.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await
-    };
-    for (name, seconds) in [("kept", 500), ("adopted", 0)] {
-        let theirs = json!({
-            "apiVersion": "apps/v1",
-            "kind": "Deployment",
-            "metadata": {"name": name},
-            "spec": {
-                "minReadySeconds": seconds,
-                "selector": {"matchLabels": {"a": "b"}},
-                "template": {
-                    "metadata": {"labels": {"a": "b"}},
-                    "spec": {"containers": [{"name": "app", "image": "app"}]},
-                },
-            },
-        });
-        deployments.patch(name, &PatchParams::apply("test"), &Patch::Apply(theirs)).await.unwrap();
-    }
-    let design = |name: &str, spec: &str| {
-        Design::new().component(name, ("apps/v1", "Deployment"), &[], spec)
-    };
-
-    let create_only = "metadata: {annotations: {switchyard.dev/apply: create-only}, ";
-    let kept = workload(&namespace, "").replacen("metadata: {", create_only, 1);
-    let ours = workload(&namespace, ", minReadySeconds: 500");
-    // The second loses its label during the wait.
-    for (name, spec) in [("kept", kept), ("disowned", ours)] {
-        let proxy = Proxy::before(world.cluster()).await.unwrap();
-        let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-        let request = requiring(&design(name, &spec), 60);
-        let client = world.client().await;
-        let mut execution =
-            client.execute(client.plan(request).await.unwrap(), access).await.unwrap();
-        proxy.wait_for(1, Seen::is_watch).await.unwrap();
-        while !matches!(
-            execution.next().await.unwrap().unwrap().event,
-            Some(Event::StepProgress(_))
-        ) {}
-        patch(name, json!({"metadata": {"labels": null}, "spec": {"minReadySeconds": 0}}))
-            .await
-            .unwrap();
-        says(&execution.finish().await.unwrap(), name, Readiness::Ready, &[]);
-    }
+    let theirs = Patch::Apply(deployment_of_others(&namespace, "adopted"));
+    deployments.patch("adopted", &PatchParams::apply("test"), &theirs).await.unwrap();
 
     let broken = nowhere(&workload(&namespace, ", progressDeadlineSeconds: 1"));
-    let mut request = requiring(&design("adopted", &broken), 60);
+    let design = Design::new().component("adopted", ("apps/v1", "Deployment"), &[], &broken);
+    let mut request = requiring(&design, 60);
     let options = request.options.get_or_insert_default();
     options.force_conflicts = true;
     options.set_on_failure(OnFailure::RollBack);
     let outcome = world.run(request).await;
+
     let restored = &outcome.result("adopted").unwrap().rolled_back;
     assert_eq!(restored[0].readiness(), Readiness::Ready, "{:#?}", outcome.results);
+}
+
+/// Returns a Deployment without an ownership label.
+fn deployment_of_others(namespace: &str, name: &str) -> Value {
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {
+            "selector": {"matchLabels": {"a": "b"}},
+            "template": {
+                "metadata": {"labels": {"a": "b"}},
+                "spec": {"containers": [{"name": "app", "image": "app"}]},
+            },
+        },
+    })
 }
 
 #[tokio::test]

@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, workload};
-use crate::deletion::{until, with};
+use super::{Case, ScriptedCase, documents, in_shop, workload};
+use crate::{
+    command::User,
+    deletion::{until, with},
+};
 
 fn hook(object: &Value, event: &str, policy: &str) -> Value {
     let annotations =
@@ -64,7 +67,7 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
-    let case = Case::new("argo-waves").await;
+    let case = ScriptedCase::on_loopback().await;
     let db = in_wave(&workload(&case.object("Deployment", "db"), "v1", &[]), "-1");
     let config = case.object("ConfigMap", "app");
     let advice = "add --wait to wait until that is ready";
@@ -88,4 +91,14 @@ async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
         .await
         .ends(2, &[])
         .notes(&["ANNOTATION_INVALID"]);
+}
+
+#[tokio::test]
+async fn hook_that_is_left_out_is_pointed_out() {
+    let user = User::new("");
+    let annotations = json!({"argocd.argoproj.io/hook": "Skip"});
+    let skipped = with(&in_shop("ConfigMap", "skip"), "metadata annotations", annotations);
+    user.write("app.yaml", &documents([&in_shop("ConfigMap", "app"), &skipped].into_iter()));
+
+    user.run("switchyard validate -f app.yaml").await.ends(0, &[]).notes(&["HOOK_LEFT_OUT"]);
 }

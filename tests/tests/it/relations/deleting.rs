@@ -1,16 +1,17 @@
 //! The order of deletions, and deletions that must not happen.
 
 use serde_json::{Value, json};
+use switchyard_proto::v1::{Change, Design, Files, OnFailure, Verdict, design::Source};
 use switchyard_tests::{
+    client::Outcome,
     fault::{Fault, Proxy, Rule},
     sandbox::Cluster,
 };
 
-use super::{Case, FINALIZER, PVC, RBAC, workload};
-use crate::{
-    deletion::{object, until, with},
-    world::RUNS_OUT,
+use super::{
+    CRD, Case, FINALIZER, PVC, RBAC, changed, controlled_stage, in_shop, manifests, workload,
 };
+use crate::deletion::{left_overs, object, path, until, with};
 
 #[tokio::test]
 async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
@@ -58,27 +59,40 @@ async fn volume_of_a_kept_claim_stays() {
     }
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
-    let case = Case::new("operator").await;
-    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
-    let account = case.object("ServiceAccount", "operator");
-    let operator = with(
-        &case.object("Deployment", "operator"),
-        "spec template spec serviceAccountName",
-        "operator",
-    );
-    let all = [&case.crd(json!({})), &widget, &account, &operator];
-    case.run("deploy", &all).await.ends(0, &[]);
-    for files in [&all[..], &[]] {
-        case.run(&format!("undeploy --timeout {RUNS_OUT}s"), files)
-            .await
-            .ends(4, &["FINALIZERS_PENDING"]);
-        assert!(case.api.has(&operator).await && case.api.has(&account).await);
+    let stage = controlled_stage().await;
+    let cluster = stage.east.scripted();
+    let widget = with(&in_shop("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let account = in_shop("ServiceAccount", "operator");
+    let operator = in_shop("Deployment", "operator");
+    let operator = with(&operator, "spec template spec serviceAccountName", "operator");
+    let all = [&object(CRD, "", "shop"), &widget, &account, &operator];
+    assert_eq!(stage.run_design(manifests(&all).0).await.verdict(), Verdict::Succeeded);
+
+    let mut by_name = manifests(&[]).prune().options(|options| options.allow_prune_all = true);
+    by_name.0.design = Some(Design { source: Some(Source::Files(Files::default())) });
+    for request in [manifests(&all), by_name] {
+        assert_finalizers_pending(&stage.run_design(request.undeploy().0).await);
+        assert!(cluster.get(&path(&operator)).is_some() && cluster.get(&path(&account)).is_some());
     }
-    case.api.edit(&widget, json!({"finalizers": null})).await;
-    case.run("undeploy", &all).await.ends(0, &["3 deleted"]);
+
+    // Without the CRD, which a scripted cluster does not delete.
+    cluster.edit(&path(&widget), |widget| widget["metadata"]["finalizers"] = json!([]));
+    let outcome = stage.run_design(manifests(&all[1..]).undeploy().0).await;
+    assert_eq!((outcome.verdict(), changed(&outcome, Change::Removed)), (Verdict::Succeeded, 2));
+}
+
+/// Asserts that a run has failed, and that a deletion in it has waited for a finalizer in vain.
+#[track_caller]
+fn assert_finalizers_pending(outcome: &Outcome) {
+    let results =
+        outcome.results.iter().flat_map(|result| result.targets.iter().chain(&result.rolled_back));
+    let errors = results.map(|result| &result.error);
+    let mut errors = errors.chain(left_overs(outcome).map(|left_over| &left_over.error)).flatten();
+
+    assert!(errors.any(|error| error.reason == "FINALIZERS_PENDING"), "{:#?}", outcome.events);
+    assert_ne!(outcome.verdict(), Verdict::Succeeded);
 }
 
 #[tokio::test]
@@ -108,12 +122,20 @@ async fn rollback_deletes_a_resource_before_its_operator() {
     case.api.edit(&widget, json!({"finalizers": null})).await;
     going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
     assert!(!case.api.has(&operator).await);
+}
 
-    // Nobody clears the finalizer this time.
-    case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &all)
-        .await
-        .ends(4, &["FINALIZERS_PENDING"]);
-    assert!(case.api.has(&operator).await);
+#[tokio::test(start_paused = true)]
+async fn rollback_keeps_an_operator_whose_resource_does_not_go() {
+    let stage = controlled_stage().await;
+    let widget = with(&in_shop("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let operator = workload(&in_shop("Deployment", "operator"), "never", &[]);
+    let request = manifests(&[&object(CRD, "", "shop"), &widget, &operator]).options(|options| {
+        options.require_ready = true;
+        options.set_on_failure(OnFailure::RollBack);
+    });
+
+    assert_finalizers_pending(&stage.run_design(request.0).await);
+    assert!(stage.east.scripted().get(&path(&operator)).is_some());
 }
 
 #[tokio::test]

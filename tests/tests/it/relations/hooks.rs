@@ -1,13 +1,17 @@
 //! Hooks of Helm and Argo CD among manifests. What Helm does too is compared with it in
 //! `charts::judge`.
 
-use serde_json::{Value, json};
-use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
+use std::time::Duration;
 
-use super::{Case, image, workload};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use serde_json::{Value, json};
+use switchyard_proto::v1::{Change, Outcome, Verdict};
+use switchyard_tests::fault::{Canned, Fault, Rule};
+
+use super::{Case, ScriptedCase, changed, controlled_stage, image, in_shop, manifests, workload};
 use crate::{
-    deletion::{until, with},
-    world::RUNS_OUT,
+    deletion::{path, until, with},
+    stage::assert_failed,
 };
 
 const PRE: &str = "pre-install,pre-upgrade";
@@ -20,22 +24,28 @@ fn hook(object: &Value, events: &str) -> Value {
     annotated(object, json!({"helm.sh/hook": events}))
 }
 
-impl Case {
-    /// Returns a Job. With the image `never` it does not end, and with `fails` it fails after a
-    /// second.
+/// Completes a Job. With the image `never` it does not end, and with `fails` it fails after a
+/// second.
+fn job(object: &Value, image: &str) -> Value {
+    let pod = workload(&Value::Null, if image == "fails" { "never" } else { image }, &[])
+        ["spec"]["template"]
+        .take();
+    let spec = json!({"template": with(&pod, "spec restartPolicy", "Never")});
+    let spec = if image == "fails" { with(&spec, "activeDeadlineSeconds", 1) } else { spec };
+    with(&with(object, "apiVersion", "batch/v1"), "spec", spec)
+}
+
+impl<C, A> Case<C, A> {
     fn job(&self, name: &str, image: &str) -> Value {
-        let pod = workload(&Value::Null, if image == "fails" { "never" } else { image }, &[])
-            ["spec"]["template"]
-            .take();
-        let spec = json!({"template": with(&pod, "spec restartPolicy", "Never")});
-        let spec = if image == "fails" { with(&spec, "activeDeadlineSeconds", 1) } else { spec };
-        with(&with(&self.object("Job", name), "apiVersion", "batch/v1"), "spec", spec)
+        job(&self.object("Job", name), image)
     }
 
     fn config(&self, name: &str, value: &str) -> Value {
         with(&self.object("ConfigMap", name), "data value", value)
     }
+}
 
+impl Case {
     async fn uid(&self, object: &Value) -> Value {
         self.live(object).await["metadata"]["uid"].take()
     }
@@ -55,20 +65,17 @@ impl Case {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hooks_run_only_where_there_is_a_reason() {
-    let case = Case::new("hooks-due").await;
+    let case = ScriptedCase::on_loopback().await;
     let config = case.config("app", "1");
     let marker = hook(&case.config("marker", "a"), PRE);
+    let uid = || case.get(&marker).map(|mut live| live["metadata"]["uid"].take());
     let expect = async |arguments: &str, objects: &[&Value], because: Option<&str>| {
-        let before = case.api.get(&marker).await.map(|mut live| live["metadata"]["uid"].take());
+        let before = uid();
         let preview = case.run(&format!("deploy --dry-run {arguments}"), objects).await;
         preview.ends(0, &[because.unwrap_or("")]);
         assert_eq!(preview.out.contains("> run"), because.is_some(), "{}", preview.out);
         case.run(&format!("deploy {arguments}"), objects).await.ends(0, &[]);
-        assert_eq!(
-            Some(case.uid(&marker).await) != before,
-            because.is_some(),
-            "{arguments} {because:?}"
-        );
+        assert_eq!(Some(uid().unwrap()) != before, because.is_some(), "{arguments} {because:?}");
     };
     expect(
         "",
@@ -88,24 +95,24 @@ async fn hooks_run_only_where_there_is_a_reason() {
     expect("", &[&config, &marker], None).await;
     expect("--prune", &[&config, &marker], Some("an object changes")).await;
     // Restoring what was deployed is no upgrade.
-    case.api.delete(&config).await;
+    case.delete(&config).await;
     expect("", &[&config, &marker], None).await;
-    assert!(case.api.has(&config).await);
+    assert!(case.has(&config));
     let changed = hook(&case.config("marker", "b"), PRE);
     expect("", &[&config, &changed], Some("a hook is new or has changed")).await;
     expect("--no-hooks", &[&case.config("app", "3"), &changed], None).await;
-    case.run("deploy --no-hooks", &[&config, &changed, &with(&more, "nonsense", 1)])
-        .await
-        .ends(4, &[]);
+    let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
+    case.api.add(Rule::patch("/configmaps/more", invalid));
+    case.run("deploy --no-hooks", &[&config, &changed, &more]).await.ends(4, &[]);
     expect("", &[&config, &changed], Some("the last run did not succeed")).await;
 
     // A hook that the files no longer have is no left-over, and the record goes with the last one.
     case.run("deploy --prune", &[&config]).await.ends(0, &[": 1 unchanged"]);
-    assert!(case.api.has(&marker).await);
-    assert_eq!(
-        case.names("/api/v1/namespaces/NS/secrets?labelSelector=switchyard.dev/hooks-of").await,
-        [""; 0]
-    );
+    assert!(case.has(&marker));
+    let records = "/api/v1/namespaces/shop/secrets?labelSelector=switchyard.dev/hooks-of";
+    let records = case.api.bypass(http::Request::get(records).body(Default::default()).unwrap());
+    let records: Value = serde_json::from_slice(records.await.body()).unwrap();
+    assert_eq!(records["items"], json!([]));
 }
 
 #[tokio::test]
@@ -131,9 +138,6 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
         uids.push(case.uid(&migrate("fails")).await);
     }
     assert!(uids[0] != uids[1] && image(&case.live(&web("v1")).await) == "v1");
-    case.run(&format!("deploy --timeout {RUNS_OUT}s"), &[&migrate("never"), &web("v2")])
-        .await
-        .ends(4, &["has not completed after"]);
 
     let check = hook(&case.job("check", "fails"), "post-upgrade");
     let rolled_back = case.run("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
@@ -147,9 +151,26 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
     assert_eq!(image(&case.live(&web("v1")).await), "v1");
 }
 
+#[tokio::test(start_paused = true)]
+async fn migration_that_does_not_end_holds_the_release_back_and_runs_again() {
+    let stage = controlled_stage().await;
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let migrate = |image| hook(&job(&in_shop("Job", "migrate"), image), PRE);
+
+    let request = manifests(&[&migrate("never"), &web])
+        .options(|options| options.step_timeout = Duration::from_secs(30).try_into().ok());
+    let outcome = stage.run_design(request.0).await;
+    assert_failed(&outcome, "migrate", "HOOK_FAILED", &["has not completed after"]);
+    assert_eq!(outcome.outcomes()["web"], Outcome::Withheld);
+
+    let outcome = stage.run_design(manifests(&[&migrate("v1"), &web]).0).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    assert_eq!(image(&stage.object("batch/v1/jobs", "migrate").await.unwrap()), "v1");
+}
+
 #[tokio::test]
 async fn generated_password_outlives_upgrades_and_a_repeated_install() {
-    let case = Case::new("hooks-password").await;
+    let case = ScriptedCase::on_loopback().await;
     let secret = |key: &str| {
         hook(&with(&case.object("Secret", "key"), "stringData key", key), "pre-install")
     };
@@ -157,14 +178,14 @@ async fn generated_password_outlives_upgrades_and_a_repeated_install() {
     case.run("deploy", &[&secret("first"), &case.config("app", "1"), &check("fails")])
         .await
         .ends(4, &[]);
-    let first = case.live(&secret("")).await;
+    let first = case.get(&secret("")).unwrap();
     case.run("deploy", &[&secret("second"), &case.config("app", "1"), &check("v1")])
         .await
         .ends(0, &["post-install"]);
     case.run("deploy --prune", &[&secret("third"), &case.config("app", "2")])
         .await
         .ends(0, &[": 1 configured"]);
-    assert_eq!(case.live(&secret("")).await, first);
+    assert_eq!(case.get(&secret("")).unwrap(), first);
 }
 
 #[tokio::test]
@@ -222,7 +243,7 @@ async fn hook_deletes_no_data_and_nothing_of_others() {
 
 #[tokio::test]
 async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approved_as_unchanged() {
-    let case = Case::new("hooks-stale").await;
+    let case = ScriptedCase::on_loopback().await;
     let config = case.config("app", "1");
     case.run("deploy", &[&config]).await.ends(0, &[]);
     let job = hook(&with(&case.job("clean", "v1"), "spec suspend", true), "pre-upgrade");
@@ -230,9 +251,9 @@ async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approve
     let mut going = case.user.on_terminal(&line).await;
     going.until("[y/N]").await;
     going.types("y\n").await;
-    until(async || case.api.has(&job).await).await;
-    case.api.delete(&config).await;
-    case.api.patch(&job, &json!({"spec": {"suspend": false}})).await.unwrap();
+    until(async || case.has(&job)).await;
+    case.delete(&config).await;
+    case.edit(&job, |job| job["spec"]["suspend"] = false.into());
     going.end().await.ends(0, &["1 created, 1 hook ran"]);
 }
 
@@ -280,10 +301,10 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
 
 #[tokio::test]
 async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
-    let case = Case::new("hooks-log").await;
-    let live =
-        with(&case.object("Secret", "existing"), "stringData password", "canary-of-the-cluster");
-    case.api.restore(&live).await.unwrap();
+    let case = ScriptedCase::on_loopback().await;
+    let password = BASE64_STANDARD.encode("canary-of-the-cluster");
+    let live = with(&case.object("Secret", "existing"), "data password", password);
+    case.cluster.create(&live);
     let planned = hook(
         &with(&case.object("Secret", "planned"), "stringData token", "canary-of-the-plan"),
         PRE,
@@ -294,17 +315,10 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
         workload(&Value::Null, "never", &[&live])["spec"]["template"]["spec"].take(),
     );
     let pod = hook(&with(&pod, "spec restartPolicy", "Never"), PRE);
-    let proxy = Proxy::before(case.cluster).await.unwrap();
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
-    proxy.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
-    case.user.write("proxy", &proxy.kubeconfig().to_string());
-    let going = case
-        .start(
-            &format!("deploy --kubeconfig proxy -n {} --report r.html", case.id),
-            &[&planned, &pod],
-        )
-        .await;
-    until(async || case.api.has(&pod).await).await;
+    case.api.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
+    let going = case.start("deploy --report r.html", &[&planned, &pod]).await;
+    until(async || case.has(&pod)).await;
     let container = json!({
         "name": "c",
         "image": "i",
@@ -313,8 +327,8 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
         "restartCount": 0,
         "state": {"terminated": {"exitCode": 3}},
     });
-    let status = json!({"status": {"phase": "Failed", "containerStatuses": [container]}});
-    case.api.send("PATCH", &(crate::deletion::path(&pod) + "/status"), &status).await.unwrap();
+    let status = json!({"phase": "Failed", "containerStatuses": [container]});
+    case.edit(&pod, |pod| pod["status"] = status);
 
     let ran = going.end().await;
     ran.ends(
@@ -333,9 +347,10 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
-    let case = Case::new("hooks-argo").await;
+    let stage = controlled_stage().await;
+    let has = |object: &Value| stage.east.scripted().get(&path(object)).is_some();
     let wave = |object: &Value, wave: &str| {
         annotated(object, json!({"argocd.argoproj.io/sync-wave": wave}))
     };
@@ -343,29 +358,34 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
         |object: &Value, event: &str| annotated(object, json!({"argocd.argoproj.io/hook": event}));
     // Large waves, so that they are linked through one object.
     let configs = |number: &str| {
-        Vec::from_iter((0..6).map(|ix| wave(&case.config(&format!("w{number}-{ix}"), ""), number)))
+        Vec::from_iter(
+            (0..6).map(|ix| wave(&in_shop("ConfigMap", &format!("w{number}-{ix}")), number)),
+        )
     };
-    let db = |image| wave(&workload(&case.object("Deployment", "db"), image, &[]), "-1");
+    let db = |image| wave(&workload(&in_shop("Deployment", "db"), image, &[]), "-1");
     let earlier = configs("-1");
     let later = configs("1");
     let [before, after, skipped] = ["PreSync", "PostSync", "Skip"]
-        .map(|phase| argo(&case.config(&phase.to_lowercase(), ""), phase));
-    let run = async |arguments: &str, db: &Value| {
+        .map(|phase| argo(&in_shop("ConfigMap", &phase.to_lowercase()), phase));
+    let run = async |db: &Value| {
         let objects: Vec<_> =
             [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
-        case.run(arguments, &objects).await
+        stage
+            .run_design(manifests(&objects).options(|options| options.require_ready = true).0)
+            .await
     };
-    run(&format!("deploy --wait --timeout {RUNS_OUT}s"), &db("never"))
-        .await
-        .ends(4, &["7 withheld"])
-        .notes(&["HOOK_LEFT_OUT"]);
-    assert!(
-        case.api.has(&before).await
-            && case.api.has(&earlier[5]).await
-            && !case.api.has(&later[5]).await
-    );
-    run("deploy --wait", &db("v1")).await.ends(0, &["6 created", "2 hooks ran"]);
-    assert!(case.api.has(&after).await && !case.api.has(&skipped).await);
+
+    let outcome = run(&db("never")).await;
+    let withheld = outcome.results.iter().filter(|result| result.outcome() == Outcome::Withheld);
+    assert_eq!((outcome.verdict(), withheld.count()), (Verdict::Partial, 7));
+    assert!(has(&before) && has(&earlier[5]) && !has(&later[5]));
+
+    let outcome = run(&db("v1")).await;
+    assert_eq!((outcome.verdict(), changed(&outcome, Change::Created)), (Verdict::Succeeded, 6));
+    for name in ["presync", "postsync"] {
+        assert_eq!(outcome.target(name, "east").unwrap().change(), Change::Created, "{name}");
+    }
+    assert!(has(&after) && !has(&skipped));
 }
 
 #[tokio::test]

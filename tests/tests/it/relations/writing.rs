@@ -1,111 +1,130 @@
 //! The order of writes, and writes that must not happen.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
-use switchyard_proto::v1::Verdict;
-use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
+use switchyard_proto::v1::{Change, Verdict};
+use switchyard_tests::{
+    client,
+    fault::{Canned, Fault, Proxy, Rule},
+};
+use tokio::time::sleep;
 
-use super::{Case, PVC, image, workload};
-use crate::deletion::{Request, design, until, with};
+use super::{
+    Case, PVC, ScriptedCase, changed, controlled_stage, image, in_shop, manifests, object,
+    reconcile, workload,
+};
+use crate::{
+    deletion::{design, left_overs, path, until, with},
+    stage::Stage,
+};
 
-#[tokio::test]
+/// Returns a rule by which the API server refuses the ConfigMap `settings` as invalid.
+fn invalid_settings() -> Rule {
+    Rule::patch("/configmaps/settings", Fault::Respond(Canned::recorded("key of a ConfigMap")))
+}
+
+/// Without the account, Kubernetes deletes the Secret instead of filling it.
+#[tokio::test(start_paused = true)]
 async fn token_secret_is_written_after_its_account() {
-    let case = Case::new("token").await;
-    let token =
-        with(&case.object("Secret", "token"), "type", "kubernetes.io/service-account-token");
-    let token = with(
-        &token,
-        "metadata annotations",
-        json!({"kubernetes.io/service-account.name": "robot"}),
-    );
-    let proxy = Proxy::before(case.cluster).await.unwrap();
-    proxy.add(Rule::patch(
-        "/serviceaccounts/robot",
-        Fault::Delay(std::time::Duration::from_secs(2)),
-    ));
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
-    case.run(&format!("deploy -n {}", case.id), &[&token, &case.object("ServiceAccount", "robot")])
-        .await
-        .ends(0, &[]);
-    // Without the account, Kubernetes deletes the Secret instead of filling it.
-    until(async || case.live(&token).await["data"]["token"].is_string()).await;
+    let stage = Stage::in_memory().await;
+    let token = with(&in_shop("Secret", "token"), "type", "kubernetes.io/service-account-token");
+    let annotations = json!({"kubernetes.io/service-account.name": "robot"});
+    let token = with(&token, "metadata annotations", annotations);
+    let delay = Duration::from_secs(2);
+    stage.east.add(Rule::patch("/serviceaccounts/robot", Fault::Delay(delay)));
+
+    let request = manifests(&[&token, &in_shop("ServiceAccount", "robot")]);
+    let outcome = stage.run_design(request.0).await;
+
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    let seen = stage.east.seen();
+    let sent = |end| seen.iter().find(|seen| seen.is_apply_of(end)).unwrap().at;
+    assert!(sent("/secrets/token") > sent("/serviceaccounts/robot") + delay);
 }
 
 #[tokio::test]
 async fn workload_is_withheld_if_its_config_map_is_refused_unless_that_is_optional() {
-    let case = Case::new("refused-config").await;
+    let case = ScriptedCase::on_loopback().await;
     let config = case.object("ConfigMap", "settings");
     let web = case.object("Deployment", "web");
     case.run("deploy", &[&config, &workload(&web, "v1", &[&config])]).await.ends(0, &[]);
+    case.api.add(invalid_settings());
     let broken = with(&config, "data", json!({"no such key!": ""}));
     let mut next = workload(&web, "v2", &[&config]);
     case.run("deploy", &[&next, &broken])
         .await
         .ends(4, &["withheld because of ConfigMap", "failed, untouched"]);
-    assert_eq!(image(&case.live(&web).await), "v1");
+    assert_eq!(image(&case.get(&web).unwrap()), "v1");
 
     next["spec"]["template"]["spec"]["volumes"][0]["configMap"]["optional"] = true.into();
     case.run("deploy", &[&next, &broken]).await.ends(4, &["failed, partly changed"]);
-    assert_eq!(image(&case.live(&web).await), "v2");
+    assert_eq!(image(&case.get(&web).unwrap()), "v2");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn in_a_meshery_design_a_refused_config_map_withholds_nothing() {
-    let case = Case::new("refused-in-design").await;
-    let broken = with(&case.object("ConfigMap", "settings"), "data", json!({"no such key!": ""}));
-    let web = workload(&case.object("Deployment", "web"), "v1", &[&broken]);
-    Request::of(&design(&case.id, &[&web, &broken])).run(Verdict::Partial).await;
-    assert!(case.api.has(&web).await);
+    let stage = Stage::in_memory().await;
+    stage.east.add(invalid_settings());
+    let settings = in_shop("ConfigMap", "settings");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[&settings]);
+
+    let design = design("shop", &[&web, &settings]);
+    let outcome = stage.run_design(client::deploy(design.to_string(), &["east"])).await;
+
+    assert_eq!(outcome.verdict(), Verdict::Partial, "{:#?}", outcome.summary);
+    assert!(stage.east.scripted().get(&path(&web)).is_some());
 }
 
 /// Any other webhook is given up after 30 s.
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn write_waits_for_a_webhook_of_the_same_manifests() {
-    let case = Case::new("own-webhook").await;
-    let service = case.object("Service", "hook");
-    let config = case.object("ConfigMap", "checked");
-    let proxy = Proxy::before(case.cluster).await.unwrap();
-    let message = format!(
-        r#"failed calling webhook "a.test": Post "https://hook.{}.svc:443/": no endpoints"#,
-        case.id
-    );
-    let refusal = Canned::refusal(500, "InternalError", &message, json!(null)).retry_after(8);
-    proxy.add(Rule::patch("/configmaps/checked", Fault::Respond(refusal)).times(4));
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
-    case.run(
-        "deploy --timeout 2m",
-        &[&with(&service, "spec ports", json!([{"port": 443}])), &config],
-    )
-    .await
-    .ends(0, &[]);
-    assert_eq!(proxy.applies("/configmaps/checked"), 5);
+    let stage = Stage::in_memory().await;
+    let service = with(&in_shop("Service", "hook"), "spec ports", json!([{"port": 443}]));
+    let message =
+        r#"failed calling webhook "a.test": Post "https://hook.shop.svc:443/": no endpoints"#;
+    let refusal = Canned::refusal(500, "InternalError", message, json!(null)).retry_after(8);
+    stage.east.add(Rule::patch("/configmaps/checked", Fault::Respond(refusal)).times(4));
+    let request = manifests(&[&service, &in_shop("ConfigMap", "checked")])
+        .options(|options| options.step_timeout = Duration::from_secs(120).try_into().ok());
+
+    let outcome = stage.run_design(request.0).await;
+
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    assert_eq!(stage.east.applies("/configmaps/checked"), 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn webhook_configuration_does_not_wait_until_its_operator_is_ready() {
-    let case = Case::new("operator-hook").await;
-    let operator = workload(&case.object("Deployment", "operator"), "never", &[]);
-    let hook = case.cluster_scoped("ValidatingWebhookConfiguration");
+    let stage = controlled_stage().await;
+    let cluster = stage.east.scripted();
+    let operator = workload(&in_shop("Deployment", "operator"), "never", &[]);
+    let hook = object("ValidatingWebhookConfiguration", "hook", "");
     let hook = with(&hook, "apiVersion", "admissionregistration.k8s.io/v1");
-    let going = case.start("deploy --wait --timeout 10m", &[&operator, &hook]).await;
-    until(async || case.api.has(&hook).await).await;
-    case.api
-        .patch(&operator, &json!({"spec": {"template": {"spec": {"nodeSelector": null}}}}))
-        .await
-        .unwrap();
-    going.end().await.ends(0, &["2 created"]);
+    let request = manifests(&[&operator, &hook]).options(|options| options.require_ready = true);
+    let start_operator = async {
+        until(async || cluster.get(&path(&hook)).is_some()).await;
+        cluster.edit(&path(&operator), |operator| {
+            operator["spec"]["template"]["spec"]["containers"][0]["image"] = "v1".into();
+            reconcile(operator);
+        });
+    };
+
+    let (outcome, ()) = tokio::join!(stage.run_design(request.0), start_operator);
+
+    assert_eq!((outcome.verdict(), changed(&outcome, Change::Created)), (Verdict::Succeeded, 2));
 }
 
 #[tokio::test]
 async fn create_only_counts_on_the_live_object() {
-    let case = Case::new("live-create-only").await;
+    let case = ScriptedCase::on_loopback().await;
     let secret = |password: &str| with(&case.object("Secret", "db"), "data password", password);
     case.run("deploy", &[&secret("b2xk")]).await.ends(0, &[]);
-    case.api
-        .edit(&secret(""), json!({"annotations": {"switchyard.dev/apply": "create-only"}}))
-        .await;
+    case.edit(&secret(""), |secret| {
+        secret["metadata"]["annotations"]["switchyard.dev/apply"] = "create-only".into();
+    });
     case.run("deploy", &[&secret("bmV3")]).await.ends(0, &["1 unchanged"]);
-    assert_eq!(case.live(&secret("")).await["data"]["password"], "b2xk");
+    assert_eq!(case.get(&secret("")).unwrap()["data"]["password"], "b2xk");
 }
 
 #[tokio::test]
@@ -222,45 +241,48 @@ async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed
     }
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
-    let case = Case::new("slow-balancer").await;
-    let old = with(
-        &case.object("Service", "old"),
-        "spec",
-        json!({"type": "NodePort", "ports": [{"port": 80}]}),
-    );
-    let config = case.object("ConfigMap", "c");
-    case.run("deploy", &[&config, &old]).await.ends(0, &[]);
-    let ports = case.live(&old).await["spec"]["ports"].take();
-    let new =
-        with(&case.object("Service", "new"), "spec", json!({"type": "NodePort", "ports": ports}));
-    case.api.edit(&old, json!({"finalizers": ["example.com/load-balancer"]})).await;
+    let stage = Stage::in_memory().await;
+    let cluster = stage.east.scripted();
+    let spec = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": 30123}]});
+    let [old, new] =
+        ["old", "new"].map(|name| with(&in_shop("Service", name), "spec", spec.clone()));
+    let config = in_shop("ConfigMap", "c");
+    assert_eq!(stage.run_design(manifests(&[&config, &old]).0).await.verdict(), Verdict::Succeeded);
+    let finalizers = json!(["example.com/load-balancer"]);
+    cluster.edit(&path(&old), |old| old["metadata"]["finalizers"] = finalizers);
+    let taken = Fault::Respond(Canned::recorded("node port is taken"));
+    stage.east.add(Rule::patch("/services/new", taken));
 
-    let going = case.start("deploy --prune --timeout 5m", &[&config, &new]).await;
-    until(async || case.live(&old).await["metadata"]["deletionTimestamp"].is_string()).await;
-    // Longer than other refusals are retried.
-    tokio::time::sleep(std::time::Duration::from_secs(11)).await;
-    case.api.edit(&old, json!({"finalizers": null})).await;
+    let load_balancer = async {
+        let is_terminating = |old: Value| old["metadata"]["deletionTimestamp"].is_string();
+        until(async || cluster.get(&path(&old)).is_some_and(is_terminating)).await;
+        // Longer than other refusals are retried.
+        sleep(Duration::from_secs(40)).await;
+        cluster.edit(&path(&old), |old| old["metadata"]["finalizers"] = json!([]));
+        stage.east.clear();
+    };
+    let request = manifests(&[&config, &new]).prune();
+    let (outcome, ()) = tokio::join!(stage.run_design(request.0), load_balancer);
 
-    going.end().await.ends(0, &["1 created", "1 deleted"]);
-    assert_eq!(case.live(&new).await["spec"]["ports"], ports);
+    assert_eq!((outcome.verdict(), changed(&outcome, Change::Created)), (Verdict::Succeeded, 1));
+    let pruned: Vec<_> = left_overs(&outcome).map(|left_over| left_over.change()).collect();
+    assert_eq!(pruned, [Change::Removed]);
+    assert_eq!(cluster.get(&path(&new)).unwrap()["spec"], spec);
 }
 
 #[tokio::test]
 async fn run_is_refused_if_a_quota_refuses_its_lease() {
-    let case = Case::new("lease-quota").await;
-    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let case = ScriptedCase::on_loopback().await;
     let message = r#"leases.coordination.k8s.io "a" is forbidden: exceeded quota: few, requested: count/leases=1"#;
     let refusal = Fault::Respond(Canned::refusal(403, "Forbidden", message, json!(null)));
-    proxy.add(
+    case.api.add(
         Rule::any("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", refusal).whole(),
     );
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
     let config = case.object("ConfigMap", "c");
     case.run("deploy", &[&config]).await.ends(3, &[]).notes(&["ResourceQuota few"]);
-    assert!(!case.api.has(&config).await);
+    assert!(!case.has(&config));
 }
 
 #[tokio::test]
