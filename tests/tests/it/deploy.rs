@@ -1,4 +1,4 @@
-//! Whole designs, deployed by both programs to two real clusters.
+//! Whole designs, planned and deployed to two clusters.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::{
@@ -7,13 +7,15 @@ use kube::{
     discovery::ApiResource,
 };
 use switchyard_proto::v1::{Change, Outcome, Verdict};
-use switchyard_tests::client;
+use switchyard_tests::{
+    client::{self, Client},
+    fault::{Canned, Fault, Rule},
+    programs::Program,
+};
 
-use crate::{design::Design, pair::Pair};
+use crate::{design::Design, pair::Pair, stage::Stage};
 
 const CONFIG_MAP: (&str, &str) = ("v1", "ConfigMap");
-/// An invalid key for a ConfigMap, which the API server refuses.
-const REFUSED: &str = "{data: {'no such key!': x}}";
 
 /// Whether an object has changed is determined from the response alone.
 #[tokio::test]
@@ -108,15 +110,15 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_nobody_else() {
-    let pair = Pair::shared().await;
-    let [east, west] = [pair.world.east(), pair.world.west()];
-    let namespace = east.namespace_for("middle").await.unwrap();
-    // All tests share the audit logs, so the names must be unique.
-    let tag = uuid::Uuid::new_v4().simple().to_string();
-    let [api, web, jobs] = ["api", "web", "jobs"].map(|name| format!("{name}-{tag}"));
-    let [api, web, jobs] = [api.as_str(), web.as_str(), jobs.as_str()];
+    let stage = Stage::in_memory().await;
+    let namespace = "only-here";
+    stage.east.scripted().add_namespace(namespace);
+    for cluster in [&stage.east, &stage.west] {
+        cluster.add(Rule::patch("/broken", Fault::Respond(Canned::recorded("key of a ConfigMap"))));
+    }
+    let [api, web, jobs] = ["api", "web", "jobs"];
     // On one cluster the namespace is missing, so all objects in it fail there.
     let design = Design::new()
         .config_map("cache", "default", &[])
@@ -129,10 +131,8 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
         .config_map(api, "default", &["db"])
         .config_map(web, "default", &[api])
         .config_map(jobs, "default", &["cache"])
-        .component("broken", CONFIG_MAP, &[], REFUSED);
-    let client = pair.client().await;
-    let outcome =
-        client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
+        .config_map("broken", "default", &[]);
+    let outcome = stage.run_design(client::deploy(design.text(), &["east", "west"])).await;
     let outcomes = outcome.outcomes();
     for (name, wanted) in [
         ("cache", Outcome::Succeeded),
@@ -148,7 +148,7 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     let failure = outcome.target("db", "west").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "NAMESPACE_NOT_FOUND");
     assert!(
-        failure.message.contains(&namespace) && failure.message.contains("west"),
+        failure.message.contains(namespace) && failure.message.contains("west"),
         "{}",
         failure.message
     );
@@ -161,17 +161,9 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     // No cluster has the withheld component.
     assert_eq!(row.fulfilled_by, [] as [&str; 0]);
     assert!(row.because.contains(api) && row.because.contains("db"), "{}", row.because);
-    for cluster in [east, west] {
-        let events = cluster.audit().unwrap();
-        let written = |name: &str| {
-            events.iter().any(|event| {
-                event.is_write()
-                    && event.object.as_ref().is_some_and(|object| {
-                        object.name == name && object.resource == "configmaps"
-                    })
-            })
-        };
-        assert!(written(jobs) && !written(api) && !written(web), "on {}", cluster.name());
+    for cluster in [&stage.east, &stage.west] {
+        let written = [jobs, api, web].map(|name| cluster.applies(&format!("/configmaps/{name}")));
+        assert_eq!(written, [1, 0, 0], "on {}", cluster.scripted().name());
     }
 }
 
@@ -207,10 +199,11 @@ async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched()
 
 #[tokio::test]
 async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
-    let pair = Pair::shared().await;
-    let marker = format!("mistaken-{}", uuid::Uuid::new_v4().simple());
+    let stage = Stage::on_loopback().await;
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let client = Client::connect(&planner.url(), stage.executor.url()).await.unwrap();
     let design = Design::new()
-        .config_map(&marker, "default", &[])
+        .config_map("correct", "default", &[])
         .config_map("unknown", "default", &["nobody"])
         .config_map("left", "default", &["right"])
         .config_map("right", "default", &["left"])
@@ -228,7 +221,8 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
          modelReference: {{name: kubernetes}}\n    metadata: {{dependsOn: left}}\n",
         design.text().replace("relationships: []\n", "")
     );
-    let status = pair.client().await.plan(client::deploy(text, &["east"])).await.unwrap_err();
+    let status =
+        client.run(client::deploy(text, &["east", "west"]), stage.access()).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::InvalidArgument);
     let details = tonic_types::StatusExt::get_error_details(&status);
     assert_eq!(details.error_info().unwrap().reason, "DESIGN_INVALID");
@@ -250,8 +244,7 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
         "{reported}"
     );
     assert!(status.message().len() < 1024);
-    let events = pair.world.east().audit().unwrap();
-    assert!(!events.iter().any(|event| event.uri.contains(&marker)));
+    assert_eq!([stage.east.dials(), stage.west.dials()], [0, 0]);
 }
 
 #[tokio::test]

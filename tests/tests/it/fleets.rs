@@ -23,6 +23,7 @@ use switchyard_tests::{
 use crate::{
     command::{User, config_map},
     readme::examples,
+    trace::scripted,
 };
 
 const WEB: &str = "apiVersion: apps/v1
@@ -160,7 +161,7 @@ async fn patches_merge_as_with_kubectl() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
-    let proxy = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
+    let proxy = scripted("east").await;
     let user = User::new(&proxy.kubeconfig().to_string());
     user.write("web.yaml", WEB);
     let east = "clusters:\n- {name: east, labels: {region: eu}}\n";
@@ -292,7 +293,8 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     planned.ends(0, &["soak 1m, checks errors", "all stages are rolled back"]);
 }
 
-/// Returns a user of both clusters, and a line that prints `data` of the ConfigMap `one` on each.
+/// Returns a user of both real clusters, and a line that prints `data` of the ConfigMap `one` on
+/// each.
 async fn on_both(namespace: &str) -> (User, String) {
     let user =
         User::new(&Sandbox::shared().await.unwrap().control_plane().kubeconfig().to_string());
@@ -304,6 +306,22 @@ async fn on_both(namespace: &str) -> (User, String) {
              jsonpath='{{.data.mode}};'; done"
         ),
     )
+}
+
+/// Returns a user of the scripted clusters east and west, and their proxies.
+async fn on_scripted() -> (User, [Proxy; 2]) {
+    let clusters = [scripted("east").await, scripted("west").await];
+    let kubeconfig = clusters[0].kubeconfig().merge(clusters[1].kubeconfig());
+    (User::new(&kubeconfig.to_string()), clusters)
+}
+
+/// Returns `data.mode` of a ConfigMap on each scripted cluster, or `absent`.
+fn modes(clusters: &[Proxy; 2], namespace: &str, name: &str) -> [String; 2] {
+    let path = format!("/api/v1/namespaces/{namespace}/configmaps/{name}");
+    clusters.each_ref().map(|cluster| match cluster.scripted().get(&path) {
+        Some(config_map) => config_map["data"]["mode"].as_str().unwrap().to_owned(),
+        None => "absent".to_owned(),
+    })
 }
 
 #[tokio::test]
@@ -341,7 +359,7 @@ async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
 
 #[tokio::test]
 async fn values_of_an_override_lie_between_those_of_files_and_of_set() {
-    let (user, modes) = on_both("fleet-chart").await;
+    let (user, clusters) = on_scripted().await;
     user.install(Tool::Helm, "helm").await;
     let template = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\n\
                     data:\n  mode: {{ .Values.a }}-{{ .Values.b }}\n";
@@ -361,7 +379,7 @@ async fn values_of_an_override_lie_between_those_of_files_and_of_set() {
         .notes(&["env/fleet.yaml:4:", "cannot read ./env/us,ca.yaml"]);
     user.write("env/us,ca.yaml", "{a: us, b: us}");
     user.run(deploy).await.ends(0, &[]);
-    user.run(&modes).await.ends(0, &["all-set;us-set;"]);
+    assert_eq!(modes(&clusters, "fleet-chart", "one"), ["all-set", "us-set"]);
 }
 
 #[test]

@@ -11,11 +11,16 @@ use switchyard_proto::v1::Verdict;
 use switchyard_service::instruments::{self, Metric};
 use switchyard_tests::{
     client::{self, Client},
+    fault::{Canned, Fault, Rule},
     programs::{Program, Running},
-    sandbox::{Folder, Sandbox, closed_address},
+    sandbox::{Folder, closed_address},
 };
 
-use crate::{design::Design, world::LIMIT};
+use crate::{
+    design::Design,
+    trace::{access, scripted},
+    world::LIMIT,
+};
 
 async fn start(program: Program) -> Running {
     program.prepare().arg("--metrics-listen").arg("127.0.0.1:0").start().await.unwrap()
@@ -92,26 +97,21 @@ fn value(text: &str, name: &str, labels: &[&str]) -> f64 {
 
 #[tokio::test]
 async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names() {
-    let world = Sandbox::shared().await.unwrap();
-    let namespace = world.east().namespace_for("metrics").await.unwrap();
+    let east = scripted("east").await;
+    east.add(Rule::patch("/broken", Fault::Respond(Canned::recorded("key of a ConfigMap"))));
+    let namespace = "counted-namespace";
+    east.scripted().add_namespace(namespace);
     let planner = start(Program::Planner).await;
     let executor = start(Program::Executor).await;
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
-    let deploy = async |number: usize, bad: bool| {
+    let deploy = async |number: usize| {
         let names = (0..number).map(|_| format!("n-{}", uuid::Uuid::new_v4()));
         let design =
-            names.fold(Design::new(), |design, name| design.config_map(&name, &namespace, &[]));
-        let broken =
-            format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': x}}}}");
-        let design = if bad {
-            design.component("broken", ("v1", "ConfigMap"), &[], &broken)
-        } else {
-            design
-        };
-        let access = vec![client::kubeconfig("east", world.east().kubeconfig_admin().to_string())];
-        client.run(client::deploy(design.text(), &["east"]), access).await.unwrap().verdict()
+            names.fold(Design::new(), |design, name| design.config_map(&name, namespace, &[]));
+        let request = client::deploy(design.config_map("broken", namespace, &[]).text(), &["east"]);
+        client.run(request, access("east", &east)).await.unwrap().verdict()
     };
-    assert_eq!(deploy(3, true).await, Verdict::Partial);
+    assert_eq!(deploy(3).await, Verdict::Partial);
 
     let of_planner = address(&planner);
     let of_executor = address(&executor);
@@ -169,20 +169,20 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
         1.0
     );
 
-    assert_eq!(deploy(40, true).await, Verdict::Partial);
+    assert_eq!(deploy(40).await, Verdict::Partial);
     let later = get(&of_executor, "/metrics");
     assert_eq!(series(&later), series(&text), "more names make no more series");
-    assert!(!later.contains(&namespace), "{later}");
+    assert!(!later.contains(namespace), "{later}");
     assert!(get(&of_executor, "/").contains("404"));
 }
 
 /// Metrics name the cluster if it is a context of the installation.
 #[tokio::test]
 async fn clusters_of_the_executors_own_are_distinguished() {
-    let world = Sandbox::shared().await.unwrap();
+    let east = scripted("east").await;
+    let west = scripted("west").await;
     let folder = Folder::new("metrics").unwrap();
-    let kubeconfig =
-        folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
+    let kubeconfig = folder.write("kubeconfig.yaml", &east.kubeconfig().to_string()).unwrap();
     let executor = Program::Executor
         .prepare()
         .arg("--metrics-listen")
@@ -197,9 +197,7 @@ async fn clusters_of_the_executors_own_are_distinguished() {
         Design::new().config_map(&name, "default", &[]).text(),
         &["east", "a-secret-name"],
     );
-    let access =
-        vec![client::kubeconfig("a-secret-name", world.west().kubeconfig_admin().to_string())];
-    client.run(request, access).await.unwrap();
+    client.run(request, access("a-secret-name", &west)).await.unwrap();
     let text = get(&address(&executor), "/metrics");
     let labels = |cluster: &'static str| {
         [cluster, "http_request_method=\"PATCH\"", "http_response_status_code=\"201\""]

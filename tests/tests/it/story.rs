@@ -7,17 +7,28 @@ use switchyard_proto::v1::{AdapterProtocol, Verdict};
 use switchyard_tests::{
     adapter,
     client::{self, TraceParent},
-    fault::Proxy,
-    sandbox::Trace,
+    sandbox::{Sandbox, Trace},
 };
 
-use crate::{adapter::ThroughAdapter, design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    adapter::ThroughAdapter,
+    design::Design,
+    trace::{Traced, access, scripted},
+    world::{LIMIT, eventually},
+};
 
 /// Returns the lines of the executor's log that belong to a trace, once it has the message `last`.
-async fn lines(pair: &Pair, trace_id: &str, last: &str) -> Vec<Value> {
-    let log = pair.log_with(last, trace_id).await;
-    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    lines.filter(|line| line["trace_id"] == trace_id).collect()
+/// Lines may be written after the response.
+async fn lines(traced: &Traced, trace_id: &str, last: &str) -> Vec<Value> {
+    let mut of_trace = Vec::new();
+    eventually(last, async || {
+        let log = traced.executor.log();
+        let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        of_trace = lines.filter(|line| line["trace_id"] == trace_id).collect();
+        !named(&of_trace, last).is_empty()
+    })
+    .await;
+    of_trace
 }
 
 fn named<'a>(lines: &'a [Value], message: &'a str) -> Vec<&'a Value> {
@@ -28,8 +39,9 @@ fn named<'a>(lines: &'a [Value], message: &'a str) -> Vec<&'a Value> {
 /// the rest.
 #[tokio::test]
 async fn log_and_trace_show_what_failed_where_and_why() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("story").await.unwrap();
+    let traced = Traced::shared().await;
+    let east = Sandbox::shared().await.unwrap().east();
+    let namespace = east.namespace_for("story").await.unwrap();
     let address = adapter::free_address().unwrap();
     let broken =
         format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': hunter2}}}}");
@@ -48,14 +60,15 @@ async fn log_and_trace_show_what_failed_where_and_why() {
         design = design.config_map(name, &namespace, &["broken"]);
     }
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = traced.client().await.traced(parent.clone());
     let mut request = client::deploy(design.text(), &["east"]);
     request.registry = Some(adapter::registry(address, AdapterProtocol::Auto));
-    let outcome = client.run(request, vec![]).await.unwrap();
+    let access = vec![client::kubeconfig("east", east.kubeconfig_admin().to_string())];
+    let outcome = client.run(request, access).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Partial);
 
     let run_id = outcome.summary.run_id.as_str();
-    let lines = lines(pair, parent.trace_id(), "run ended").await;
+    let lines = lines(traced, parent.trace_id(), "run ended").await;
     let started = named(&lines, "run started");
     assert_eq!(started.len(), 1, "{started:?}");
     let ended = named(&lines, "run ended");
@@ -104,7 +117,7 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     };
     let complete =
         |trace: &Trace| trace.named("run").count() == 1 && withheld(trace) == behind.len();
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = traced.collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let run = trace.named("run").next().unwrap();
     let broken = trace.named("step broken").next().unwrap();
     assert_eq!(broken.attribute("error.type"), Some("INVALID"));
@@ -137,16 +150,17 @@ async fn log_and_trace_show_what_failed_where_and_why() {
 /// A successful run has only two lines, both at level INFO.
 #[tokio::test]
 async fn run_that_went_well_is_two_lines() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("quiet-story").await.unwrap();
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
     let design = (0..20).fold(Design::new(), |design, number| {
-        design.config_map(&format!("c{number}"), &namespace, &[])
+        design.config_map(&format!("c{number}"), "shop", &[])
     });
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
-    let outcome = client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
+    let client = traced.client().await.traced(parent.clone());
+    let outcome =
+        client.run(client::deploy(design.text(), &["east"]), access("east", &proxy)).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let lines = lines(pair, parent.trace_id(), "run ended").await;
+    let lines = lines(traced, parent.trace_id(), "run ended").await;
     let reported: Vec<_> =
         lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
     let reported: Vec<_> = reported
@@ -159,16 +173,15 @@ async fn run_that_went_well_is_two_lines() {
 /// The reason for refusing a cluster is in the log as well as in the response.
 #[tokio::test]
 async fn log_says_why_a_cluster_is_refused() {
-    let pair = Pair::shared().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
     proxy.close();
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = traced.client().await.traced(parent.clone());
     let request =
         client::deploy(Design::new().config_map("never", "default", &[]).text(), &["gone"]);
-    let access = vec![client::kubeconfig("gone", proxy.kubeconfig().to_string())];
-    client.run(request, access).await.unwrap_err();
-    let lines = lines(pair, parent.trace_id(), "run refused").await;
+    client.run(request, access("gone", &proxy)).await.unwrap_err();
+    let lines = lines(traced, parent.trace_id(), "run refused").await;
     let refused = named(&lines, "run refused");
     assert_eq!(refused.len(), 1, "{lines:?}");
     assert_eq!(

@@ -1,10 +1,11 @@
 //! One run, one trace, read back from the collector.
 
 mod failures;
+mod programs;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use switchyard_proto::v1::{AdapterProtocol, RunOptions};
+use switchyard_proto::v1::{AdapterProtocol, ClusterAccess, RunOptions};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
@@ -13,10 +14,24 @@ use switchyard_tests::{
     sandbox::{Span, Trace},
 };
 
-use crate::{adapter::ThroughAdapter, design::Design, pair::Pair, world::RUNS_OUT_MS};
+pub(crate) use self::programs::Traced;
+use crate::{
+    adapter::ThroughAdapter, design::Design, pair::Pair, stage::scripted_cluster,
+    world::RUNS_OUT_MS,
+};
 
 /// API servers and etcd export their spans in batches, every five seconds.
 const LIMIT: Duration = Duration::from_secs(120);
+
+/// Starts a proxy on loopback for a new scripted cluster.
+pub(crate) async fn scripted(name: &str) -> Proxy {
+    Proxy::before_scripted(&scripted_cluster(name)).await.unwrap()
+}
+
+/// Returns access to a cluster of this name through a proxy.
+pub(crate) fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
+    vec![client::kubeconfig(name, proxy.kubeconfig().to_string())]
+}
 
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {
@@ -114,18 +129,20 @@ fn server_side<'a>(trace: &'a Trace, span: &Span) -> BTreeSet<&'a str> {
 /// A plan that is piped from Plan to Execute carries the trace with it.
 #[tokio::test]
 async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
-    let pair = Pair::shared().await;
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
     let design = Design::new().config_map("carried", "default", &[]);
-    let client = pair.client().await;
+    let client = traced.client().await;
     let plan = client.plan(client::deploy(design.text(), &["east"])).await.unwrap();
     let trace_id = plan.header.traceparent.split('-').nth(1).unwrap().to_owned();
-    let outcome = client.execute(plan, vec![]).await.unwrap().finish().await.unwrap();
+    let outcome =
+        client.execute(plan, access("east", &proxy)).await.unwrap().finish().await.unwrap();
     assert_eq!(outcome.summary.trace_id, trace_id);
     let complete = |trace: &Trace| {
         trace.named("switchyard.v1.PlannerService/Plan").count() == 1
             && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
     };
-    let trace = pair.world.collector().wait_for(&trace_id, LIMIT, complete).await.unwrap();
+    let trace = traced.collector.wait_for(&trace_id, LIMIT, complete).await.unwrap();
     let plan = trace.named("switchyard.v1.PlannerService/Plan").next().unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     assert!(trace.is_below(execute, plan), "{}", trace.tree());
@@ -136,13 +153,13 @@ async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
 /// the executor.
 #[tokio::test]
 async fn api_servers_are_told_to_sample_what_somebody_records() {
-    let pair = Pair::shared().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().start().await.unwrap();
     let nobody = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let caller = nobody.clone().traced(TraceParent::random());
-    let exporting = Client::connect(&planner.url(), &pair.executor.url()).await.unwrap();
+    let exporting = Client::connect(&planner.url(), &traced.executor.url()).await.unwrap();
     for (who, client, flags) in
         [("nobody", nobody, "-00"), ("caller", caller, "-01"), ("executor", exporting, "-01")]
     {
@@ -167,12 +184,13 @@ async fn api_servers_are_told_to_sample_what_somebody_records() {
 /// Two runs whose callers do not trace have separate traces.
 #[tokio::test]
 async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
-    let pair = Pair::shared().await;
-    let client = pair.client().await;
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
+    let client = traced.client().await;
     let run = |name: &'static str| {
         let request =
-            client::deploy(Design::new().config_map(name, "default", &[]).text(), &["west"]);
-        client.run(request, vec![])
+            client::deploy(Design::new().config_map(name, "default", &[]).text(), &["east"]);
+        client.run(request, access("east", &proxy))
     };
     let (one, two) = tokio::join!(run("apart-one"), run("apart-two"));
     assert_ne!(one.unwrap().summary.trace_id, two.unwrap().summary.trace_id);
@@ -201,14 +219,14 @@ async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
-    let pair = Pair::shared().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    let traced = Traced::shared().await;
+    let proxy = scripted("east").await;
     let write = Gate::shut();
     proxy.add(Rule::patch("/configmaps/traced-renewal", Fault::Hold(write.clone())));
     let design = Design::new().config_map("traced-renewal", "default", &[]);
     let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = traced.client().await.traced(parent.clone());
     let end_run_during_renewal = async {
         proxy.wait_for(1, |seen| seen.is_apply_of("/configmaps/traced-renewal")).await.unwrap();
         proxy.add(Rule::patch("/leases/", Fault::Ignore));
@@ -226,7 +244,7 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
             && span.attribute("http.response.status_code").is_none()
     };
     let complete = |trace: &Trace| trace.spans.iter().any(|span| has_no_response(&span));
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = traced.collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let renewal = trace.spans.iter().find(has_no_response).unwrap();
     assert!(renewal.attribute("k8s.audit.id").is_some(), "{renewal:?}");
 }

@@ -13,12 +13,13 @@ use switchyard_tests::{
     sandbox::Tool,
 };
 
-use super::{TWO, on_both};
+use super::{TWO, modes, on_scripted};
 use crate::{
     command::config_map,
-    deletion::{Api, left_overs, object, with},
+    deletion::{Api, left_overs, object, path, with},
     pair::Pair,
     relations::{CRD, documents},
+    stage::Stage,
     world::within,
 };
 
@@ -59,6 +60,19 @@ async fn run(request: PlanRequest) -> Outcome {
         within(Pair::shared().await.client().await.run(request, Vec::new())).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     outcome
+}
+
+/// Does the same on scripted clusters.
+async fn run_on(stage: &Stage, request: PlanRequest) -> Outcome {
+    let outcome = stage.run_design(request).await;
+    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+    outcome
+}
+
+/// Reports whether east and west have an object.
+fn holders(stage: &Stage, object: &Value) -> [bool; 2] {
+    let has = |cluster: &Proxy| cluster.scripted().get(&path(object)).is_some();
+    [has(&stage.east), has(&stage.west)]
 }
 
 async fn apis() -> [Api; 2] {
@@ -138,8 +152,9 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
     assert_eq!([apis[0].has(&east[3]).await, apis[1].has(&east[3]).await], [false, true]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
+    let stage = Stage::in_memory().await;
     let name = "own-needs";
     let settings = placed(name, "ConfigMap", "settings");
     let after_settings = format!("/namespaces/{name}/ConfigMap/settings");
@@ -149,38 +164,33 @@ async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
     });
     let kept = with(&placed(name, "ConfigMap", "kept"), "metadata annotations", annotations);
     let mut both = request(name, [&[settings.clone(), kept], std::slice::from_ref(&settings)]);
-    run(both.clone()).await;
+    run_on(&stage, both.clone()).await;
 
     both.set_operation(v1::Operation::Undeploy);
-    run(both).await;
+    run_on(&stage, both).await;
 
-    let [east, west] = apis().await;
-    assert_eq!([east.has(&settings).await, west.has(&settings).await], [true, false]);
+    assert_eq!(holders(&stage, &settings), [true, false]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_that_of_the_other() {
+    let stage = Stage::in_memory().await;
     let name = "own-prune";
     let [base, user, other] =
         ["base", "user", "other"].map(|object| placed(name, "ConfigMap", object));
     let after_base = format!("/namespaces/{name}/ConfigMap/base");
     let user =
         with(&user, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_base}));
-    run(request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]])).await;
-    let pair = Pair::shared().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
-    proxy.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
+    run_on(&stage, request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]]))
+        .await;
+    stage.east.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
     // On east, `base` is no step. It would fail with its dependent, and that alone would end the
     // prune.
     let mut undeploy = request(name, [std::slice::from_ref(&other), std::slice::from_ref(&base)]);
     undeploy.set_operation(v1::Operation::Undeploy);
 
     for dry_run in [true, false] {
-        let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
-        let outcome =
-            within(pair.client().await.run(PlanRequest { dry_run, ..undeploy.clone() }, access))
-                .await
-                .unwrap();
+        let outcome = stage.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
 
         assert!(
             outcome.results.iter().all(|result| result.outcome() == v1::Outcome::Succeeded),
@@ -191,11 +201,12 @@ async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_th
         let why = of_west.kept.as_ref().map(|kept| kept.message.as_str());
         assert_eq!(why, Some("another left-over could not be removed"), "dry run: {dry_run}");
     }
-    assert!(apis().await[1].has(&other).await);
+    assert_eq!(holders(&stage, &other), [false, true]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn crd_and_namespace_that_one_cluster_gets_count_there_in_a_dry_run() {
+    let stage = Stage::in_memory().await;
     let name = "own-crd";
     let crd = object(CRD, "", "owncrd");
     let namespace = object("Namespace", name, "");
@@ -204,42 +215,37 @@ async fn crd_and_namespace_that_one_cluster_gets_count_there_in_a_dry_run() {
     both.dry_run = true;
     both.options.as_mut().unwrap().create_namespaces = false;
 
-    let outcome = within(Pair::shared().await.client().await.run(both, Vec::new())).await.unwrap();
+    let outcome = stage.run_design(both).await;
 
     let of_widget = outcome.result("one").unwrap();
     let outcomes: Vec<_> = of_widget.targets.iter().map(v1::TargetResult::outcome).collect();
     assert_eq!(outcomes, [v1::Outcome::Succeeded, v1::Outcome::Failed], "{of_widget:#?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cluster_does_not_wait_for_an_object_that_only_another_has() {
+    let stage = Stage::in_memory().await;
     let name = "own-pace";
-    let pair = Pair::shared().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
     let gate = Gate::shut();
-    proxy.add(Rule::patch("/resourcequotas/", Fault::Hold(gate.clone())));
+    stage.east.add(Rule::patch("/resourcequotas/", Fault::Hold(gate.clone())));
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "quota"}});
     let web = placed(name, "Deployment", "web");
-    let client = pair.client().await;
-    let plan = client
-        .plan(request(name, [&[quota, web.clone()], std::slice::from_ref(&web)]))
-        .await
-        .unwrap();
+    let plan =
+        client::plan_in_process(request(name, [&[quota, web.clone()], std::slice::from_ref(&web)]))
+            .await
+            .unwrap();
     assert_eq!(plan.step("web").unwrap().runs_after.len(), 1);
 
-    let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
-    let execution = client.execute(plan, access).await.unwrap();
+    let execution = stage.client.execute(plan, stage.access()).await.unwrap();
 
-    let [east, west] = apis().await;
-    crate::world::eventually("the workload on west", async || west.has(&web).await).await;
-    assert!(!east.has(&web).await);
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(holders(&stage, &web), [false, true]);
     gate.open();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
 }
 
 #[tokio::test]
 async fn files_that_cannot_share_a_plan_are_refused() {
-    let client = Pair::shared().await.client().await;
     let plain = |name| object("ConfigMap", name, "");
     let after = |name, other: &str| {
         with(
@@ -259,7 +265,7 @@ async fn files_that_cannot_share_a_plan_are_refused() {
         (with_clusters(&["east", "west", "north"]), "cluster \"north\" gets no file"),
         (with_clusters(&["east"]), "cluster \"west\" is not in `clusters`"),
     ] {
-        let status = client.plan(request).await.unwrap_err();
+        let status = client::plan_in_process(request).await.unwrap_err();
         assert!(
             status.code() == tonic::Code::InvalidArgument && status.message().contains(wanted),
             "{status:?}"
@@ -286,7 +292,7 @@ async fn placed_component_leaves_the_plan_of_a_fleet_whole() {
         ..client::deploy(config_map("one", "plain") + &config_map("two", "plain"), &CLUSTERS)
     };
 
-    let mut plan = Pair::shared().await.client().await.plan(request).await.unwrap();
+    let mut plan = client::plan_in_process(request).await.unwrap();
 
     let clusters = plan
         .steps
@@ -299,8 +305,9 @@ async fn placed_component_leaves_the_plan_of_a_fleet_whole() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn revisions_with_different_default_namespaces_are_refused_before_any_write() {
+    let stage = Stage::in_memory().await;
     let map = [object("ConfigMap", "one", "")];
     let both = request("two-homes", [&map, &map]);
     let mut revisions = Vec::new();
@@ -308,7 +315,7 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
         let mut request = alone(&both, cluster);
         let namespace = format!("two-homes-{cluster}");
         request.options.as_mut().unwrap().default_namespace.clone_from(&namespace);
-        let design_id = run(request).await.started().unwrap().design.clone().unwrap().id;
+        let design_id = run_on(&stage, request).await.started().unwrap().design.clone().unwrap().id;
         revisions.push(v1::StoredRevision {
             design_id,
             namespace,
@@ -319,8 +326,9 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
     let stored =
         v1::StoredPlan { revisions, on_failure: OnFailure::Stop.into(), ..Default::default() };
 
-    let execution =
-        Pair::shared().await.client().await.open(vec![Part::Stored(stored)]).await.unwrap();
+    let access = stage.access().into_iter().map(Part::Cluster);
+    let parts = access.chain([Part::Stored(stored)]).collect();
+    let execution = stage.client.open(parts).await.unwrap();
     let status = execution.finish().await.unwrap_err();
 
     assert!(
@@ -331,7 +339,7 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
 
 #[tokio::test]
 async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all() {
-    let (user, modes) = on_both("one-failure").await;
+    let (user, clusters) = on_scripted().await;
     let fleet = |data: &str| {
         format!(
             "{TWO}overrides: [{{select: region=us, patches: [{{target: ConfigMap/db, merge: \
@@ -350,13 +358,15 @@ async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all()
     user.run(deploy).await.ends(0, &["4 created"]);
     user.write("fleet.yaml", &fleet("{'no such key!': us}"));
     user.write("app.yaml", &app("second"));
+    let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
+    clusters[1].add(Rule::patch("/configmaps/db", invalid));
 
     user.run(&format!("{deploy} --atomic")).await.ends(4, &["rolled back"]);
-    user.run(&modes.replace("configmap one", "configmap db")).await.ends(0, &["first;first;"]);
+    assert_eq!(modes(&clusters, "one-failure", "db"), ["first", "first"]);
 
     user.run(deploy).await.ends(4, &["withheld"]);
-    user.run(&modes.replace("configmap one", "configmap db")).await.ends(0, &["second;first;"]);
-    user.run(&modes).await.ends(0, &["first;first;"]);
+    assert_eq!(modes(&clusters, "one-failure", "db"), ["second", "first"]);
+    assert_eq!(modes(&clusters, "one-failure", "one"), ["first", "first"]);
 }
 
 #[tokio::test]

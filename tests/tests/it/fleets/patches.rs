@@ -9,17 +9,15 @@ use switchyard_planner::{
 use switchyard_proto::v1::{
     self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route,
 };
-use switchyard_tests::{
-    client,
-    sandbox::{Sandbox, Tool},
-};
+use switchyard_tests::{client, sandbox::Tool};
 
-use super::{TWO, WEB, on_both};
+use super::{TWO, WEB, modes, on_scripted};
 use crate::{
     command::{User, config_map},
     dice::Dice,
     readme::examples,
     relations::documents,
+    trace::scripted,
 };
 
 /// Number of objects that each get a random patch.
@@ -231,8 +229,8 @@ async fn images_are_replaced_as_by_kustomize() {
 
 #[tokio::test]
 async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overrides() {
-    let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "patched-chart").await;
-    user.install(Tool::Kubectl, "kubectl").await;
+    let east = scripted("east").await;
+    let user = User::in_namespace(&east.kubeconfig(), "shop");
     user.install(Tool::Helm, "helm").await;
     let labelled = WEB.replace("namespace: shop}", "labels: {tier: front}}");
     let debug = "{apiVersion: v1, kind: Service, metadata: {name: debug}}";
@@ -252,8 +250,9 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
         .await
         .ends(0, &["2 created"]);
 
-    let listed: Value =
-        serde_json::from_str(&user.run("kubectl get deployments -o json").await.out).unwrap();
+    let deployments = ["other", "web"].map(|name| {
+        east.scripted().get(&format!("/apis/apps/v1/namespaces/shop/deployments/{name}")).unwrap()
+    });
     let shown = |object: &Value| {
         let pod = &object["spec"]["template"]["spec"];
         json!([
@@ -268,7 +267,7 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
         ["other", 1, "shop", null, "mirror/web:2"],
         ["web", 3, "shop", {"pool": "front"}, "mirror/web:2"],
     ]);
-    assert_eq!(Value::from_iter(listed["items"].as_array().unwrap().iter().map(shown)), wanted);
+    assert_eq!(Value::from_iter(deployments.iter().map(shown)), wanted);
 }
 
 #[tokio::test]
@@ -332,8 +331,8 @@ async fn plan_knows_the_namespace_of_the_contexts_and_the_stages_of_patterns() {
 
 #[tokio::test]
 async fn password_of_a_patch_wins_in_either_form() {
-    let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "patched-secret").await;
-    user.install(Tool::Kubectl, "kubectl").await;
+    let east = scripted("east").await;
+    let user = User::in_namespace(&east.kubeconfig(), "shop");
     user.write(
         "secret.yaml",
         "{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {a: base, b: base}, \
@@ -348,15 +347,13 @@ async fn password_of_a_patch_wins_in_either_form() {
         .await
         .ends(0, &[]);
 
-    assert_eq!(
-        user.run("kubectl get secret db -o jsonpath='{.data}'").await.out,
-        r#"{"a":"c2l0ZQ=="}"#
-    );
+    let secret = east.scripted().get("/api/v1/namespaces/shop/secrets/db").unwrap();
+    assert_eq!((&secret["data"], secret.get("stringData")), (&json!({"a": "c2l0ZQ=="}), None));
 }
 
 #[tokio::test]
 async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_named() {
-    let (user, modes) = on_both("dropped").await;
+    let (user, clusters) = on_scripted().await;
     let dependent = "{apiVersion: v1, kind: ConfigMap, metadata: {name: two, annotations: \
                      {config.kubernetes.io/depends-on: /ConfigMap/one}}}";
     user.write("app.yaml", &format!("{}---\n{dependent}", config_map("one", "plain")));
@@ -378,7 +375,7 @@ async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_named() {
 
     run("deploy --fleet fleet.yaml --prune -y").await.ends(0, &["1 deleted"]);
 
-    assert_eq!(user.run(&modes).await.out, "plain;");
+    assert_eq!(modes(&clusters, "dropped", "one"), ["plain", "absent"]);
     run("diff --fleet fleet.yaml --only one").await.ends(0, &[]);
     assert!(!has_warning("diff --fleet fleet.yaml").await);
     assert!(has_warning("diff --context west").await);

@@ -1,7 +1,7 @@
 //! From the trace alone, a person finds the component, the cluster and the cause of a failure, and
 //! nothing else is red.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -12,26 +12,35 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Outcome, TraceParent},
     fault::{Canned, Fault, Loss, Proxy, Rule},
-    sandbox::{Span, Trace, closed_address},
+    sandbox::{Sandbox, Span, Trace, closed_address},
 };
 
-use super::LIMIT;
+use super::{LIMIT, Traced, access, scripted};
 use crate::{
-    adapter::ThroughAdapter, design::Design, pair::Pair, readme::read, world::RUNS_OUT_MS,
+    adapter::ThroughAdapter, design::Design, readme::read, relations::reconcile, world::RUNS_OUT_MS,
 };
 
-/// Both clusters, with a proxy before `east`, and a namespace of one test.
+/// Two clusters behind proxies, and a namespace of one test on `east`.
 struct Scene {
-    pair: &'static Pair,
     east: Proxy,
+    west: Proxy,
     namespace: String,
 }
 
 impl Scene {
-    async fn new(test: &str) -> Self {
-        let pair = Pair::shared().await;
-        let namespace = pair.world.east().namespace_for(test).await.unwrap();
-        Self { pair, east: Proxy::before(pair.world.east()).await.unwrap(), namespace }
+    async fn scripted() -> Self {
+        Self {
+            east: scripted("east").await,
+            west: scripted("west").await,
+            namespace: "shop".into(),
+        }
+    }
+
+    /// Returns a scene whose cluster `east` is a real one.
+    async fn real(test: &str) -> Self {
+        let east = Sandbox::shared().await.unwrap().east();
+        let namespace = east.namespace_for(test).await.unwrap();
+        Self { east: Proxy::before(east).await.unwrap(), west: scripted("west").await, namespace }
     }
 
     fn request(&self, design: &Design, clusters: &[&str], options: RunOptions) -> PlanRequest {
@@ -41,18 +50,18 @@ impl Scene {
 
     async fn run(&self, request: PlanRequest) -> (Outcome, Trace) {
         let parent = TraceParent::random();
-        let access = vec![client::kubeconfig("east", self.east.kubeconfig().to_string())];
-        let outcome =
-            self.pair.client().await.traced(parent.clone()).run(request, access).await.unwrap();
+        let mut clusters = [access("east", &self.east), access("west", &self.west)].concat();
+        clusters.retain(|cluster| request.clusters.contains(&cluster.name));
+
+        let traced = Traced::shared().await;
+        let client = traced.client().await.traced(parent.clone());
+        let outcome = client.run(request, clusters).await.unwrap();
         let complete = |trace: &Trace| {
             ["run", "switchyard.v1.ExecutorService/Execute"]
                 .iter()
                 .all(|name| trace.named(name).count() == 1)
         };
-        (
-            outcome,
-            self.pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap(),
-        )
+        (outcome, traced.collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap())
     }
 }
 
@@ -118,7 +127,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
     let faults = faults();
     assert!(faults.len() >= 18, "{:?}", faults.keys());
     let case = async |(wanted, fault): (String, Fault)| {
-        let scene = Scene::new(&format!("red-{}", wanted.to_lowercase().replace('_', "-"))).await;
+        let scene = Scene::scripted().await;
         let ns = &scene.namespace;
         scene.east.add(Rule::patch("/configmaps/broken", fault));
         let design =
@@ -146,10 +155,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         );
         failure.reason.clone()
     };
-    let mut reasons = Vec::new();
-    for some in Vec::from_iter(faults).chunks(6) {
-        reasons.extend(join_all(some.iter().cloned().map(&case)).await);
-    }
+    let mut reasons = join_all(faults.into_iter().map(case)).await;
     reasons.sort();
     reasons.dedup();
     assert!(reasons.len() >= 16, "{reasons:?}");
@@ -157,7 +163,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
 
 #[tokio::test]
 async fn run_that_succeeds_has_no_red_span_whatever_it_has_retried_or_not_found() {
-    let scene = Scene::new("green").await;
+    let scene = Scene::real("green").await;
     scene.east.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let versions = Design::new();
     let absent = format!("{}-new", scene.namespace);
@@ -191,24 +197,22 @@ async fn run_that_succeeds_has_no_red_span_whatever_it_has_retried_or_not_found(
 
 #[tokio::test]
 async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
-    let scene = Scene::new("red-not-ready").await;
-    let workload = format!(
-        "{{metadata: {{namespace: {}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, template: \
-         {{metadata: {{labels: {{a: b}}}}, spec: {{nodeSelector: {{has: nothing}}, containers: \
-         [{{name: app, image: app}}]}}}}}}}}",
-        scene.namespace
-    );
+    let scene = Scene::scripted().await;
+    scene.east.scripted().control(reconcile);
+    // A Job that has failed gets no time to recover.
+    let workload = "{metadata: {namespace: shop}, spec: {activeDeadlineSeconds: 1, template: \
+                    {spec: {restartPolicy: Never, containers: [{name: app, image: never}]}}}}";
     let design = Design::new().config_map("config", &scene.namespace, &[]).component(
         "web",
-        ("apps/v1", "Deployment"),
+        ("batch/v1", "Job"),
         &[],
-        &workload,
+        workload,
     );
     let options = RunOptions {
         wait_until_ready: true,
         require_ready: true,
         on_failure: OnFailure::RollBack.into(),
-        ..running_out()
+        ..RunOptions::default()
     };
 
     let (outcome, trace) = scene.run(scene.request(&design, &["east"], options.clone())).await;
@@ -232,7 +236,7 @@ async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
 
 #[tokio::test]
 async fn left_over_that_cannot_be_deleted_is_red() {
-    let scene = Scene::new("red-prune").await;
+    let scene = Scene::scripted().await;
     let versions = Design::new();
     let second = versions.next_version().config_map("stays", &scene.namespace, &[]);
     let first = versions.next_version().config_map("stays", &scene.namespace, &[]).config_map(
@@ -259,11 +263,9 @@ async fn left_over_that_cannot_be_deleted_is_red() {
 
 #[tokio::test]
 async fn adapter_that_fails_is_named_by_its_address() {
-    let scene = Scene::new("red-adapter").await;
     let slow = Adapter::prepare().knob("-hang").start().await.unwrap();
-    for (address, reason) in
-        [(slow.address(), "ADAPTER_TIMEOUT"), (closed_address(), "ADAPTER_UNREACHABLE")]
-    {
+    let case = async |address: SocketAddr, reason: &str| {
+        let scene = Scene::scripted().await;
         let configuration = json!({"metadata": {"namespace": scene.namespace}}).to_string();
         let design = Design::new().mesh("late", ("v1", "ConfigMap"), &[], &configuration);
         let registry = Some(adapter::registry(address, AdapterProtocol::Provision));
@@ -275,5 +277,10 @@ async fn adapter_that_fails_is_named_by_its_address() {
         assert_tells(&trace, "step late", reason, "adapter");
         let step = trace.named("step late").next().unwrap();
         assert_eq!(step.attribute("server.port"), Some(&*address.port().to_string()));
-    }
+    };
+
+    tokio::join!(
+        case(slow.address(), "ADAPTER_TIMEOUT"),
+        case(closed_address(), "ADAPTER_UNREACHABLE")
+    );
 }
