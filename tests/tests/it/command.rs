@@ -3,6 +3,7 @@
 mod applications;
 mod approval;
 mod ci;
+mod clusters;
 mod deployments;
 mod diffs;
 mod files;
@@ -17,9 +18,9 @@ mod words;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
-use serde_json::Value;
-use switchyard_tests::sandbox::{Cluster, Sandbox};
+use switchyard_tests::sandbox::Cluster;
 
+pub(crate) use self::clusters::TestCluster;
 pub(crate) use crate::user::{Going, Ran, User};
 use crate::world::World;
 
@@ -48,33 +49,12 @@ async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(cluster.client().await.unwrap(), namespace)
 }
 
-/// Returns kind and namespace of the Leases and revisions of a deployment, such as
-/// `Lease kube-system`, sorted.
 async fn records(cluster: &Cluster, name: &str) -> Vec<String> {
-    let api = crate::deletion::Api::of(cluster).await;
-    let mut found = Vec::new();
-    let start =
-        crate::deletion::lease(&switchyard_proto::derived::id(name, ""))["metadata"]["name"]
-            .clone();
-    for (kind, path) in
-        [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")]
-    {
-        let path = format!("{path}?labelSelector=app.kubernetes.io/managed-by=switchyard");
-        for item in api.send("GET", &path, &Value::Null).await.unwrap()["items"].as_array().unwrap()
-        {
-            let [name, namespace] =
-                ["name", "namespace"].map(|key| item["metadata"][key].as_str().unwrap());
-            found.extend(
-                name.starts_with(start.as_str().unwrap()).then(|| format!("{kind} {namespace}")),
-            );
-        }
-    }
-    found.sort();
-    found
+    TestCluster::real(cluster).await.records(name).await
 }
 
 async fn mode(cluster: &Cluster, namespace: &str) -> String {
-    config_maps(cluster, namespace).await.get("one").await.unwrap().data.unwrap()["mode"].clone()
+    TestCluster::real(cluster).await.mode(namespace).await
 }
 
 #[tokio::test]
@@ -143,11 +123,10 @@ async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
 
 #[tokio::test]
 async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_copy() {
-    let control_plane = Sandbox::shared().await.unwrap().control_plane();
-    let names: Vec<_> = control_plane.clusters().iter().map(Cluster::name).take(2).collect();
-    let user = User::new(&control_plane.kubeconfig().to_string());
+    let (kubeconfig, _clusters) = TestCluster::east_and_west().await;
+    let user = User::new(&kubeconfig.to_string());
     user.write("a.yaml", &config_map("one", "a"));
-    let both = format!("--name copies --context {}", names.join(","));
+    let both = "--name copies --context east,west";
     let prod = format!("{both} -n command-prod");
     let staging = format!("{both} -n command-staging --instance staging");
     for copy in [&prod, &staging] {
@@ -158,7 +137,7 @@ async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_
 
     user.write("b.yaml", &config_map("one", "b"));
     let diff = user.run(&format!("switchyard diff -f b.yaml {prod}")).await;
-    diff.ends(1, &[&format!("ConfigMap command-prod/one {}", names.join(", ")), "2 to change"]);
+    diff.ends(1, &["ConfigMap command-prod/one east, west", "2 to change"]);
     assert_eq!(diff.out.matches("data.mode").count(), 1, "{}", diff.out);
 
     user.run(&format!("switchyard undeploy {staging} -y")).await.ends(0, &["2 deleted"]);
@@ -167,11 +146,10 @@ async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_
 
 #[tokio::test]
 async fn failure_names_its_cause_and_what_it_withheld() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-failure").await;
-    let depends = format!(
-        "  annotations: {{config.kubernetes.io/depends-on: /namespaces/{ns}/Service/web}}\ndata:"
-    );
+    let (user, cluster) = User::with_scripted_cluster().await;
+    cluster.refuse_service("web");
+    let depends =
+        "  annotations: {config.kubernetes.io/depends-on: /namespaces/shop/Service/web}\ndata:";
     let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\n\
                    spec: {ports: [{port: 80000}]}\n";
     user.write(
@@ -181,9 +159,9 @@ async fn failure_names_its_cause_and_what_it_withheld() {
 
     let ran = user.run("switchyard deploy -f a.yaml --name failure -y").await;
 
-    let withheld = format!("withheld because of Service {ns}/web: ConfigMap {ns}/after");
-    ran.ends(4, &["spec.ports[0].port", "[INVALID]", &withheld, "1 failed, 1 withheld"]);
-    user.run(&format!("switchyard deploy -f a.yaml --name failure --context nowhere -n {ns} -y"))
+    let withheld = "withheld because of Service shop/web: ConfigMap shop/after";
+    ran.ends(4, &["spec.ports[0].port", "[INVALID]", withheld, "1 failed, 1 withheld"]);
+    user.run("switchyard deploy -f a.yaml --name failure --context nowhere -n shop -y")
         .await
         .ends(3, &[])
         .notes(&["nowhere"]);
@@ -191,11 +169,11 @@ async fn failure_names_its_cause_and_what_it_withheld() {
 
 #[tokio::test]
 async fn interrupt_cancels_and_shows_the_summary_and_no_socket_listens() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "command-interrupt").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", NEVER_READY);
     let mut going =
         user.start("switchyard deploy -f a.yaml --name interrupt --wait --timeout 1h -y").await;
-    going.until(&format!("Deployment {ns}/web on ")).await;
+    going.until("Deployment shop/web on ").await;
 
     let process = format!("/proc/{}", going.pid());
     let open = std::fs::read_dir(format!("{process}/fd"))

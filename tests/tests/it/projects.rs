@@ -8,15 +8,15 @@ mod lives;
 mod schemas;
 mod stages;
 
-use switchyard_tests::sandbox::{Cluster, Sandbox, Tool};
+use futures::future::join_all;
+use switchyard_tests::sandbox::{Cluster, Kubeconfig, Sandbox, Tool};
 
 use crate::{
-    command::{Going, Ran, User},
-    deletion::{Api, object, with},
+    command::{Going, Ran, TestCluster, User},
     world::World,
 };
 
-/// An object that every API server refuses.
+/// An object that every API server refuses, and so do the scripted clusters of a [`Team`].
 const INVALID: &str =
     "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n";
 
@@ -27,7 +27,7 @@ struct Team {
     id: String,
     /// The keys of its environment.
     environment: String,
-    apis: Vec<Api>,
+    clusters: Vec<TestCluster>,
 }
 
 impl Team {
@@ -46,15 +46,49 @@ impl Team {
             .await
     }
 
+    /// Has scripted clusters with these names, each with the label `region`. They have the
+    /// namespace, since only a real cluster lets two deployments create it at once.
+    async fn scripted(test: &str, names: &[&str]) -> Self {
+        let team = Self::scripted_without_namespace(test, names).await;
+        team.add_namespace();
+        team
+    }
+
+    async fn scripted_without_namespace(test: &str, names: &[&str]) -> Self {
+        let mut kubeconfig = Kubeconfig::new();
+        let mut clusters = Vec::new();
+        for name in names {
+            let cluster = TestCluster::scripted(name).await;
+            cluster.refuse_service("web");
+            kubeconfig = kubeconfig.merge(cluster.proxy().kubeconfig());
+            clusters.push(cluster);
+        }
+
+        let user = User::in_namespace(&kubeconfig, test);
+        Self::assemble(user, test.to_owned(), names, clusters).await
+    }
+
     async fn with(user: User, id: String, clusters: &[&Cluster]) -> Self {
+        let names: Vec<_> = clusters.iter().map(|cluster| cluster.name()).collect();
+        let clusters = join_all(clusters.iter().map(|cluster| TestCluster::real(cluster))).await;
+        Self::assemble(user, id, &names, clusters).await
+    }
+
+    async fn assemble(user: User, id: String, names: &[&str], clusters: Vec<TestCluster>) -> Self {
         user.install(Tool::Helm, "helm").await;
         user.install(Tool::Kubectl, "kubectl").await;
-        let entries = clusters
-            .iter()
-            .map(|cluster| format!("{{name: {0}, labels: {{region: {0}}}}}", cluster.name()));
+
+        let entries =
+            names.iter().map(|name| format!("{{name: {name}, labels: {{region: {name}}}}}"));
         let environment = format!("clusters: [{}]", entries.collect::<Vec<_>>().join(", "));
-        let apis = futures::future::join_all(clusters.iter().map(|cluster| Api::of(cluster))).await;
-        Self { user, id, environment, apis }
+        Self { user, id, environment, clusters }
+    }
+
+    /// Creates the namespace on its scripted clusters.
+    fn add_namespace(&self) {
+        for cluster in &self.clusters {
+            cluster.proxy().scripted().add_namespace(&self.id);
+        }
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -94,9 +128,7 @@ impl Team {
     }
 
     async fn config_map(&self, cluster: usize, name: &str) -> Option<serde_json::Value> {
-        self.apis[cluster]
-            .get(&with(&object("ConfigMap", name, &self.id), "metadata namespace", &*self.id))
-            .await
+        self.clusters[cluster].config_map(&self.id, name).await
     }
 
     /// Returns the key `mode` of some ConfigMaps on a cluster, with `-` for one that does not

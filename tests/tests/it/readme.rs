@@ -10,11 +10,15 @@ use switchyard_planner::{
     route::Route,
 };
 use switchyard_tests::{
-    programs::Program,
-    sandbox::{ControlPlane, Folder, Tool, Toolbox},
+    programs::{Program, Running},
+    sandbox::{Folder, Tool, Toolbox},
 };
 
-use crate::{command::User, pair::Pair, world::World};
+use crate::{
+    command::{TestCluster, User},
+    pair::Pair,
+    world::World,
+};
 
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the repository")
@@ -22,6 +26,24 @@ pub(crate) fn root() -> &'static Path {
 
 pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// An executor whose contexts are the scripted clusters `east` and `west`.
+pub(crate) struct ExecutorWithContexts {
+    pub(crate) program: Running,
+    pub(crate) clusters: [TestCluster; 2],
+    _folder: Folder,
+}
+
+impl ExecutorWithContexts {
+    pub(crate) async fn start() -> Self {
+        let (kubeconfig, clusters) = TestCluster::east_and_west().await;
+        let folder = Folder::new("contexts").unwrap();
+        let file = folder.write("kubeconfig.yaml", &kubeconfig.to_string()).unwrap();
+
+        let program = Program::Executor.prepare().arg("--kubeconfig").arg(file);
+        Self { program: program.start().await.unwrap(), clusters, _folder: folder }
+    }
 }
 
 #[tokio::test]
@@ -63,7 +85,7 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
 
 #[tokio::test]
 async fn grpcurl_pipe_of_the_readme_works_as_printed() {
-    let pair = Pair::shared().await;
+    let executor = ExecutorWithContexts::start().await;
     let readme = read("README.md");
     // Started as in the README.
     let registry = "tests/examples/registry.yaml";
@@ -83,7 +105,7 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
     );
     let pipe = pipe
         .replace("localhost:7001", &planner.address().to_string())
-        .replace("localhost:7002", &pair.executor.address().to_string());
+        .replace("localhost:7002", &executor.program.address().to_string());
     let tools = Toolbox::get(&[Tool::Grpcurl]).await.unwrap();
     let folder = tools.path(Tool::Grpcurl).unwrap().parent().unwrap().display().to_string();
     let path = std::env::var("PATH").unwrap_or_default();
@@ -100,19 +122,18 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
     );
 }
 
-/// The life of a design after its first deployment, with clusters of its own.
+/// The life of a design after its first deployment. No other test on the shared clusters
+/// may use the namespace `shop`.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn second_day_of_the_manual_works_as_printed() {
-    let control_plane =
-        ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
+    let pair = Pair::shared().await;
+    let control_plane = pair.world.control_plane();
     let folder = Folder::new("second-day").unwrap();
     let kubeconfig =
         folder.write("kubeconfig.yaml", &control_plane.kubeconfig().to_string()).unwrap();
     let registry = root().join("tests/examples/registry.yaml");
     let planner = Program::Planner.prepare().arg("--registry").arg(registry).start().await.unwrap();
-    let executor =
-        Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig).start().await.unwrap();
     let tools = [Tool::Grpcurl, Tool::Kubectl, Tool::Jq];
     let found = Toolbox::get(&tools).await.unwrap();
     let folders =
@@ -121,7 +142,7 @@ async fn second_day_of_the_manual_works_as_printed() {
     let run = async |script: &str| {
         let script = script
             .replace("localhost:7001", &planner.address().to_string())
-            .replace("localhost:7002", &executor.address().to_string())
+            .replace("localhost:7002", &pair.executor.address().to_string())
             .replace("/tmp/", &format!("{}/", folder.path().display()));
         let mut shell = Command::new("/bin/sh");
         shell

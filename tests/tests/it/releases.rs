@@ -16,13 +16,16 @@ use prost::Message;
 use serde_json::json;
 use switchyard_proto::v1::{self, Verdict};
 use switchyard_service::status::{Reason, reason_of};
-use switchyard_tests::{client::PlanParts, programs::Program, sandbox::Folder};
+use switchyard_tests::{
+    client::{self, PlanParts, plan_in_process},
+    programs::Program,
+    sandbox::Folder,
+};
 
 use crate::{
-    deletion::{Api, Request, design, object, with},
-    pair::Pair,
-    readme::read,
-    world::World,
+    deletion::{Request, design, object, path, with},
+    readme::{ExecutorWithContexts, read},
+    stage::Stage,
 };
 
 const RELEASES: [&str; 5] = ["9fe7bad", "1489aae", "b525fc5", "a56267d", "406ff50"];
@@ -107,14 +110,15 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 
 #[tokio::test]
 async fn examples_of_the_readmes_deploy() {
-    let pair = Pair::shared().await;
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = ExecutorWithContexts::start().await;
     let folder = Folder::new("examples").unwrap();
     let roles = [(); 9]
         .map(|()| uuid::Uuid::new_v4().to_string())
         .map(|id| (object("ClusterRole", &id, ""), id));
     let [a, b, c, d, e, f, g, h, i] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
-        [pair.planner.url(), pair.executor.url(), file.display().to_string()]
+        [planner.url(), executor.program.url(), file.display().to_string()]
     });
     first::main(a).await.unwrap();
     second::main(b).await.unwrap();
@@ -125,17 +129,19 @@ async fn examples_of_the_readmes_deploy() {
     fourth_with_todays_crate::main(g).await.unwrap();
     fifth::main(h).await.unwrap();
     fifth_with_todays_crate::main(i).await.unwrap();
+
+    let [_, west] = &executor.clusters;
     for (role, _) in &roles {
-        assert!(Api::of(pair.world.west()).await.has(role).await);
+        assert!(west.read(&path(role)).await.is_some());
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered() {
     use self::{first::switchyard_proto::v1 as one, second::switchyard_proto::v1 as two};
-    let world = World::shared().await;
-    let client = world.client().await;
-    let run = async |plan| client.execute(plan, world.access()).await?.finish().await;
+    let stage = Stage::in_memory().await;
+    let access = vec![client::kubeconfig("main", stage.east.kubeconfig().to_string())];
+    let run = async |plan| stage.client.execute(plan, access.clone()).await?.finish().await;
     // A warning with a position, a cluster-scoped object with a namespace, and an id from the
     // response around the design.
     let map = with(&object("ConfigMap", "survives", ""), "metadata generateName", "x-");
@@ -148,7 +154,7 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
         switchyard_tests::adapter::registry_at("127.0.0.1", 1.0, v1::AdapterProtocol::Auto);
     by_adapter.0.registry.insert(registry).models[0].name = "kubernetes".into();
     for request in [&direct, &by_adapter] {
-        let plan = client.plan(request.dry()).await.unwrap();
+        let plan = plan_in_process(request.dry()).await.unwrap();
         assert!(
             request.0.registry.is_some()
                 || plan.header.warnings.iter().any(|warning| !warning.at.is_empty())
@@ -166,7 +172,7 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     }
 
     let dropped = async |request| {
-        passed_on::<one::PlanHeader, one::PlanStep>(&client.plan(request).await.unwrap())
+        passed_on::<one::PlanHeader, one::PlanStep>(&plan_in_process(request).await.unwrap())
     };
     let hook = with(
         &object("ConfigMap", "survives", ""),
@@ -175,7 +181,10 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     );
     let design = Some(v1::Design { source: Some(v1::design::Source::Document(hook.to_string())) });
     let of_hook = v1::PlanRequest { design, name: "survives".into(), ..direct.dry() };
-    assert_eq!(client.plan(of_hook.clone()).await.unwrap().steps[0].hook_events, ["pre-install"]);
+    assert_eq!(
+        plan_in_process(of_hook.clone()).await.unwrap().steps[0].hook_events,
+        ["pre-install"]
+    );
     assert_eq!(run(dropped(of_hook).await).await.unwrap().verdict(), Verdict::Succeeded);
     let mut altered = dropped(direct.dry()).await;
     altered.steps[0].wave += 1;
@@ -187,25 +196,29 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
 
 /// An executor of that release drops the same fields when it decodes a plan, and computes the same
 /// digest.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn plan_for_clusters_that_differ_is_refused_once_it_is_read_with_the_protos_of_a56267d() {
     use self::fourth::switchyard_proto::v1 as four;
-    let client = Pair::shared().await.client().await;
+    let stage = Stage::in_memory().await;
     let map = |name| object("ConfigMap", name, "").to_string();
     let other_content =
         with(&object("ConfigMap", "a", ""), "data", json!({"site": "west"})).to_string();
     for (of_west, reason) in
         [(other_content, Reason::PlanInvalid), (map("b"), Reason::PlanDigestMismatch)]
     {
-        let design =
-            Some(switchyard_tests::client::by_cluster([("east", map("a")), ("west", of_west)]));
+        let design = Some(client::by_cluster([("east", map("a")), ("west", of_west)]));
         let clusters = vec!["east".into(), "west".into()];
-        let plan = client
-            .plan(v1::PlanRequest { design, clusters, name: "differ".into(), ..Default::default() })
-            .await
-            .unwrap();
+        let plan = plan_in_process(v1::PlanRequest {
+            design,
+            clusters,
+            name: "differ".into(),
+            ..Default::default()
+        })
+        .await
+        .unwrap();
 
-        let execution = client
+        let execution = stage
+            .client
             .execute(passed_on::<four::PlanHeader, four::PlanStep>(&plan), Vec::new())
             .await
             .unwrap();

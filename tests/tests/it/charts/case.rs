@@ -1,11 +1,11 @@
-//! A user with helm on the shared cluster.
+//! A user with helm on the shared cluster, or on a scripted one.
 
 use serde_json::Value;
 use switchyard_tests::{fault::Proxy, sandbox::Tool};
 
 use crate::{
-    command::{Ran, User},
-    deletion::{Api, object, with},
+    command::{Ran, TestCluster, User},
+    deletion::{object, path, with},
     world::World,
 };
 
@@ -23,7 +23,7 @@ spec:
 /// A user with helm, whose deployment and namespace have the name `id`.
 pub(super) struct Case {
     pub(super) user: User,
-    pub(super) api: Api,
+    pub(super) cluster: TestCluster,
     pub(super) id: String,
 }
 
@@ -31,9 +31,22 @@ impl Case {
     pub(super) async fn new(test: &str, helm: Tool) -> Self {
         let cluster = World::shared().await.cluster();
         let (user, id) = User::of(cluster, test).await;
+        Self::assemble(user, TestCluster::real(cluster).await, id, helm).await
+    }
+
+    /// Has the scripted cluster `east`.
+    pub(super) async fn scripted(test: &str, helm: Tool) -> Self {
+        let cluster = TestCluster::scripted("east").await;
+        cluster.proxy().scripted().add_namespace(test);
+
+        let user = User::in_namespace(&cluster.proxy().kubeconfig(), test);
+        Self::assemble(user, cluster, test.to_owned(), helm).await
+    }
+
+    async fn assemble(user: User, cluster: TestCluster, id: String, helm: Tool) -> Self {
         user.install(helm, "helm").await;
         user.install(Tool::Kubectl, "kubectl").await;
-        Self { user, api: Api::of(cluster).await, id }
+        Self { user, cluster, id }
     }
 
     pub(super) async fn run(&self, arguments: &str) -> Ran {
@@ -46,7 +59,8 @@ impl Case {
     }
 
     pub(super) async fn get(&self, kind: &str, name: &str) -> Option<Value> {
-        self.api.get(&with(&object(kind, name, &self.id), "metadata namespace", &*self.id)).await
+        let object = with(&object(kind, name, &self.id), "metadata namespace", &*self.id);
+        self.cluster.read(&path(&object)).await
     }
 
     /// Returns the key `mode` of a ConfigMap; `None` if there is no such ConfigMap.
@@ -54,9 +68,14 @@ impl Case {
         Some(self.get("ConfigMap", name).await?["data"]["mode"].as_str().unwrap().to_owned())
     }
 
-    /// Sends the user's requests through a proxy.
+    /// Sends the user's requests through a new proxy.
     pub(super) async fn proxy(&self) -> Proxy {
-        let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
+        let started = match &self.cluster {
+            TestCluster::Real(_) => Proxy::before(World::shared().await.cluster()).await,
+            TestCluster::Scripted(proxy) => Proxy::before_scripted(proxy.scripted()).await,
+        };
+        let proxy = started.unwrap();
+
         let namespace = format!("  context:\n    namespace: {}\n", self.id);
         self.user.write(
             ".kube/config",

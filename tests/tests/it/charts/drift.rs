@@ -133,7 +133,7 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn version_that_is_deployed_during_the_comparison_is_no_drift() {
-    let case = Case::new("drift-race", Tool::Helm).await;
+    let case = Case::scripted("drift-race", Tool::Helm).await;
     case.user.write("one.yaml", &config_map("settings", "one"));
     case.user.write("two.yaml", &config_map("settings", "two"));
     case.given("switchyard deploy $ID -f one.yaml -y; cp .kube/config direct").await;

@@ -4,14 +4,14 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, Registry, widget_crd},
     fault::{Canned, Fault, Gate, Rule, Seen},
-    sandbox::{ControlPlane, Tool},
+    sandbox::{Sandbox, Tool, certs::Authority},
 };
 
 use super::case::{Case, WEB};
 use crate::{
     command::{User, config_map},
     deletion::{Api, object, path, with},
-    world::{World, eventually, heavy},
+    world::{World, eventually},
 };
 
 const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
@@ -49,8 +49,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
     installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", case.id)]);
     let password = case.get("Secret", "password").await.unwrap();
     let seen = case.get("ConfigMap", "seen").await.unwrap();
-    let version =
-        case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    let version = case.cluster.read("/version").await.unwrap()["gitVersion"].take();
     assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()));
     assert_eq!(seen["data"]["release"], format!("{} true false", case.id));
 
@@ -84,7 +83,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
         .await
         .ends(0, &[]);
     case.run("undeploy -y").await.ends(0, &["3 deleted, 2 kept"]);
-    assert!(case.api.has(&crd).await);
+    assert!(case.cluster.api().has(&crd).await);
     case.user.chart(&[("templates/seen.yaml", SEEN)]);
     case.run("deploy -y --chart chart").await.ends(0, &["3 created"]);
     assert_eq!(
@@ -92,7 +91,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
         format!("{} true false", case.id)
     );
     assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
-    case.api.delete(&crd).await;
+    case.cluster.api().delete(&crd).await;
 }
 
 #[tokio::test]
@@ -110,11 +109,10 @@ async fn chart_sees_its_cluster_with_helm_3() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
-    let case = Case::new("chart-other-helm", Tool::Helm).await;
+    let case = Case::scripted("chart-other-helm", Tool::Helm).await;
     case.user.install(Tool::Helm3, "helm3").await;
     case.user.chart(&[("templates/seen.yaml", SEEN)]);
-    let version =
-        case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    let version = case.cluster.read("/version").await.unwrap()["gitVersion"].take();
     for helm in ["helm3", "helm3", "helm", "helm3"] {
         case.run(&format!("deploy -y --chart chart --helm $(command -v {helm})"))
             .await
@@ -130,7 +128,7 @@ async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
 
 #[tokio::test]
 async fn chart_that_cannot_be_rendered_without_its_cluster_is_previewed_with_its_crds() {
-    let case = Case::new("chart-needs-cluster", Tool::Helm).await;
+    let case = Case::scripted("chart-needs-cluster", Tool::Helm).await;
     let needs =
         r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
     let crd = widget_crd(&format!("{}.example", case.id)).to_string();
@@ -160,7 +158,7 @@ async fn upgrade_is_told_from_an_install_without_the_lease() {
 
 #[tokio::test]
 async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
-    let case = Case::new("chart-values", Tool::Helm).await;
+    let case = Case::scripted("chart-values", Tool::Helm).await;
     case.user.chart(&[
         ("templates/seen.yaml", SEEN),
         ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]"),
@@ -190,9 +188,9 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_downloaded_once() {
-    let case = Case::new("chart-url", Tool::Helm).await;
-    let cluster = World::shared().await.cluster();
-    let host = Host::start(cluster.authority()).await.unwrap();
+    let case = Case::scripted("chart-url", Tool::Helm).await;
+    let authority = Authority::new("charts").unwrap();
+    let host = Host::start(&authority).await.unwrap();
     let url = host
         .serve(
             &Chart::new("remote")
@@ -201,7 +199,7 @@ async fn chart_is_downloaded_once() {
         )
         .await
         .unwrap();
-    case.user.write("authority.pem", cluster.authority().certificate());
+    case.user.write("authority.pem", authority.certificate());
     let line =
         format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", case.id);
     case.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
@@ -215,13 +213,13 @@ async fn chart_is_downloaded_once() {
 
 #[tokio::test]
 async fn chart_comes_from_a_registry_with_the_login_of_helm() {
-    let case = Case::new("chart-oci", Tool::Helm).await;
-    let cluster = World::shared().await.cluster();
-    let registry = Registry::start(cluster.authority(), Some(("me", "canary"))).await.unwrap();
+    let case = Case::scripted("chart-oci", Tool::Helm).await;
+    let authority = Authority::new("charts").unwrap();
+    let registry = Registry::start(&authority, Some(("me", "canary"))).await.unwrap();
     let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
     let url = registry.push(&chart("1.0.0")).await.unwrap();
     registry.push(&chart("2.0.0")).await.unwrap();
-    case.user.write("authority.pem", cluster.authority().certificate());
+    case.user.write("authority.pem", authority.certificate());
     let run = async |line: &str| {
         case.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await
     };
@@ -241,7 +239,7 @@ async fn chart_comes_from_a_registry_with_the_login_of_helm() {
 
 #[tokio::test]
 async fn wrong_input_says_what_to_type() {
-    let case = Case::new("chart-usage", Tool::Helm).await;
+    let case = Case::scripted("chart-usage", Tool::Helm).await;
     case.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
     case.user.write("kustomization.yaml", "resources: []");
     case.user.write("old", "#!/bin/sh\n[ $1 = version ] && echo v3.9.0\n");
@@ -282,7 +280,7 @@ async fn wrong_input_says_what_to_type() {
 
 #[tokio::test]
 async fn kustomize_folder_is_built() {
-    let case = Case::new("kustomize", Tool::Helm).await;
+    let case = Case::scripted("kustomize", Tool::Helm).await;
     std::fs::create_dir(case.user.folder.path().join("overlay")).unwrap();
     case.user.write("overlay/a.yaml", &config_map("a", "1"));
     case.user.write("overlay/kustomization.yaml", "resources: [a.yaml]\nnamePrefix: prod-\n");
@@ -297,7 +295,7 @@ async fn kustomize_folder_is_built() {
 
 #[tokio::test]
 async fn kustomization_prunes_its_generated_objects_and_refuses_a_namespace_that_it_overrides() {
-    let case = Case::new("kustomize-generated", Tool::Helm).await;
+    let case = Case::scripted("kustomize-generated", Tool::Helm).await;
     for (value, result) in [(1, "1 created"), (2, "1 deleted")] {
         let generator = format!("configMapGenerator: [{{name: settings, literals: [A={value}]}}]");
         case.user.write("kustomization.yaml", &format!("namespace: {}\n{generator}\n", case.id));
@@ -321,7 +319,8 @@ async fn release_is_taken_over(helm: Tool) {
         .run(&format!("helm install {0} chart && helm upgrade {0} chart --set image=mine", case.id))
         .await
         .ends(0, &[]);
-    case.api
+    case.cluster
+        .api()
         .delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id))
         .await;
     let web = case.get("Deployment", "web").await.unwrap();
@@ -402,7 +401,7 @@ async fn takeover_adopts_an_object_that_a_patch_drops() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
-    let case = Case::new("from-helm-unlisted", Tool::Helm).await;
+    let case = Case::scripted("from-helm-unlisted", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
     let proxy = case.proxy().await;
     for response in [
@@ -420,7 +419,7 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
-    let case = Case::new("chart-crds-ahead", Tool::Helm).await;
+    let case = Case::scripted("chart-crds-ahead", Tool::Helm).await;
     let mut crd = widget_crd(&format!("{}.example", case.id));
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
     case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
@@ -445,12 +444,11 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     crd["spec"]["names"]["shortNames"] = json!([case.id]);
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
     case.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
-    case.api.delete(&crd).await;
 }
 
 #[tokio::test]
 async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_is_not_installed() {
-    let case = Case::new("chart-render-ahead", Tool::Helm).await;
+    let case = Case::scripted("chart-render-ahead", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
     // Its upgrades have no objects.
     case.user.write(
@@ -536,15 +534,19 @@ async fn release_of_helm_3_is_taken_over() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clusters_with_other_output_share_one_run_and_one_question() {
-    let _turn = heavy().await;
-    let control_plane =
-        ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
-    let user = User::new(&control_plane.kubeconfig().to_string());
+    let control_plane = Sandbox::shared().await.unwrap().control_plane();
+    let namespace = "other-output";
+    let user = User::in_namespace(&control_plane.kubeconfig(), namespace);
     user.install(Tool::Helm, "helm").await;
-    let deploy = "switchyard deploy --name shop --chart chart --context east,west";
+    let deploy = "switchyard deploy --name other-output --chart chart --context east,west";
     let runs = |out: &str| out.lines().filter(|line| line.starts_with("succeeded in")).count();
     user.chart(&[("templates/web.yaml", WEB)]);
-    assert_eq!(runs(&user.run(&format!("{deploy} -y")).await.ends(0, &["2 created"]).out), 1);
+    assert_eq!(
+        runs(
+            &user.run(&format!("{deploy} -y --create-namespace")).await.ends(0, &["2 created"]).out
+        ),
+        1
+    );
 
     user.chart(&[("templates/password.yaml", PASSWORD)]);
     let mut asking = user.on_terminal(&format!("NO_COLOR=1 {deploy} --report run.html")).await;
@@ -571,11 +573,13 @@ async fn clusters_with_other_output_share_one_run_and_one_question() {
         json!({"helm.sh/hook": "test"}),
     );
     user.write("tested.yaml", &format!("{test}\n{}", config_map("tested", "1")));
-    user.run("switchyard deploy -y --name tested -f tested.yaml --context east").await.ends(0, &[]);
-    let tested = user.run("switchyard test --name tested --context east,west").await;
+    user.run("switchyard deploy -y --name other-tests -f tested.yaml --context east")
+        .await
+        .ends(0, &[]);
+    let tested = user.run("switchyard test --name other-tests --context east,west").await;
     tested.ends(4, &["1 hook ran"]).notes(&["no test hook was found on west"]);
 
-    let web = with(&object("Deployment", "web", ""), "metadata namespace", "default");
+    let web = with(&object("Deployment", "web", ""), "metadata namespace", namespace);
     let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
     let edit = json!([{
         "op": "replace",

@@ -87,10 +87,10 @@ async fn crd_of_another_release_is_left_as_it_is() {
     case.run("undeploy -y").await.ends(0, &["1 deleted"]);
 
     assert_eq!(
-        case.api.get(&older).await.unwrap()["spec"]["names"]["shortNames"],
+        case.cluster.api().get(&older).await.unwrap()["spec"]["names"]["shortNames"],
         json!([case.id])
     );
-    case.api.delete(&older).await;
+    case.cluster.api().delete(&older).await;
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn crds_that_kubectl_has_upgraded_are_upgraded_after_a_takeover() {
 
     write(3);
     case.run(DEPLOY).await.ends(0, &["configured CustomResourceDefinition"]);
-    case.api.delete(&crd).await;
+    case.cluster.api().delete(&crd).await;
 }
 
 #[tokio::test]
@@ -200,5 +200,5 @@ async fn operator_is_not_upgraded_if_its_crd_cannot_be() {
 
     let web = case.get("Deployment", "web").await.unwrap();
     assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["image"], "web:1");
-    case.api.delete(&crd).await;
+    case.cluster.api().delete(&crd).await;
 }

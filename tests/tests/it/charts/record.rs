@@ -13,7 +13,7 @@ const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_defaults() {
-    let case = Case::new("chart-no-values", Tool::Helm).await;
+    let case = Case::scripted("chart-no-values", Tool::Helm).await;
     case.user.chart(&[
         ("templates/one.yaml", &config_map("one", "{{ .Values.mode }}")),
         ("templates/data.yaml", &when(".Values.persist", &config_map("data", "kept"))),
@@ -39,7 +39,7 @@ async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_de
 
 #[tokio::test]
 async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
-    let case = Case::new("chart-get", Tool::Helm).await;
+    let case = Case::scripted("chart-get", Tool::Helm).await;
     case.user.chart(&[
         ("templates/login.yaml", LOGIN),
         ("templates/web.yaml", WEB),
@@ -77,7 +77,7 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
 }
 
 async fn revision_counts_the_changes(helm: Tool) {
-    let case = Case::new("chart-revision", helm).await;
+    let case = Case::scripted("chart-revision", helm).await;
     case.user.chart(&[
         ("templates/web.yaml", WEB),
         (
@@ -171,13 +171,13 @@ async fn chart_sees_its_own_crds_and_objects_as_with_helm() {
     case.run(&format!("{DEPLOY} --prune")).await.ends(0, &[]);
     assert!(case.mode("data").await.is_some());
     case.run("undeploy -y").await.ends(0, &["3 deleted, 1 kept"]);
-    case.api.delete(&crd).await;
+    case.cluster.api().delete(&crd).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_renders_nothing_prunes_all_only_if_that_is_allowed() {
-    let case = Case::new("chart-nothing", Tool::Helm).await;
+    let case = Case::scripted("chart-nothing", Tool::Helm).await;
     case.user.chart(&[("templates/one.yaml", &when(".Values.enabled", &config_map("one", "a")))]);
     case.run(&format!("{DEPLOY} --set enabled=true")).await.ends(0, &["1 created"]);
     let off = format!("{DEPLOY} --set enabled=false --prune");

@@ -18,13 +18,12 @@ fn with_argument() -> String {
     NEVER_READY.replace("image: nginx", "image: nginx, args: ['{{ .Values.word }}']")
 }
 
-/// Returns a user with sops and a key, whose temporary folder is within the home folder.
-async fn with_key(test: &str) -> Option<Case> {
+/// Gives the user sops, a key, and a temporary folder within the home folder.
+async fn with_key(mut case: Case) -> Option<Case> {
     if !Prerequisite::Sops.is_met() {
         Prerequisite::Sops.skip();
         return None;
     }
-    let mut case = Case::new(test, Tool::Helm).await;
     let [sops, keygen] = sops::programs().unwrap().map(std::path::Path::display);
     case.given(&format!("mkdir tmp && ln -s {sops} {keygen} bin && age-keygen -o key")).await;
     let home = case.user.folder.path().display().to_string();
@@ -51,7 +50,7 @@ async fn assert_no_file_has_it(case: &Case) {
 
 #[tokio::test]
 async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
-    let Some(mut case) = with_key("sops-chart").await else { return };
+    let Some(mut case) = with_key(Case::new("sops-chart", Tool::Helm).await).await else { return };
     let collector = Sandbox::shared().await.unwrap().collector();
     case.user.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.otlp_url());
     case.user.script("logging", "echo \"$@\" >> arguments\nenv >> arguments\nexec helm \"$@\"");
@@ -104,7 +103,9 @@ async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
 
 #[tokio::test]
 async fn signals_leave_no_decrypted_value_behind_and_a_hangup_rolls_back() {
-    let Some(case) = with_key("sops-signals").await else { return };
+    let Some(case) = with_key(Case::scripted("sops-signals", Tool::Helm).await).await else {
+        return;
+    };
     case.user.chart(&[("templates/web.yaml", &with_argument())]);
     encrypt(&case, "values.yaml", "word: canary-first", "").await;
     let deploy = format!("switchyard deploy {} -y --chart chart --values values.yaml", case.id);
@@ -127,7 +128,9 @@ async fn signals_leave_no_decrypted_value_behind_and_a_hangup_rolls_back() {
 
 #[tokio::test]
 async fn manifests_and_the_files_of_a_kustomization_are_decrypted() {
-    let Some(case) = with_key("sops-kustomize").await else { return };
+    let Some(case) = with_key(Case::scripted("sops-kustomize", Tool::Helm).await).await else {
+        return;
+    };
     case.given("mkdir app").await;
     encrypt(&case, "app/login.yaml", SECRET, "--encrypted-regex '^stringData$'").await;
     encrypt(&case, "app/one.env", "mode=canary-env\n", "").await;
@@ -148,7 +151,9 @@ async fn manifests_and_the_files_of_a_kustomization_are_decrypted() {
 
 #[tokio::test]
 async fn ciphertext_is_never_deployed_and_validate_needs_no_key() {
-    let Some(case) = with_key("sops-no-key").await else { return };
+    let Some(case) = with_key(Case::scripted("sops-no-key", Tool::Helm).await).await else {
+        return;
+    };
     encrypt(&case, "login.yaml", SECRET, "").await;
     case.given(
         "kubectl create secret generic login --from-file login.yaml --dry-run=client -o yaml > \

@@ -1,28 +1,22 @@
 //! The preview and the question, on a terminal.
 
-use kube::api::{Patch, PatchParams};
-use serde_json::json;
-
-use super::{User, config_map, config_maps};
-use crate::world::World;
+use super::{User, config_map};
 
 const ASKS: &str = "[y/N]";
 
 #[tokio::test]
 async fn nothing_is_written_without_a_yes() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-ask").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
-    let maps = config_maps(cluster, &ns).await;
 
     for (answer, code) in [("\n", 3), ("\x03", 130), ("y\n", 0)] {
-        assert!(maps.get_opt("one").await.unwrap().is_none());
+        assert!(cluster.config_map("shop", "one").await.is_none());
         let mut going = user.on_terminal("exec switchyard deploy -f - --name ask < a.yaml").await;
         assert!(going.until(ASKS).await.contains("\x1b[32m+ create"));
         going.types(answer).await;
         going.end().await.ends(code, &[]);
     }
-    assert!(maps.get_opt("one").await.unwrap().is_some());
+    assert!(cluster.config_map("shop", "one").await.is_some());
 
     let again =
         user.on_terminal("NO_COLOR=1 switchyard deploy -f a.yaml --name ask").await.end().await;
@@ -35,30 +29,26 @@ async fn nothing_is_written_without_a_yes() {
 
 #[tokio::test]
 async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-stale").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     user.run("switchyard deploy -f a.yaml --name stale -y").await.ends(0, &[]);
     user.write("a.yaml", &config_map("one", "b"));
-    let maps = config_maps(cluster, &ns).await;
 
     let mut going =
         user.on_terminal("switchyard deploy -f a.yaml --name stale --force-conflicts").await;
     going.until(ASKS).await;
-    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}})))
-        .await
-        .unwrap();
+    cluster.proxy().scripted().edit("/api/v1/namespaces/shop/configmaps/one", |map| {
+        map["data"]["mode"] = "hotfix".into();
+    });
     going.types("y\n").await;
 
     going.end().await.ends(3, &["hotfix"]);
-    assert_eq!(maps.get("one").await.unwrap().data.unwrap()["mode"], "hotfix");
+    assert_eq!(cluster.mode("shop").await, "hotfix");
 }
 
 #[tokio::test]
 async fn only_the_deletions_that_were_shown_are_approved() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-prune").await;
-    let maps = config_maps(cluster, &ns).await;
+    let (user, cluster) = User::with_scripted_cluster().await;
     let deploy = async |names: &[&str]| {
         user.write(
             "other.yaml",
@@ -84,8 +74,8 @@ async fn only_the_deletions_that_were_shown_are_approved() {
         .await
         .ends(3, &["- DELETE", "changed since the preview"]);
     assert!(
-        maps.get_opt("two").await.unwrap().is_some()
-            && maps.get_opt("three").await.unwrap().is_some()
+        cluster.config_map("shop", "two").await.is_some()
+            && cluster.config_map("shop", "three").await.is_some()
     );
     approve(prune, &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);
     approve("switchyard undeploy --name prune", &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);

@@ -57,7 +57,9 @@ async fn jobs_for_gitlab_work_without_a_warning_on_fresh_runners() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn action_posts_the_diff_of_the_real_command() {
-    let user = User::new(&World::shared().await.cluster().kubeconfig_admin().to_string());
+    let (user, cluster) = User::with_scripted_cluster().await;
+    cluster.refuse_service("of-action");
+
     let mut python = tokio::process::Command::new("python3");
     python.arg("-B").arg(root().join("tests/dist/real_command.py"));
     python.env("SWITCHYARD_TEST_COMMAND", programs::command().await.unwrap());

@@ -3,9 +3,8 @@
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::derived;
-use switchyard_tests::sandbox::{Cluster, Sandbox};
 
-use super::{NEVER_READY, User, config_map, config_maps, records};
+use super::{NEVER_READY, TestCluster, User, config_map, config_maps};
 use crate::world::World;
 
 impl User {
@@ -69,19 +68,17 @@ async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
 
 #[tokio::test]
 async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
-    let control_plane = Sandbox::shared().await.unwrap().control_plane();
-    let names: Vec<_> = control_plane.clusters().iter().map(Cluster::name).take(2).collect();
+    let (kubeconfig, [east, _west]) = TestCluster::east_and_west().await;
     // Nothing listens on this port.
     let down = json!({
         "clusters": [{"name": "down", "cluster": {"server": "http://127.0.0.1:1"}}],
         "users": [{"name": "down"}],
         "contexts": [{"name": "down", "context": {"cluster": "down", "user": "down"}}],
     });
-    let user = User::new(&control_plane.kubeconfig().to_string());
+    let user = User::new(&kubeconfig.to_string());
     user.write("down", &down.to_string());
     user.write("a.yaml", &config_map("one", "a"));
-    let flags =
-        |copy: &str| format!("--name listed -y --context {} -n listed-{copy}", names.join(","));
+    let flags = |copy: &str| format!("--name listed -y --context east,west -n listed-{copy}");
     for (copy, version) in [("prod", "1.0"), ("test", "2.0")] {
         let more = format!("--create-namespace --labels suite=listed --app-version {version}");
         user.run(&format!("switchyard deploy -f a.yaml {} {more}", flags(copy))).await.ends(0, &[]);
@@ -89,7 +86,7 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
 
     let all = |line: &str| format!("KUBECONFIG=.kube/config:down switchyard {line} --all-contexts");
     let listed = user.run(&all("list -l suite=listed")).await;
-    for cluster in &names {
+    for cluster in ["east", "west"] {
         listed.ends(
             5,
             &[
@@ -109,13 +106,12 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
         left.iter().map(|deployment| &deployment["namespace"]).collect::<Vec<_>>(),
         ["listed-prod"]
     );
-    let first = control_plane.first();
     assert_eq!(
-        records(first, "listed").await,
+        east.records("listed").await,
         ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]
     );
     user.run(&format!("switchyard undeploy {}", flags("prod"))).await.ends(0, &["2 deleted"]);
-    assert_eq!(records(first, "listed").await, [""; 0]);
+    assert_eq!(east.records("listed").await, [""; 0]);
 }
 
 #[tokio::test]
@@ -158,37 +154,35 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "in-progress").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", NEVER_READY);
-    let line = format!(
-        "env SWITCHYARD_TEST_LEASE_HELD_FOR=8 switchyard deploy -f a.yaml --name {ns} --wait \
-         --timeout 1h -y"
-    );
-    let mut going = user.start(&line).await;
-    going.until(&format!("Deployment {ns}/web on ")).await;
-    let list = format!("switchyard list -n {ns}");
-    user.run(&list).await.ends(0, &[&format!("{ns} {ns} - - in progress")]);
+    let line = "env SWITCHYARD_TEST_LEASE_HELD_FOR=8 switchyard deploy -f a.yaml --name shop \
+                --wait --timeout 1h -y";
+    let mut going = user.start(line).await;
+    going.until("Deployment shop/web on ").await;
+    let list = "switchyard list -n shop";
+    user.run(list).await.ends(0, &["shop shop - - in progress"]);
 
     going.kill().await;
     crate::world::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        user.found(&ns).await[0]["inProgress"].is_null()
+        user.found("shop").await[0]["inProgress"].is_null()
     })
     .await;
-    user.run(&list).await.ends(0, &[&format!("{ns} {ns} - - unknown")]);
-    user.run(&format!("switchyard status {ns}"))
+    user.run(list).await.ends(0, &["shop shop - - unknown"]);
+    user.run("switchyard status shop")
         .await
-        .ends(4, &[&format!("not ready Deployment {ns}/web"), "left-overs are not shown"]);
+        .ends(4, &["not ready Deployment shop/web", "left-overs are not shown"]);
 
     // The killed run has stored a revision that no record names, and revisions hold the values of
     // Secrets.
     let revisions = async || {
-        let mut found = super::records(World::shared().await.cluster(), &ns).await;
+        let mut found = cluster.records("shop").await;
         found.retain(|record| record.starts_with("Secret"));
         found.len()
     };
     assert_eq!(revisions().await, 1);
     user.write("a.yaml", &super::config_map("one", "a"));
-    user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y")).await.ends(0, &[]);
+    user.run("switchyard deploy -f a.yaml --name shop -y").await.ends(0, &[]);
     assert_eq!(revisions().await, 1);
 }

@@ -26,7 +26,7 @@ fn long_file(last: &str) -> String {
 
 #[tokio::test]
 async fn diff_preview_and_deploy_show_the_same_change() {
-    let (user, _) = User::of(World::shared().await.cluster(), "diffs-same").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &(role(&["pods", "services"]) + &long_file("limit 1")));
     user.run("switchyard deploy -f a.yaml --name diffs-same -y").await.ends(0, &[]);
     user.write("a.yaml", &(role(&["secrets", "pods", "services"]) + &long_file("limit 2")));

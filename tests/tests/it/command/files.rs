@@ -1,7 +1,7 @@
 //! How the command reads files, and the subcommands that need no cluster.
 
 use super::{User, config_map};
-use crate::{readme::read, world::World};
+use crate::readme::read;
 
 #[tokio::test]
 async fn problem_shows_file_line_and_source() {
@@ -44,7 +44,7 @@ async fn design_with_an_unknown_model_is_planned_directly_and_a_line_says_so() {
 
 #[tokio::test]
 async fn files_of_settings_are_read_as_windows_saves_them_and_endless_ones_are_refused() {
-    let (user, _) = User::of(World::shared().await.cluster(), "saved").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let kubeconfig = std::fs::read_to_string(user.folder.path().join(".kube/config")).unwrap();
     let files = [

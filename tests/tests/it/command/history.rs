@@ -44,7 +44,8 @@ impl User {
 
 #[tokio::test]
 async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "command-history").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
+    cluster.refuse_service("web");
     let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
                   stringData: {pin: planted-secret}\n";
     user.write("a.yaml", &(config_map("one", "a") + secret));
@@ -78,7 +79,7 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     let failed = &all[1];
     user.run(&format!("switchyard watch {failed:.8}"))
         .await
-        .ends(4, &[&format!("Service {ns}/web"), "1 failed"]);
+        .ends(4, &["Service shop/web", "1 failed"]);
     user.run(&format!("switchyard report {failed:.8}"))
         .await
         .ends(0, &[&format!("run-{failed}.html")]);
@@ -155,8 +156,7 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
 
 #[tokio::test]
 async fn rollback_works_through_an_executor_that_has_a_store() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-rollback-server").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
     let executor = || {
         Program::Executor.prepare().arg("--kubeconfig").arg(user.folder.path().join(".kube/config"))
     };
@@ -164,10 +164,8 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
     let with = executor().arg("--store").arg(store).start().await.unwrap();
     let without = executor().start().await.unwrap();
     let remote = format!("--executor {}", with.address());
-    let deploy = format!(
-        "switchyard deploy -f a.yaml --name remote -n {ns} --context {} -y {remote}",
-        cluster.name()
-    );
+    let deploy =
+        format!("switchyard deploy -f a.yaml --name remote -n shop --context east -y {remote}");
     user.write("a.yaml", &config_map("one", "a"));
     let first = user.deployed(&deploy).await;
     user.write("a.yaml", &config_map("one", "b"));
@@ -178,21 +176,16 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
         .await
         .ends(2, &[])
         .notes(&["--store"]);
-    user.run(&format!("{rollback} {remote}"))
-        .await
-        .ends(0, &[&format!("configured ConfigMap {ns}/one")]);
+    user.run(&format!("{rollback} {remote}")).await.ends(0, &["configured ConfigMap shop/one"]);
 
-    assert_eq!(
-        config_maps(cluster, &ns).await.get("one").await.unwrap().data.unwrap()["mode"],
-        "a"
-    );
+    assert_eq!(cluster.mode("shop").await, "a");
     assert_eq!(user.ids(&remote).await.len(), 3);
     assert!(!user.state().exists());
 }
 
 #[tokio::test]
 async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "command-at-once").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     let lines: Vec<_> = (0..5)
         .map(|n| {
             user.write(&format!("{n}.yaml"), &config_map(&format!("map-{n}"), "a"));
@@ -203,7 +196,7 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
     let mut going =
         user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
     let mut ids = join_all(lines.iter().map(|line| user.deployed(line))).await;
-    going.until(&format!("Deployment {ns}/web on ")).await;
+    going.until("Deployment shop/web on ").await;
 
     let mut listed = user.ids("--verdict succeeded").await;
     ids.sort();
@@ -220,17 +213,15 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-killed").await;
-    let depends = format!(
-        "  annotations: {{config.kubernetes.io/depends-on: apps/namespaces/{ns}/Deployment/web}}"
-    );
+    let (user, cluster) = User::with_scripted_cluster().await;
+    let depends =
+        "  annotations: {config.kubernetes.io/depends-on: apps/namespaces/shop/Deployment/web}";
     let after = config_map("after", "a").replace("\ndata:", &format!("\n{depends}\ndata:"));
     user.write("a.yaml", &(config_map("one", "a") + NEVER_READY + &after));
     let mut going =
         user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
-    going.until(&format!("{ns}/one")).await;
-    going.until(&format!("Deployment {ns}/web on ")).await;
+    going.until("shop/one").await;
+    going.until("Deployment shop/web on ").await;
     going.kill().await;
 
     let begun = Instant::now();
@@ -242,12 +233,12 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     let [id] = &user.ids("").await[..] else { panic!("there is one run") };
     let watched = user.run(&format!("switchyard watch {id}")).await;
     watched.ends(5, &["indeterminate Deployment ", ": 1 created, ", "the loss of its executor"]);
-    assert!(config_maps(cluster, &ns).await.get_opt("after").await.unwrap().is_none());
+    assert!(cluster.config_map("shop", "after").await.is_none());
 }
 
 #[tokio::test]
 async fn default_store_may_be_missing_but_not_damaged() {
-    let (user, _) = User::of(World::shared().await.cluster(), "command-no-store").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = "switchyard deploy -f a.yaml --name no-store -y --kubeconfig .kube/config";
 
@@ -292,7 +283,7 @@ async fn default_store_may_be_missing_but_not_damaged() {
 
 #[tokio::test]
 async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
-    let (user, _) = User::of(World::shared().await.cluster(), "command-retention").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = "switchyard deploy -f a.yaml --name retention -y";
     let old = user.deployed(deploy).await;

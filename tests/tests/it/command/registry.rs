@@ -155,7 +155,7 @@ async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_th
 
 #[tokio::test]
 async fn the_chart_of_a_design_is_offered_as_a_line_that_the_registry_takes() {
-    let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "offered").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     let mut tool = component("a", "tool 1.0.0 v1 ConfigMap");
     tool["metadata"] = json!({"source_uri": "https://me:planted@charts.example/tool-1.0.0.tgz"});
     design(&user, &[tool]);

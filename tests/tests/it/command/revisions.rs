@@ -1,15 +1,15 @@
 //! Revisions in the cluster: `history` and `rollback --name`.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::derived;
-use switchyard_tests::sandbox::{Cluster, Sandbox};
+use switchyard_tests::sandbox::Sandbox;
 
-use super::{NEVER_READY, User, config_map, mode, records};
+use super::{NEVER_READY, TestCluster, User, config_map, mode, records};
 use crate::{
     deletion::{Api, lease},
-    world::{RUNS_OUT, World},
+    world::World,
 };
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
@@ -22,14 +22,24 @@ async fn numbers(user: &User, name: &str) -> Vec<u64> {
         .collect()
 }
 
-async fn secrets(cluster: &Cluster, name: &str) -> usize {
-    records(cluster, name).await.iter().filter(|record| record.starts_with("Secret")).count()
+async fn secrets(cluster: &TestCluster, name: &str) -> usize {
+    cluster.records(name).await.iter().filter(|record| record.starts_with("Secret")).count()
+}
+
+/// Reports for a Deployment that its controller has given up, which ends the wait for it.
+fn give_up(object: &mut Value) {
+    if object["kind"] == "Deployment" {
+        let condition =
+            json!({"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"});
+        let generation = &object["metadata"]["generation"];
+        object["status"] = json!({"observedGeneration": generation, "conditions": [condition]});
+    }
 }
 
 #[tokio::test]
 async fn another_machine_rolls_back_to_the_last_good_revision() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "revisions").await;
+    let (user, cluster) = User::with_scripted_cluster().await;
+    cluster.proxy().scripted().control(give_up);
     let deploy = async |version: &str, more: &str, flags: &str| {
         let secret = format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
@@ -37,19 +47,20 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
         );
         user.write("a.yaml", &(config_map("one", version) + &secret + more));
         user.run(&format!(
-            "switchyard deploy -f a.yaml --name {ns} -y --app-version {version} {flags}"
+            "switchyard deploy -f a.yaml --name shop -y --app-version {version} {flags}"
         ))
         .await
     };
     deploy("a", "", "").await.ends(0, &[]);
     deploy("a", "", "--wait").await.ends(0, &["2 unchanged"]);
-    let runner = User::new(&cluster.kubeconfig_admin().to_string().replace("main", "prod"));
-    let rollback = format!("switchyard rollback --name {ns}");
+    let runner =
+        User::new(&cluster.proxy().kubeconfig().to_string().replace(": east\n", ": prod\n"));
+    let rollback = "switchyard rollback --name shop";
     runner.run(&format!("{rollback} -y")).await.ends(3, &[]).notes(&["no earlier revision"]);
     deploy("b", "", "").await.ends(0, &[]);
-    deploy("c", NEVER_READY, &format!("--wait --timeout {RUNS_OUT}s")).await.ends(4, &[]);
+    deploy("c", NEVER_READY, "--wait").await.ends(4, &[]);
     deploy("d", NEVER_READY, "--dry-run").await.ends(0, &[]);
-    assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![1, 2, 3], 3));
+    assert_eq!((numbers(&user, "shop").await, secrets(&cluster, "shop").await), (vec![1, 2, 3], 3));
 
     let preview = runner.run(&format!("{rollback} --prune --dry-run")).await;
     preview
@@ -60,8 +71,8 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
             && !preview.out.contains(&STANDARD.encode("planted-pin-b"))
     );
     runner.run(&format!("{rollback} --prune -y")).await.ends(0, &["1 deleted"]);
-    assert_eq!(mode(cluster, &ns).await, "b");
-    let history = runner.run(&format!("switchyard history {ns}")).await;
+    assert_eq!(cluster.mode("shop").await, "b");
+    let history = runner.run("switchyard history shop").await;
     history.ends(
         0,
         &[
@@ -71,29 +82,27 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
             "default of rollback\n2 b",
         ],
     );
-    runner.run("switchyard runs").await.ends(0, &[&format!("rollback to revision 2 {ns}")]);
+    runner.run("switchyard runs").await.ends(0, &["rollback to revision 2 shop"]);
     runner
         .run(&format!("{rollback} --to 9 -y"))
         .await
         .ends(3, &[])
         .notes(&["no revision 9", "1, 2, 3, 4"]);
     runner.run(&format!("{rollback} --to 1 -y")).await.ends(0, &[]);
-    assert_eq!(mode(cluster, &ns).await, "a");
+    assert_eq!(cluster.mode("shop").await, "a");
 
     deploy("e", "", "--history-max 0").await.ends(0, &[]);
     assert_eq!(
-        (numbers(&user, &ns).await.len(), &user.found(&ns).await[0]["revision"]),
+        (numbers(&user, "shop").await.len(), &user.found("shop").await[0]["revision"]),
         (5, &Value::Null)
     );
     deploy("f", "", "--history-max 2").await.ends(0, &[]);
-    assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![5, 6], 2));
-    deploy("g", NEVER_READY, &format!("--atomic --timeout {RUNS_OUT}s")).await.ends(4, &[]);
-    user.run(&format!("switchyard list -n {ns}"))
-        .await
-        .ends(0, &[&format!("{ns} f 6 failed, rolled back")]);
+    assert_eq!((numbers(&user, "shop").await, secrets(&cluster, "shop").await), (vec![5, 6], 2));
+    deploy("g", NEVER_READY, "--atomic").await.ends(4, &[]);
+    user.run("switchyard list -n shop").await.ends(0, &["shop f 6 failed, rolled back"]);
 
-    user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);
-    assert_eq!(records(cluster, &ns).await, [""; 0]);
+    user.run("switchyard undeploy --name shop -y").await.ends(0, &[]);
+    assert_eq!(cluster.records("shop").await, [""; 0]);
 }
 
 #[tokio::test]
@@ -112,7 +121,7 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
         user.write("a.yaml", &(config_map("one", version) + more));
         user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --prune")).await.ends(0, &[]);
     }
-    assert_eq!(secrets(cluster, &ns).await, 3);
+    assert_eq!(secrets(&TestCluster::real(cluster).await, &ns).await, 3);
     user.run(&format!("switchyard rollback --name {ns} -y")).await.ends(0, &["3 created"]);
 
     let api = Api::of(cluster).await;

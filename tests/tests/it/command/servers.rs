@@ -3,12 +3,10 @@
 use switchyard_tests::{programs::Program, relay::Relay, sandbox::certs::Authority};
 
 use super::{NEVER_READY, User, config_map};
-use crate::world::World;
 
 #[tokio::test]
 async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "command-servers").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     let authority = Authority::new("services").unwrap();
     let server = authority.server(&["127.0.0.1"]).unwrap();
     let client = authority.client("me", &[]).unwrap();
@@ -33,18 +31,14 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
         format!("--executor {} --tls-ca ca --tls-cert my-cert --tls-key my-key", relay.address());
     user.write("a.yaml", &(config_map("one", "a") + NEVER_READY));
     let deploy = format!(
-        "switchyard deploy -f a.yaml --name servers -n {ns} -y --planner {} {remote}",
+        "switchyard deploy -f a.yaml --name servers -n shop -y --planner {} {remote}",
         planner.address()
     );
     user.run(&deploy).await.ends(2, &[]).notes(&["--executor needs --context"]);
 
-    let mut going = user
-        .start(&format!(
-            "{deploy} --context {} --wait --timeout 1h --labels team=web",
-            cluster.name()
-        ))
-        .await;
-    going.until(&format!("{ns}/one")).await;
+    let mut going =
+        user.start(&format!("{deploy} --context east --wait --timeout 1h --labels team=web")).await;
+    going.until("shop/one").await;
     relay.cut();
     going.until("connecting again").await;
     let runs = user.run(&format!("switchyard runs {remote} -l team=web --active -o json")).await;
@@ -53,15 +47,15 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
 
     let ran = going.end().await;
     assert_eq!(
-        ran.ends(4, &["stopped by: caller"]).out.matches(&format!("{ns}/one")).count(),
+        ran.ends(4, &["stopped by: caller"]).out.matches("shop/one").count(),
         1,
         "{}",
         ran.out
     );
-    let created = format!("created ConfigMap {ns}/one");
+    let created = "created ConfigMap shop/one";
     user.run(&format!("switchyard watch {id} {remote}"))
         .await
-        .ends(4, &[&created, "stopped by: caller"]);
+        .ends(4, &[created, "stopped by: caller"]);
     user.run(&format!("switchyard runs {remote}")).await.ends(0, &["deploy servers"]);
     user.run(&format!("switchyard watch no-such-run {remote}"))
         .await

@@ -5,8 +5,8 @@
 
 use regex::Regex;
 
-use super::{User, config_map};
-use crate::{releases::recorded, world::World};
+use super::{TestCluster, User, config_map};
+use crate::releases::recorded;
 
 /// What differs between two runs of the same command, and what stands for it.
 const VARYING: [(&str, &str); 3] = [
@@ -81,8 +81,12 @@ async fn files_are_validated_and_planned() {
 
 #[tokio::test]
 async fn deployment_is_changed_rolled_back_and_removed() {
-    let cluster = World::shared().await.cluster();
-    let user = recorded::user("snapshots", &[("main", cluster)]).await;
+    let cluster = TestCluster::scripted("main").await;
+    let kubeconfig = cluster.proxy().kubeconfig().to_string();
+    let user = User::new(
+        &recorded::at_recorded_address(&kubeconfig, "main", &cluster.proxy().url()).await,
+    );
+
     let unknown_kind = "---\napiVersion: example.com/v1\nkind: Absent\nmetadata: {name: last}\n";
     user.write("first.yaml", &(config_map("one", "a") + &config_map("two", "a")));
     user.write("second.yaml", &config_map("one", r"b\nc"));

@@ -1,6 +1,6 @@
 //! The traces of the command.
 
-use switchyard_tests::{programs::Program, sandbox::Sandbox};
+use switchyard_tests::{programs::Program, sandbox::Collector};
 use tokio::net::TcpSocket;
 
 use super::{User, config_map};
@@ -8,16 +8,14 @@ use crate::world::LIMIT;
 
 #[tokio::test]
 async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() {
-    let world = Sandbox::shared().await.unwrap();
-    let cluster = world.east();
-    let collector = world.collector();
-    let (user, ns) = User::of(cluster, "command-traces").await;
+    let collector = Collector::start().await.unwrap();
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = |otlp: &str| {
         format!(
             "OTEL_EXPORTER_OTLP_ENDPOINT={otlp} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf \
              OTEL_EXPORTER_OTLP_COMPRESSION=gzip switchyard deploy -f a.yaml --name traces -n \
-             {ns} -y -o json"
+             shop -y -o json"
         )
     };
     let executor = Program::Executor.prepare().traced(&collector.otlp_http_url());
@@ -28,7 +26,7 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
         .start()
         .await
         .unwrap();
-    let remote = format!("--executor {} --context {}", executor.address(), cluster.name());
+    let remote = format!("--executor {} --context east", executor.address());
 
     for (flags, service) in [("", "switchyard"), (&*remote, "switchyard-executor")] {
         let ran = user.run(&format!("{} {flags}", deploy(&collector.otlp_http_url()))).await;

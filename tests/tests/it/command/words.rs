@@ -1,13 +1,9 @@
 //! The command's messages and help.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
+use switchyard_tests::fault::{Canned, Fault, Rule};
 
 use super::{NEVER_READY, User, config_map};
-use crate::{
-    deletion::Api,
-    world::{RUNS_OUT, World, eventually},
-};
 
 #[tokio::test]
 async fn help_fits_a_terminal_and_has_examples() {
@@ -42,7 +38,7 @@ async fn short_help_has_only_the_usual_flags_and_the_version_names_a_commit() {
 
 #[tokio::test]
 async fn wrong_value_of_a_flag_is_reported_with_that_flag() {
-    let (user, _) = User::of(World::shared().await.cluster(), "words-flags").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     for (flag, value) in [
         ("--timeout", "999d"),
@@ -65,7 +61,7 @@ async fn wrong_value_of_a_flag_is_reported_with_that_flag() {
 
 #[tokio::test]
 async fn refusal_is_json_too_and_advice_names_a_flag() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "words-refusal").await;
+    let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let error = async |flags: &str, code: i32| {
         let ran = user
@@ -76,13 +72,11 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
         only["error"].clone()
     };
     assert!(error("", 2).await["message"].as_str().unwrap().contains("--yes"));
-    let unknown = error(&format!("-y -n {ns} --context nowhere"), 3).await;
+    let unknown = error("-y -n shop --context nowhere", 3).await;
     assert!(unknown["reason"].is_string() && unknown.to_string().contains("nowhere"), "{unknown}");
 
     let ran = user
-        .run(&format!(
-            "COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n {ns}-absent"
-        ))
+        .run("COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n shop-absent")
         .await;
     ran.ends(4, &["--create-namespace"]);
     assert!(!ran.out.contains("create_namespaces") && !ran.out.contains("\\\""), "{}", ran.out);
@@ -90,19 +84,13 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
 
 #[tokio::test]
 async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
-    let cluster = World::shared().await.cluster();
-    let (user, ns) = User::of(cluster, "words-crash").await;
-    let api = Api::of(cluster).await;
+    let (user, cluster) = User::with_scripted_cluster().await;
+    let proxy = cluster.proxy();
     let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\n\
                   stringData: {key: canary-of-the-plan}\n";
     user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
     user.run("switchyard deploy -f a.yaml --name words-crash -y").await.ends(0, &[]);
-    let pods = format!("/api/v1/namespaces/{ns}/pods");
-    let pod = async || {
-        api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].clone()
-    };
-    eventually("a pod is created", async || pod().await.is_string()).await;
-    let path = format!("{pods}/{}", pod().await.as_str().unwrap());
+
     let container = json!({
         "name": "web",
         "image": "i",
@@ -112,28 +100,26 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
         "state": {"waiting": {"reason": "CrashLoopBackOff"}},
         "lastState": {"terminated": {"exitCode": 3}},
     });
-    api.send(
-        "PATCH",
-        &format!("{path}/status"),
-        &json!({"status": {"containerStatuses": [container]}}),
-    )
-    .await
-    .unwrap();
-    let proxy = Proxy::before(cluster).await.unwrap();
+    proxy.scripted().create(&json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "namespace": "shop",
+            "name": "web-1-a",
+            "labels": {"app": "web", "pod-template-hash": "1"},
+            "ownerReferences": [{"kind": "ReplicaSet", "name": "web-1"}],
+        },
+        "spec": {"containers": [{"name": "web", "image": "nginx"}]},
+        "status": {"phase": "Running", "containerStatuses": [container]},
+    }));
+    let path = "/api/v1/namespaces/shop/pods/web-1-a";
     let log = "login with canary-of-the-plan\nno such table\n";
     proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(log))));
-    user.write("proxy", &proxy.kubeconfig().to_string());
 
-    let deploy = format!(
-        "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout {RUNS_OUT}s \
-         --kubeconfig proxy -n {ns}"
-    );
+    let deploy = "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout 4s";
     let ran = user.run(&format!("{deploy} --report r.html")).await;
 
-    ran.ends(
-        4,
-        &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"],
-    );
+    ran.ends(4, &["not ready: Deployment shop/web", "| login with [redacted]", "| no such table"]);
     let report = user.run("cat r.html").await.out;
     assert!(report.contains("no such table") && !report.contains("canary"));
 
@@ -141,17 +127,11 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     // yet.
     let mut ended = container;
     ended["state"] = json!({"terminated": {"exitCode": 3, "finishedAt": "2026-01-01T00:00:05Z"}});
-    api.send(
-        "PATCH",
-        &format!("{path}/status"),
-        &json!({"status": {"containerStatuses": [ended]}}),
-    )
-    .await
-    .unwrap();
+    proxy.scripted().edit(path, |pod| pod["status"]["containerStatuses"] = json!([ended]));
     for misleading in
         ["2026-01-01T00:00:15.2Z starting\n", r#"failed to open log file "/var/log/pods/4.log""#]
     {
-        let proxy = Proxy::before(cluster).await.unwrap();
+        proxy.clear();
         for response in [misleading, "2026-01-01T00:00:05.9Z no such table\n"] {
             proxy.add(
                 Rule::get(
@@ -161,9 +141,6 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
                 .times(1),
             );
         }
-        user.write("proxy", &proxy.kubeconfig().to_string());
-        user.run(&format!("switchyard status words-crash --kubeconfig proxy -n {ns}"))
-            .await
-            .ends(4, &["| no such table"]);
+        user.run("switchyard status words-crash").await.ends(4, &["| no such table"]);
     }
 }

@@ -6,7 +6,11 @@ use serde_json::{Value, json};
 use switchyard_tests::sandbox::ControlPlane;
 
 use super::{INVALID, Team};
-use crate::{command::User, deletion::object, world::heavy};
+use crate::{
+    command::{TestCluster, User},
+    deletion::object,
+    world::heavy,
+};
 
 const APPLICATIONS: [(&str, &str); 4] = [
     ("ingress-nginx", "nginx"),
@@ -47,7 +51,7 @@ async fn corpus_applications_live_as_one_project() {
     let team =
         Team::with(user, "platform".into(), &control_plane.clusters().iter().collect::<Vec<_>>())
             .await;
-    for api in &team.apis {
+    for api in team.clusters.iter().map(TestCluster::api) {
         let nodes = api.send("GET", "/api/v1/nodes", &Value::Null).await.unwrap();
         let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
         api.edit(&node, json!({"labels": {"kubernetes.io/os": "linux"}})).await;
@@ -89,7 +93,7 @@ async fn corpus_applications_live_as_one_project() {
     project(&APPLICATIONS[1..]);
     team.run("deploy -y --prune --var version=new").await.ends(0, &["4 unchanged, 1 undeployed"]);
     team.run("undeploy -y").await.ends(0, &["4 undeployed"]);
-    for api in &team.apis {
+    for api in team.clusters.iter().map(TestCluster::api) {
         for path in
             ["/apis/apps/v1/deployments", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"]
         {

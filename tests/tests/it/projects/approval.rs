@@ -34,7 +34,7 @@ async fn one_question_covers_the_install_and_one_the_undeploy() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_rendered_again_after_its_need_and_a_difference_is_asked_about() {
-    let team = Team::new("project-ask-again").await;
+    let team = Team::scripted("project-ask-again", &["east"]).await;
     let looked_up =
         "{{ required `no a` ((lookup `v1` `ConfigMap` .Release.Namespace `a`).data).mode }}";
     team.user.chart(&[("templates/b.yaml", &config_map("b", looked_up))]);

@@ -1,4 +1,4 @@
-//! What a project's file says, without a cluster.
+//! What a project's file says.
 
 use serde_json::{Value, json};
 use switchyard_tests::{
@@ -126,7 +126,7 @@ async fn encrypted_variables_are_masked_and_reach_only_the_deployment_that_uses_
     if !Prerequisite::Sops.is_met() {
         return Prerequisite::Sops.skip();
     }
-    let mut team = Team::new("project-sops").await;
+    let mut team = Team::scripted("project-sops", &["east"]).await;
     let [sops, keygen] = sops::programs().unwrap().map(std::path::Path::display);
     team.write("secret.yaml", "db: {password: canary-password}");
     team.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;

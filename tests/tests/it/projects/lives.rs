@@ -4,12 +4,12 @@ use switchyard_tests::{
     adapter::Adapter,
     fault::{Fault, Gate, Proxy, Rule, Seen},
     programs::Program,
-    sandbox::{Sandbox, Trace},
+    sandbox::{Collector, Trace},
 };
 
 use super::{INVALID, Team, crd, issuer};
 use crate::{
-    command::{NEVER_READY, User, config_map},
+    command::{NEVER_READY, config_map},
     world::{LIMIT, World},
 };
 
@@ -79,7 +79,7 @@ async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_l
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failure_withholds_only_its_dependents_and_what_has_left_the_file_is_pruned_last() {
-    let team = Team::with_two_clusters("project-prune").await;
+    let team = Team::scripted("project-prune", &["east", "west"]).await;
     write_all(&team, "a b c d", "1");
     team.project(
         &[&CHAIN[..], &["name: ID-d, manifests: d.yaml, select: region=west"]].concat(),
@@ -237,7 +237,7 @@ async fn deployments_by_hand_and_of_helm_join_and_those_of_another_project_do_no
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn need_that_is_not_ready_holds_back_and_an_interrupt_rolls_back_with_atomic() {
-    let team = Team::new("project-interrupt").await;
+    let team = Team::scripted("project-interrupt", &["east"]).await;
     write_all(&team, "a b c", "1");
     team.project(&CHAIN, "");
     team.run("deploy -y").await.ends(0, &[]);
@@ -257,13 +257,13 @@ async fn need_that_is_not_ready_holds_back_and_an_interrupt_rolls_back_with_atom
 async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
     let killed_at =
         async |number: usize, rule: fn(&str, Fault) -> Rule, method: &str, name: &str| {
-            let team = Team::new(&format!("project-kill-{number}")).await;
+            let team = Team::scripted(&format!("project-kill-{number}"), &["east"]).await;
             write_all(&team, "a b c d", "1");
             team.project(&[CHAIN[0], CHAIN[1], "name: ID-d, manifests: d.yaml"], "");
             team.given("switchyard deploy -y && cp .kube/config direct").await;
             write_all(&team, "a b c", "2");
             team.project(&CHAIN, "");
-            let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
+            let proxy = Proxy::before_scripted(team.clusters[0].proxy().scripted()).await.unwrap();
             team.user.write(".kube/config", &proxy.kubeconfig().to_string());
             let path = format!("/configmaps/{name}");
             let gate = Gate::shut();
@@ -328,22 +328,19 @@ async fn member_of_one_namespace_deploys_and_prunes_and_so_does_a_server() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_only_its_own() {
-    let cluster = World::shared().await.cluster();
-    let mut team = Team::new("project-connection").await;
-    let proxy = Proxy::before(cluster).await.unwrap();
+    let mut team = Team::scripted("project-connection", &["east"]).await;
     let down = "- {name: down, context: {cluster: down}}\nclusters:\n\
                 - {name: down, cluster: {server: 'https://127.0.0.1:1'}}";
-    team.user = User::new(&proxy.kubeconfig().to_string());
     team.user.write("down", &format!("apiVersion: v1\nkind: Config\ncontexts:\n{down}\n"));
     write_all(&team, "a b c", "1");
     team.project(&CHAIN, "");
 
     team.run("deploy -y").await.ends(0, &["3 installed"]);
+    let proxy = team.clusters[0].proxy();
     assert_eq!((proxy.dials(), proxy.count(|seen| seen.path == "/version")), (1, 1));
 
     team.user.set("KUBECONFIG", ".kube/config:down");
-    team.environment =
-        format!("clusters: [{{name: {}, labels: {{up: 'yes'}}}}, {{name: down}}]", cluster.name());
+    team.environment = "clusters: [{name: east, labels: {up: 'yes'}}, {name: down}]".into();
     write_all(&team, "a b c", "2");
     team.project(
         &[&format!("{}, select: up", CHAIN[0]), CHAIN[1], &format!("{}, select: up", CHAIN[2])],
@@ -357,8 +354,8 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
 
 #[tokio::test]
 async fn all_runs_are_one_trace() {
-    let team = Team::with_two_clusters("project-trace").await;
-    let collector = Sandbox::shared().await.unwrap().collector();
+    let team = Team::scripted("project-trace", &["east", "west"]).await;
+    let collector = Collector::start().await.unwrap();
     write_all(&team, "a b", "1");
     team.project(&CHAIN[..2], "");
     let endpoint = collector.otlp_http_url();
@@ -376,7 +373,7 @@ async fn all_runs_are_one_trace() {
 
 #[tokio::test]
 async fn adapter_is_called_to_deploy_and_to_undeploy_and_not_in_a_dry_run() {
-    let team = Team::with_two_clusters("project-adapter").await;
+    let team = Team::scripted_without_namespace("project-adapter", &["east", "west"]).await;
     let adapter = Adapter::prepare().start().await.unwrap();
     let registrants = format!(
         "[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]",
@@ -400,10 +397,7 @@ async fn adapter_is_called_to_deploy_and_to_undeploy_and_not_in_a_dry_run() {
     team.run(&format!("deploy {flags} --dry-run")).await.ends(5, &["1 to install, 1 unknown"]);
     assert_eq!(removals(), [false; 0]);
 
-    team.given(
-        "kubectl --context east create namespace ID && kubectl --context west create namespace ID",
-    )
-    .await;
+    team.add_namespace();
     team.run(&format!("deploy {flags} -y")).await.ends(0, &["2 installed"]);
     team.run(&format!("undeploy {flags} -y")).await.ends(0, &["2 undeployed"]);
     assert_eq!(removals(), [false, true]);

@@ -14,7 +14,7 @@ fn write(team: &Team, mode: &str, of_chart: &str) {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_changed_deployment_is_a_rollout_and_the_same_command_goes_on() {
-    let mut team = Team::with_two_clusters("project-stages").await;
+    let mut team = Team::scripted("project-stages", &["east", "west"]).await;
     team.environment +=
         ", stages: [{name: first, select: region=east}, {name: rest, approval: true}]";
     team.project(&BOTH, "");

@@ -102,17 +102,11 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     let mut user = User::new("");
     let mut kubeconfigs = Vec::new();
     for (context, cluster) in contexts {
-        let host = if *context == "main" { "cluster" } else { context };
-        let proxy = tunnel(cluster.port()).await;
-        let server = format!(
-            "https://{host}.invalid\n    tls-server-name: localhost\n    proxy-url: {proxy}"
-        );
         let kubeconfig = cluster.kubeconfig_admin().to_string();
         let renamed =
             kubeconfig.replace(&format!(": {}\n", cluster.name()), &format!(": {context}\n"));
-        kubeconfigs.push(
-            serde_saphyr::from_str::<Value>(&renamed.replace(&cluster.url(), &server)).unwrap(),
-        );
+        let recorded = at_recorded_address(&renamed, context, &cluster.url()).await;
+        kubeconfigs.push(serde_saphyr::from_str::<Value>(&recorded).unwrap());
     }
     let merged = kubeconfigs.into_iter().reduce(|mut merged, next| {
         for list in ["clusters", "contexts", "users"] {
@@ -130,6 +124,18 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     // The default would delete the runs of a fixture after 30 days.
     user.set("SWITCHYARD_RETENTION", "100years");
     user
+}
+
+/// Returns a kubeconfig in which the server at `url` has the address that `context` had in the
+/// recordings.
+pub(crate) async fn at_recorded_address(kubeconfig: &str, context: &str, url: &str) -> String {
+    let host = if context == "main" { "cluster" } else { context };
+    let (_, port) = url.rsplit_once(':').unwrap();
+    let proxy = tunnel(port.parse().unwrap()).await;
+
+    let server =
+        format!("https://{host}.invalid\n    tls-server-name: localhost\n    proxy-url: {proxy}");
+    kubeconfig.replace(url, &server)
 }
 
 /// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's

@@ -1,0 +1,118 @@
+//! The clusters behind a user's contexts. A scripted one is enough if the command only has to store
+//! objects there and read them back.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use switchyard_proto::derived;
+use switchyard_tests::{
+    fault::{Canned, Fault, Proxy, Rule},
+    sandbox::{Cluster, Kubeconfig},
+};
+
+use super::User;
+use crate::{
+    deletion::{Api, lease, path, text},
+    stage::scripted_cluster,
+};
+
+/// A test's own access to a cluster. A scripted one ends with this value.
+pub(crate) enum TestCluster {
+    Real(Api),
+    Scripted(Box<Proxy>),
+}
+
+impl User {
+    /// Returns an administrator of the scripted cluster `east`, whose context names the namespace
+    /// `shop`, and that cluster.
+    pub(crate) async fn with_scripted_cluster() -> (Self, TestCluster) {
+        let cluster = TestCluster::scripted("east").await;
+        (Self::in_namespace(&cluster.proxy().kubeconfig(), "shop"), cluster)
+    }
+}
+
+impl TestCluster {
+    pub(crate) async fn real(cluster: &Cluster) -> Self {
+        Self::Real(Api::of(cluster).await)
+    }
+
+    /// Starts a scripted cluster with the namespace `shop`.
+    pub(crate) async fn scripted(name: &str) -> Self {
+        let proxy = Proxy::before_scripted(&scripted_cluster(name)).await.unwrap();
+        Self::Scripted(Box::new(proxy))
+    }
+
+    /// Starts the scripted clusters `east` and `west`, and returns them after their kubeconfig.
+    pub(crate) async fn east_and_west() -> (Kubeconfig, [Self; 2]) {
+        let east = Self::scripted("east").await;
+        let west = Self::scripted("west").await;
+        (east.proxy().kubeconfig().merge(west.proxy().kubeconfig()), [east, west])
+    }
+
+    /// Returns the client of a real cluster.
+    #[track_caller]
+    pub(crate) fn api(&self) -> &Api {
+        let Self::Real(api) = self else { panic!("the cluster is scripted") };
+        api
+    }
+
+    /// Returns the proxy of a scripted cluster.
+    #[track_caller]
+    pub(crate) fn proxy(&self) -> &Proxy {
+        let Self::Scripted(proxy) = self else { panic!("the cluster is real") };
+        proxy
+    }
+
+    /// Makes a scripted cluster refuse the Service with this name, for a port that is too large.
+    pub(crate) fn refuse_service(&self, name: &str) {
+        let refusal = Fault::Respond(Canned::recorded("port of a Service"));
+        self.proxy().add(Rule::patch(&format!("/services/{name}"), refusal));
+    }
+
+    /// Returns what is at a path; `None` if there is nothing.
+    pub(crate) async fn read(&self, path: &str) -> Option<Value> {
+        let response = match self {
+            Self::Real(api) => api.send("GET", path, &Value::Null).await,
+            Self::Scripted(proxy) => {
+                let request = http::Request::get(path).body(Bytes::new()).unwrap();
+                let response = proxy.bypass(request).await;
+                match response.code() {
+                    200 => Ok(serde_json::from_slice(response.body()).unwrap()),
+                    code => Err(code),
+                }
+            }
+        };
+        response.inspect_err(|code| assert_eq!(*code, 404, "{path}")).ok()
+    }
+
+    pub(crate) async fn config_map(&self, namespace: &str, name: &str) -> Option<Value> {
+        let metadata = json!({"namespace": namespace, "name": name});
+        self.read(&path(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})))
+            .await
+    }
+
+    /// Returns the key `mode` of the ConfigMap `one`.
+    pub(super) async fn mode(&self, namespace: &str) -> String {
+        text(&self.config_map(namespace, "one").await.unwrap()["data"]["mode"]).to_owned()
+    }
+
+    /// Returns kind and namespace of the Leases and revisions of a deployment, such as
+    /// `Lease kube-system`, sorted.
+    pub(super) async fn records(&self, name: &str) -> Vec<String> {
+        let lease = lease(&derived::id(name, ""));
+        let start = text(&lease["metadata"]["name"]);
+
+        let mut found = Vec::new();
+        for (kind, path) in
+            [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")]
+        {
+            let path = format!("{path}?labelSelector=app.kubernetes.io/managed-by=switchyard");
+            for item in self.read(&path).await.unwrap()["items"].as_array().unwrap() {
+                let [name, namespace] =
+                    ["name", "namespace"].map(|key| text(&item["metadata"][key]));
+                found.extend(name.starts_with(start).then(|| format!("{kind} {namespace}")));
+            }
+        }
+        found.sort();
+        found
+    }
+}
