@@ -17,7 +17,7 @@ use switchyard_tests::{
     programs::{self, Program},
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use uuid::Uuid;
 
 /// Generous limit for a busy machine.
@@ -131,17 +131,17 @@ fn line(text: &str, chapter: &str, wanted: &[&str]) -> String {
     found.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the output of `cargo demo --once`, which runs once for all tests.
-async fn once() -> &'static (Demo, Output, String) {
-    static ONCE: OnceCell<(Demo, Output, String)> = OnceCell::const_new();
-    ONCE.get_or_init(|| Demo::new(&["--once"]).run()).await
-}
-
 #[tokio::test]
 async fn demo_shows_plan_run_summary_and_trace_and_leaves_nothing() {
-    let (demo, output, text) = once().await;
+    let (demo, output, text) = Demo::new(&["--once"]).run().await;
 
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    assert_shows_plan_run_summary_and_trace(&text);
+    assert_asks_first_shows_both_paths_and_undeploys(&text);
+    demo.nothing_is_left().await;
+}
+
+fn assert_shows_plan_run_summary_and_trace(text: &str) {
     assert_holds(text, &["2     Deployment shop/db  ", "\n  succeeded in ", ": 19 created"]);
     assert_in_order(
         text,
@@ -173,14 +173,9 @@ async fn demo_shows_plan_run_summary_and_trace_and_leaves_nothing() {
     );
     assert!(!text.contains("the trace is incomplete"), "{text}");
     assert!(!text.contains('\x1b'), "this is no terminal:\n{text}");
-    demo.nothing_is_left().await;
 }
 
-#[tokio::test]
-async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end() {
-    let (_, output, text) = once().await;
-
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+fn assert_asks_first_shows_both_paths_and_undeploys(text: &str) {
     let (_, address) = text.split_once("an adapter listens on ").unwrap();
     let (address, _) = address.split_once('\n').unwrap();
     assert!(text.contains("the adapter has registered the model mesh"), "{text}");
@@ -286,10 +281,10 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn demo_shows_what_a_failure_withholds() {
-    let (demo, output, text) = Demo::new(&["--once", "--fail", "db"]).run().await;
+async fn demo_shows_what_a_failure_withholds_and_ends_at_once_on_a_second_interrupt() {
+    let places = &["Everything stays up", "The undeploy: dependents first"];
+    let (demo, status, text) = interrupted(Demo::new(&["--fail", "db"]), places).await;
 
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert_holds(&text, &["failed      Deployment shop/db", "the demo wants db to fail here"]);
     for withheld in ["db-access", "web", "web-service", "summer-sale"] {
         line(&text, "The run", &["withheld ", withheld, "because of Deployment shop/db"]);
@@ -300,7 +295,14 @@ async fn demo_shows_what_a_failure_withholds() {
             "withheld because of Deployment shop/db: ",
             "failed, partly changed in ",
             ": 11 created, 1 failed, 4 withheld",
+            "as expected, db failed",
         ],
+    );
+
+    assert_eq!(status.code(), Some(130), "{text}");
+    assert!(
+        !text.contains("The summary of the undeploy") && !text.contains("stopped and removed"),
+        "{text}"
     );
     demo.nothing_is_left().await;
 }
@@ -350,20 +352,6 @@ async fn interrupted(
     });
     let (text, status) = tokio::time::timeout(SOON * 3, reading).await.unwrap().unwrap();
     (demo, status, text)
-}
-
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn demo_ends_at_once_and_leaves_nothing_when_it_is_interrupted_for_the_second_time() {
-    let places = &["Everything stays up", "The undeploy: dependents first"];
-    let (demo, status, text) = interrupted(Demo::new(&[]), places).await;
-
-    assert_eq!(status.code(), Some(130), "{text}");
-    assert!(
-        !text.contains("The summary of the undeploy") && !text.contains("stopped and removed"),
-        "{text}"
-    );
-    demo.nothing_is_left().await;
 }
 
 #[tokio::test]
