@@ -14,14 +14,14 @@ use switchyard_proto::v1::{Operation, PlanRequest, Verdict, plan_step::Route};
 use switchyard_tests::{
     client::{self, Client},
     programs::Program,
-    sandbox::{Cluster, ControlPlane, Folder, Tool, Toolbox},
+    sandbox::{Cluster, ControlPlane, Folder, Sandbox, Tool, Toolbox},
 };
+use tokio::sync::OnceCell;
 
 use crate::{design::Design, pair::Pair};
 
-/// The executor's service account in the base, and a token for it.
+/// The executor's service account in the base.
 const EXECUTOR: &str = "system:serviceaccount:switchyard:switchyard-executor";
-const IN_CLUSTER: &str = "in-cluster";
 
 fn said(output: &Output) -> String {
     format!(
@@ -64,13 +64,18 @@ pub(crate) async fn apply(cluster: &Cluster, folder: &str) -> String {
     text
 }
 
+/// Returns a shared cluster to which the base has been applied, and kubectl's output. No other
+/// folder may be applied there, since it would change the rights.
+pub(crate) async fn cluster_with_base() -> (&'static Cluster, &'static str) {
+    static APPLIED: OnceCell<String> = OnceCell::const_new();
+    let cluster = Sandbox::shared().await.unwrap().west();
+    (cluster, APPLIED.get_or_init(|| apply(cluster, "base")).await)
+}
+
 #[tokio::test]
 async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_undeploy() {
     let pair = Pair::shared().await;
-    let control_plane =
-        ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
-    let cluster = control_plane.first();
-    let text = apply(cluster, "base").await;
+    let (cluster, text) = cluster_with_base().await;
     for wanted in [
         "deployment.apps/switchyard-planner",
         "deployment.apps/switchyard-executor",
@@ -86,8 +91,8 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
     }
 
     // With exactly the permissions of the base: a deploy, a dry run and an undeploy.
-    let access =
-        || vec![client::kubeconfig("main", cluster.kubeconfig_with_token(IN_CLUSTER).to_string())];
+    let kubeconfig = cluster.kubeconfig_for(EXECUTOR, &[]).unwrap().to_string();
+    let access = || vec![client::kubeconfig("main", kubeconfig.clone())];
     let design = Design::new().component("inside", ("v1", "Namespace"), &[], "{}").config_map(
         "settings",
         "inside",
@@ -110,14 +115,11 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_and_grant_nothing_beyond()
  {
-    let control_plane =
-        ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
-    let cluster = control_plane.first();
-    apply(cluster, "base").await;
+    let (cluster, _) = cluster_with_base().await;
     let toolbox = Toolbox::get(&[Tool::Helm]).await.unwrap();
     let folder = Folder::new("chart").unwrap();
-    let kubeconfig =
-        folder.write("kubeconfig", &cluster.kubeconfig_with_token(IN_CLUSTER).to_string()).unwrap();
+    let kubeconfig = cluster.kubeconfig_for(EXECUTOR, &[]).unwrap().to_string();
+    let kubeconfig = folder.write("kubeconfig", &kubeconfig).unwrap();
     let helm = |arguments: &[&str]| {
         let mut helm = Command::new(toolbox.path(Tool::Helm).unwrap());
         for home in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"] {
@@ -138,7 +140,8 @@ async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_an
     role("get, list");
     let installed = helm(&["install", "small", chart]);
     assert!(installed.status.success(), "{}", said(&installed));
-    let listed = said(&helm(&["list", "--all-namespaces", "--output", "json"]));
+    let listed =
+        said(&helm(&["list", "--all-namespaces", "--filter", "^small$", "--output", "json"]));
     assert!(listed.contains(r#""status":"deployed""#), "{listed}");
     role("get, deletecollection");
     let upgraded = helm(&["upgrade", "small", chart]);

@@ -10,7 +10,7 @@ use switchyard_tests::{
 
 use crate::{
     design::Design,
-    manifests::apply,
+    manifests::{apply, cluster_with_base},
     pair::Pair,
     world::{LIMIT, heavy},
 };
@@ -129,10 +129,7 @@ fn ordinary(namespace: &str) -> Design {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_proxy() {
-    let _cores = heavy().await;
-    let control_plane = ControlPlane::builder().start().await.unwrap();
-    let cluster = control_plane.first();
-    apply(cluster, "base").await;
+    let (cluster, _) = cluster_with_base().await;
     let who = as_account(cluster, "switchyard").await;
     assert_no_way_out(cluster, &who, "switchyard").await;
 
