@@ -1,16 +1,18 @@
 //! Generates the client of each release from its descriptor set, and makes a function of its
-//! README's example. Also turns the variable `SWITCHYARD_EXHAUSTIVE` into `cfg(exhaustive)`, since
-//! only an attribute can make a test count as ignored.
+//! README's example. Also turns the variables `SWITCHYARD_EXHAUSTIVE` and `SWITCHYARD_LONG` into
+//! `cfg(exhaustive)` and `cfg(long)`, since only an attribute can make a test count as ignored.
 
 use std::{env, error::Error, fs, path::PathBuf};
 
 use protox::prost_reflect::{prost::Message as _, prost_types::FileDescriptorSet};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-env-changed=SWITCHYARD_EXHAUSTIVE");
-    println!("cargo:rustc-check-cfg=cfg(exhaustive)");
-    if env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() {
-        println!("cargo:rustc-cfg=exhaustive");
+    for (variable, cfg) in [("SWITCHYARD_EXHAUSTIVE", "exhaustive"), ("SWITCHYARD_LONG", "long")] {
+        println!("cargo:rerun-if-env-changed={variable}");
+        println!("cargo:rustc-check-cfg=cfg({cfg})");
+        if env::var_os(variable).is_some() {
+            println!("cargo:rustc-cfg={cfg}");
+        }
     }
 
     println!("cargo:rerun-if-changed=releases");

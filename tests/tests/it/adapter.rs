@@ -44,7 +44,7 @@ const QUIRKS: &[&str] = &["--namespace-on-delete", "--fail-on-absent", "--swallo
 
 /// Creates a namespace with the same name on both clusters.
 async fn namespace(test: &str) -> String {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let name = world.east().namespace_for(test).await.expect("east takes a namespace");
     let namespace = Namespace {
         metadata: ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() },
@@ -110,7 +110,7 @@ async fn adapter(knobs: &[&str]) -> Adapter {
 
 /// Runs a request on the real clusters.
 async fn run(request: PlanRequest) -> Outcome {
-    Pair::plain()
+    Pair::shared()
         .await
         .client()
         .await
@@ -158,7 +158,7 @@ async fn planning_client() -> Client {
 /// Checks that with an adapter that has the quirks of real ones, a design is deployed, deployed
 /// again without a change, undeployed, and undeployed again without a call.
 async fn up_and_down(request: &PlanRequest) {
-    let client = Pair::plain().await.client().await;
+    let client = Pair::shared().await.client().await;
     let adapter = adapter(QUIRKS).await;
     let request = through(&adapter, request);
 

@@ -24,7 +24,7 @@ const USER: &str = "comparison";
 /// One PATCH per component and nothing else that grows with their number; none for unchanged
 /// objects.
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow::Result<()> {
     let control_plane = ControlPlane::builder().audit().start().await?;
     let cluster = control_plane.first();
@@ -87,7 +87,7 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
 /// vary by a few percent. A `traceparent` marked as sampled, although nobody records it, would cost
 /// a fifth more.
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Result<()> {
     /// Enough objects to make the fixed costs of a run negligible.
     const OBJECTS: usize = 1000;
@@ -144,7 +144,7 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
 /// with text that Helm would take for a template. Flux is left out, because no other test needs its
 /// long build.
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn application_is_deployed_by_each_contestant_and_its_patches_are_counted()
 -> anyhow::Result<()> {
     const OBJECTS: &str = "\
@@ -234,7 +234,7 @@ fn asked(cluster: &Cluster) -> anyhow::Result<usize> {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn list_takes_one_request() -> anyhow::Result<()> {
     let _turn = crate::world::heavy().await;
     let out = Folder::new("compare-records")?;

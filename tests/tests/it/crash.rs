@@ -24,6 +24,7 @@ use tonic::{Code, Status};
 use crate::{
     design::Design,
     dice::Dice,
+    seeds::seeds,
     world::{LIMIT, World, heavy},
 };
 
@@ -309,12 +310,8 @@ fn simplify(object: &mut Value) {
     }
 }
 
-/// Tries this many seeds. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
-async fn try_seeds(number: u64) {
-    let seeds: Vec<u64> = match std::env::var("SWITCHYARD_SEED") {
-        Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
-        Err(_) => (1..=number).collect(),
-    };
+/// Tries each seed. A failure names its seed.
+async fn try_seeds(seeds: Vec<u64>) {
     let trials = seeds.chunks(seeds.len().div_ceil(TRIALS as usize));
     let trials = trials.map(async |seeds| {
         let trial = Trial::new().await;
@@ -329,11 +326,11 @@ async fn try_seeds(number: u64) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn plan_that_is_run_again_after_a_crash_ends_as_if_there_had_been_none() {
     let _cores = heavy().await;
-    try_seeds(6).await;
+    try_seeds(seeds(3, 1..7)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "150 crashes take minutes; .ci/release runs them, and the test above has 18"]
+#[ignore = "150 crashes take minutes; .ci/release runs them"]
 async fn plan_that_is_run_again_after_any_crash_ends_as_if_there_had_been_none() {
-    try_seeds(50).await;
+    try_seeds(seeds(50, 0..0)).await;
 }

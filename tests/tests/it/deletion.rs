@@ -106,13 +106,6 @@ pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Returns the seeds that `SWITCHYARD_HISTORIES` chooses.
-pub(crate) fn seeds() -> Option<std::ops::Range<u64>> {
-    let chosen = std::env::var("SWITCHYARD_HISTORIES").ok()?;
-    let (first, end) = chosen.split_once("..").expect("a range such as 0..500");
-    Some(first.parse().unwrap()..end.parse().unwrap())
-}
-
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

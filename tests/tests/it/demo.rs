@@ -280,7 +280,7 @@ fn assert_asks_first_shows_both_paths_and_undeploys(text: &str) {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn demo_shows_what_a_failure_withholds_and_ends_at_once_on_a_second_interrupt() {
     let places = &["Everything stays up", "The undeploy: dependents first"];
     let (demo, status, text) = interrupted(Demo::new(&["--fail", "db"]), places).await;
@@ -355,7 +355,7 @@ async fn interrupted(
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_unless_told_to() {
     let control_plane =
         ControlPlane::builder().cluster("theirs").controller_manager().start().await.unwrap();
@@ -414,7 +414,7 @@ async fn demo_names_clusters_of_others_before_it_writes_and_takes_nothing_down_u
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn demo_of_rollouts_has_a_check_stop_the_bad_version_in_the_canary() {
     if !Prerequisite::Prometheus.is_met() {
         return Prerequisite::Prometheus.skip();
@@ -437,7 +437,7 @@ async fn demo_of_rollouts_has_a_check_stop_the_bad_version_in_the_canary() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn demo_of_a_project_previews_deploys_upgrades_and_undeploys_it() {
     let (demo, output, text) = Demo::new(&["--project"]).run().await;
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));

@@ -83,7 +83,7 @@ impl Stand {
     }
 
     async fn start(helm: &Path, log: Option<&str>) -> anyhow::Result<Self> {
-        let pair = if log.is_some() { Pair::shared().await } else { Pair::plain().await };
+        let pair = if log.is_some() { Pair::traced().await } else { Pair::shared().await };
         let folder = Folder::new("charts")?;
         let authority = Authority::new("charts-ca")?;
 
@@ -210,7 +210,7 @@ fn unique(name: &str) -> String {
 
 /// Creates a namespace with the same name on both clusters.
 async fn namespace(test: &str) -> String {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let name = world.east().namespace_for(test).await.expect("east takes a namespace");
     let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
     let api = Api::<Namespace>::all(world.west().client().await.expect("west answers"));

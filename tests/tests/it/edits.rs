@@ -1,12 +1,10 @@
 //! Seeded histories of edits to real fields, beside running controllers. After SUCCEEDED an object
 //! equals a fresh deployment of that version, and after a rollback it equals what it was.
-//!
-//! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
 mod rollbacks;
 mod versions;
 
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 use anyhow::ensure;
 use futures::{StreamExt as _, stream};
@@ -22,6 +20,7 @@ use self::versions::{KINDS, Version};
 use crate::{
     deletion::{Api, Request, design, object, text, with},
     dice::Dice,
+    seeds::{has_fixed_seeds, seeds},
     world::heavy,
 };
 
@@ -38,10 +37,6 @@ struct Place {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_a_rollback() {
     let _turn = heavy().await;
-    let chosen = std::env::var("SWITCHYARD_HISTORIES").ok();
-    let (first, end) =
-        chosen.as_deref().unwrap_or("0..12").split_once("..").expect("a range such as 0..500");
-    let seeds: Range<u64> = first.parse().unwrap()..end.parse().unwrap();
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().start().await.unwrap();
@@ -51,7 +46,7 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
         kubeconfig: control_plane.first().kubeconfig_admin().to_string(),
     };
 
-    let histories = stream::iter(seeds).map(async |seed| {
+    let histories = stream::iter(seeds(2, 0..12)).map(async |seed| {
         place.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}"))
     });
     let results: Vec<_> = histories.buffer_unordered(4).collect().await;
@@ -60,7 +55,7 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
     let rolled_back: Vec<_> = results.into_iter().flatten().flatten().collect();
     for kind in KINDS {
-        assert!(chosen.is_some() || rolled_back.contains(&kind), "no {kind} was rolled back");
+        assert!(!has_fixed_seeds() || rolled_back.contains(&kind), "no {kind} was rolled back");
     }
 }
 

@@ -35,7 +35,7 @@ use crate::{
 const SECRET: &str = "switchyard-store";
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_query() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
@@ -147,7 +147,7 @@ async fn replicated(kube: &kube::Client, program: Program) -> PodSpec {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn every_combination_of_the_components_starts_and_passes_its_probes() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     let secrets = Secrets::new(Sandbox::shared().await.unwrap().east(), postgres).await;

@@ -48,6 +48,7 @@ mod sandbox;
 mod schemas;
 mod scripted;
 mod secrets;
+mod seeds;
 mod stage;
 mod store;
 mod store_input;

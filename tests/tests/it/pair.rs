@@ -1,7 +1,7 @@
 //! A planner and an executor as processes, with the clusters `east` and `west` as contexts. The
 //! clusters are the shared real ones, or scripted ones of a single test.
 
-use std::{convert::identity, sync::LazyLock};
+use std::convert::identity;
 
 use switchyard_proto::v1::PlanRequest;
 use switchyard_tests::{
@@ -32,22 +32,19 @@ pub(crate) const SHOP: &str = "shop";
 /// Allows any adapter of the tests, including a host name that does not exist.
 const ANY_ADAPTER: &str = "--adapter-allow=127.0.0.1:*,[::1]:*,*.invalid:*";
 
-static PAIR: LazyLock<OnceCell<Pair>> = LazyLock::new(OnceCell::new);
-
 impl Pair {
-    /// Returns the pair that exports spans and logs at level trace. It is started on first use and
-    /// ends with the process.
+    /// Returns the pair that is started on first use and ends with the process.
     pub(crate) async fn shared() -> &'static Self {
-        PAIR.get_or_init(|| async {
-            Self::start(Some(WITHOUT_FRAMES)).await.expect("the pair starts")
-        })
-        .await
+        static SHARED: OnceCell<Pair> = OnceCell::const_new();
+        SHARED.get_or_init(|| async { Self::start(None).await.expect("the pair starts") }).await
     }
 
-    /// Returns the pair for tests that read neither log nor spans, which needs less processor time.
-    pub(crate) async fn plain() -> &'static Self {
-        static PLAIN: OnceCell<Pair> = OnceCell::const_new();
-        PLAIN.get_or_init(|| async { Self::start(None).await.expect("the pair starts") }).await
+    /// Returns another such pair, which exports spans and logs at level trace. That takes much
+    /// processor time.
+    pub(crate) async fn traced() -> &'static Self {
+        static TRACED: OnceCell<Pair> = OnceCell::const_new();
+        let start = async || Self::start(Some(WITHOUT_FRAMES)).await.expect("the pair starts");
+        TRACED.get_or_init(start).await
     }
 
     /// Starts a pair whose executor logs everything, for a test that searches the log for secrets.

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use switchyard_executor::proof::{DESIGN_VERSION, Stamp, Stamped, Unproven, Wanted, prove};
 use switchyard_tests::sandbox::ControlPlane;
 
-use crate::{dice::Dice, world::heavy};
+use crate::{dice::Dice, seeds::seed, world::heavy};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 300;
@@ -138,12 +138,15 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
     let wanted = Wanted { manager: &manager, api_version: drawn.api_version(), stamped: &stamped };
     let verdict = prove(&wanted, &object);
     let after = server.apply(&drawn.path, &manager, &stamped).await;
-    let is_no_op = after.as_ref().is_some_and(|after| is_the_same(&object, after));
-    count(&mut |counts| match (verdict, is_no_op) {
+    let changes = match &after {
+        Some(after) => changes(&object, after),
+        None => vec!["the API server has refused the apply".to_owned()],
+    };
+    count(&mut |counts| match (verdict, changes.is_empty()) {
         (Ok(()), true) => counts.skips += 1,
         (Ok(()), false) => {
             counts.unsound.push(format!(
-                "seed {seed}: {} after {history:#?}\n{object:#}\n{after:#?}",
+                "seed {seed}: {changes:#?}\n{} after {history:#?}\n{object}",
                 drawn.object
             ));
         }
@@ -152,23 +155,27 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
     });
 }
 
-/// Reports whether an apply has changed nothing, or only the design's version in the annotation,
-/// which is no reason to write.
-fn is_the_same(before: &Value, after: &Value) -> bool {
-    let version = |object: &Value| object["metadata"]["annotations"][DESIGN_VERSION].clone();
-    let bare = |object: &Value| {
-        let mut object = object.clone();
-        object["metadata"]["resourceVersion"] = Value::Null;
-        object["metadata"]["annotations"][DESIGN_VERSION] = Value::Null;
-        // They may have been cleared by an edit.
-        if let Some(entries) = object["metadata"]["managedFields"].as_array_mut() {
-            entries.iter_mut().for_each(|entry| entry["time"] = Value::Null);
-            entries.sort_by_key(Value::to_string);
-        }
-        object
-    };
-    before["metadata"]["resourceVersion"] == after["metadata"]["resourceVersion"]
-        || (version(before) != version(after) && bare(before) == bare(after))
+/// Returns what an apply has changed, apart from the design's version in the annotation and the
+/// times of the managed fields, which are no reasons to write. An API server may write only to move
+/// the time of the applier, for example if the manifest has an empty list that is not stored.
+fn changes(before: &Value, after: &Value) -> Vec<String> {
+    if before["metadata"]["resourceVersion"] == after["metadata"]["resourceVersion"] {
+        return Vec::new();
+    }
+    differences(&without_versions_and_times(before), &without_versions_and_times(after))
+}
+
+fn without_versions_and_times(object: &Value) -> Value {
+    let mut object = object.clone();
+    object["metadata"]["resourceVersion"] = Value::Null;
+    object["metadata"]["annotations"][DESIGN_VERSION] = Value::Null;
+
+    // They may have been cleared by an edit.
+    if let Some(entries) = object["metadata"]["managedFields"].as_array_mut() {
+        entries.iter_mut().for_each(|entry| entry["time"] = Value::Null);
+        entries.sort_by_key(Value::to_string);
+    }
+    object
 }
 
 /// Returns the number in an environment variable.
@@ -196,13 +203,13 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
     }
 }
 
-/// If an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another
-/// seed.
+/// If an object is proven unchanged, the PATCH changes nothing. Each object has a seed of its own,
+/// from the test's on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_proven_the_api_server_would_not_change() {
     let _cores = heavy().await;
-    let first = number("SWITCHYARD_SEED", 1);
+    let first = seed();
     let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server =

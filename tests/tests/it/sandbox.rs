@@ -136,7 +136,7 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn an_api_server_comes_back_with_its_objects() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
@@ -195,7 +195,7 @@ async fn a_control_plane_that_cannot_start_says_why() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn nothing_is_left_of_a_control_plane_that_was_dropped() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let pids = control_plane.pids();
@@ -210,7 +210,7 @@ async fn nothing_is_left_of_a_control_plane_that_was_dropped() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn nothing_is_left_of_a_process_that_was_killed() {
     suite::wait();
     // A proxy of the machine must not keep the sandbox from starting. No program can be downloaded

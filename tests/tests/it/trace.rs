@@ -35,7 +35,7 @@ pub(crate) fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
 
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {
-    let pair = Pair::shared().await;
+    let pair = Pair::traced().await;
     let design = Design::new().config_map("traced-one", "default", &[]).config_map(
         "traced-two",
         "default",
@@ -200,7 +200,7 @@ async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
 /// of its flow schema and priority level.
 #[tokio::test]
 async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() {
-    let pair = Pair::shared().await;
+    let pair = Pair::traced().await;
     let configuration = r#"{"metadata": {"namespace": "default"}, "data": {"no key!": "x"}}"#;
     let design = Design::new().component("traced-refused", ("v1", "ConfigMap"), &[], configuration);
     let parent = TraceParent::random();
@@ -253,7 +253,7 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
 /// repeated and unsent requests and of an adapter that does not answer.
 #[tokio::test]
 async fn whole_trace_is_as_the_conventions_say() {
-    let pair = Pair::shared().await;
+    let pair = Pair::traced().await;
     let proxy = Proxy::before(pair.world.east()).await.unwrap();
     proxy.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let slow = Adapter::prepare().knob("-hang").start().await.unwrap();

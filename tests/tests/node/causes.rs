@@ -278,7 +278,7 @@ async fn complaints(node: &Node, failure: Failure) -> Vec<String> {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn command_status_and_report_give_the_cause_that_kubectl_gives() {
     let Some(node) = Node::shared().await else { return };
     let failures = [of_pods_that_end(), of_updates(), after_the_start(), before_the_start()]

@@ -96,7 +96,7 @@ async fn monitor(admin: &Team) {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_stage() {
     let Some(node) = Node::shared().await else { return };
     let Ok(program) = Prometheus::program() else { return Prerequisite::Prometheus.skip() };

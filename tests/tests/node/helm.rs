@@ -32,7 +32,7 @@ async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line:
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn wait_fails_wherever_that_of_helm_does() {
     let Some(node) = Node::shared().await else { return };
     let dies = web(pod_that_first("timeout 8 httpd -f -p 8080; exit 1", "exit 1", |script| {

@@ -14,7 +14,7 @@ const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 
 /// The forms share their namespace and their cluster role, so one test has them all.
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let Some(node) = Node::shared().await else { return };
     // This test takes longest, so it asks for its places on the node before it does anything else.

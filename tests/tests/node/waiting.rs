@@ -107,7 +107,7 @@ async fn status_knows_a_crash_loop_between_two_crashes() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
     let Some(node) = Node::shared().await else { return };
     let deploy = async |namespace, object, flags| {

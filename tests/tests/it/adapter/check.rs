@@ -490,7 +490,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
 /// The check also forgets a kind that is no longer served.
 #[tokio::test]
 async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
-    let pair = Pair::plain().await;
+    let pair = Pair::shared().await;
     let namespace = namespace("gone-kind").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
@@ -522,7 +522,7 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
 /// An object is the same in all versions of its kind, so one that exists in another version exists.
 #[tokio::test]
 async fn removal_that_left_an_object_of_another_version_failed() {
-    let pair = Pair::plain().await;
+    let pair = Pair::shared().await;
     let namespace = namespace("other-version").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");

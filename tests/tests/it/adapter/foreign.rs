@@ -45,7 +45,7 @@ async fn delete(cluster: &Cluster, namespace: &str, name: &str) {
 
 #[tokio::test]
 async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_called() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let namespace = namespace("foreign-write").await;
     let other = Design::new().config_map("routes", &namespace, &[]);
     let of_other = client::deploy(other.text(), &["west"]);
@@ -102,7 +102,7 @@ async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() 
 
 #[tokio::test]
 async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_called() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let namespace = namespace("foreign-removal").await;
     create(world.west(), &namespace, "routes").await;
     let adapter = adapter(&[]).await;
@@ -132,7 +132,7 @@ async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_ca
 
 #[tokio::test]
 async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let namespace = namespace("adopted").await;
     create(world.west(), &namespace, "routes").await;
     let adapter = adapter(&[]).await;
@@ -155,7 +155,7 @@ async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
 /// would not last.
 #[tokio::test]
 async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let namespace = namespace("on-its-way-out").await;
     let held = format!(
         "{{metadata: {{namespace: {namespace}, finalizers: [example.com/held]}}, data: {{colour: \
@@ -182,7 +182,7 @@ async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
 
 #[tokio::test]
 async fn namespace_that_holds_what_is_not_the_designs_is_not_removed_by_an_adapter() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let name = format!("held-{}", uuid::Uuid::new_v4().simple());
     let adapter = adapter(&[]).await;
     let request = deploy(&Design::new().mesh(&name, ("v1", "Namespace"), &[], "{}"), of(&adapter));

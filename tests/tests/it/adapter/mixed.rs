@@ -39,7 +39,7 @@ fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bo
 /// Each component is removed by whoever created it, in the inverse order, on the same clusters.
 #[tokio::test]
 async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_order() {
-    let pair = Pair::plain().await;
+    let pair = Pair::shared().await;
     let namespace = namespace("mixed").await;
     let adapter = super::adapter(&["--slow=200ms"]).await;
     let design = Design::new()
@@ -92,7 +92,7 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
 /// One path defines kinds and the other path uses them, without declared dependencies.
 #[tokio::test]
 async fn kind_that_one_path_brings_is_there_for_the_other() {
-    let pair = Pair::plain().await;
+    let pair = Pair::shared().await;
     let namespace = namespace("kinds").await;
     let adapter = super::adapter(&[]).await;
     let id = &uuid::Uuid::new_v4().simple().to_string()[..8];
@@ -156,7 +156,7 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
 /// A dry run asks the clusters and never calls the adapter, whose address need not even be usable.
 #[tokio::test]
 async fn dry_run_asks_the_clusters_and_never_the_adapter() {
-    let pair = Pair::plain().await;
+    let pair = Pair::shared().await;
     let namespace = namespace("dry").await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
@@ -197,7 +197,7 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
 /// not have.
 #[tokio::test]
 async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
-    let world = Pair::plain().await.world;
+    let world = Pair::shared().await.world;
     let namespace = namespace("rehearsed").await;
     foreign::create(world.east(), &namespace, "routes").await;
     let adapter = super::adapter(&[]).await;

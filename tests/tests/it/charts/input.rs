@@ -101,7 +101,7 @@ async fn chart_sees_its_cluster_with_helm_4() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn chart_sees_its_cluster_with_helm_3() {
     chart_sees_its_cluster(Tool::Helm3).await;
 }
@@ -526,7 +526,7 @@ async fn release_of_helm_4_is_taken_over() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn release_of_helm_3_is_taken_over() {
     release_is_taken_over(Tool::Helm3).await;
 }

@@ -9,8 +9,9 @@ use switchyard_tests::sandbox::{Cluster, ControlPlane, Tool};
 use super::end_job;
 use crate::{
     command::User,
-    deletion::{Api, seeds, text, with},
+    deletion::{Api, text, with},
     dice::Dice,
+    seeds::seeds,
     world::{LIMIT, heavy},
 };
 
@@ -155,22 +156,7 @@ async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, 
     (objects.iter().map(version).collect(), order)
 }
 
-async fn agree(seeds: std::ops::Range<u64>) {
-    let _turn = heavy().await;
-    let control_plane =
-        ControlPlane::builder().cluster("theirs").cluster("ours").audit().start().await.unwrap();
-    let [theirs, ours] = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
-    tokio::select! {
-        _ = async { tokio::join!(run_jobs(theirs), run_jobs(ours)) } => {}
-        () = compare(&control_plane, [theirs, ours], seeds) => {}
-    }
-}
-
-async fn compare(
-    control_plane: &ControlPlane,
-    [theirs, ours]: [&Cluster; 2],
-    seeds: std::ops::Range<u64>,
-) {
+async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seeds: Vec<u64>) {
     for seed in seeds {
         let user = User::new(&control_plane.kubeconfig().to_string());
         user.install(if seed % 2 == 0 { Tool::Helm } else { Tool::Helm3 }, "helm").await;
@@ -228,11 +214,12 @@ async fn compare(
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_and_the_order_of_hooks_are_those_of_helm() {
-    agree(0..2).await;
-}
-
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn objects_and_the_order_of_hooks_are_those_of_helm_for_many_charts() {
-    agree(seeds().unwrap_or(2..8)).await;
+    let _turn = heavy().await;
+    let control_plane =
+        ControlPlane::builder().cluster("theirs").cluster("ours").audit().start().await.unwrap();
+    let [theirs, ours] = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
+    tokio::select! {
+        _ = async { tokio::join!(run_jobs(theirs), run_jobs(ours)) } => {}
+        () = compare(&control_plane, [theirs, ours], seeds(1, 0..8)) => {}
+    }
 }

@@ -12,8 +12,9 @@ use super::{
 };
 use crate::{
     command::User,
-    deletion::{Api, seeds, text},
+    deletion::{Api, text},
     dice::Dice,
+    seeds::seeds,
     world::heavy,
 };
 
@@ -195,7 +196,7 @@ async fn what_a_chart_sees_of_its_history_is_what_helm_shows_it() {
         ControlPlane::builder().cluster("theirs").cluster("ours").start().await.unwrap();
     let clusters = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
     let lives = async {
-        for seed in seeds().unwrap_or(0..4) {
+        for seed in seeds(1, 0..4) {
             live(&control_plane, clusters, seed).await;
         }
     };

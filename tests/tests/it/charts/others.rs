@@ -157,7 +157,7 @@ async fn takeover_keeps_the_release_of_helm_4_as_a_revision() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn takeover_keeps_the_release_of_helm_3_as_a_revision() {
     takeover_keeps_the_release_as_a_revision(Tool::Helm3).await;
 }

@@ -101,7 +101,7 @@ async fn revision_counts_the_changes_with_helm_4() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn revision_counts_the_changes_with_helm_3() {
     revision_counts_the_changes(Tool::Helm3).await;
 }

@@ -1,7 +1,5 @@
 //! Seeded sequences of runs on two clusters that differ, and of what others do between them. Each
 //! cluster is checked against a model of its own.
-//!
-//! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +20,15 @@ use switchyard_tests::{
 use super::{
     Api, HISTORY_TIMEOUT, Request, design, left_overs,
     model::Run,
-    object, seeds,
+    object,
     site::{COMPONENTS, Site, namespace, placed},
     with,
 };
-use crate::{dice::Dice, world::heavy};
+use crate::{
+    dice::Dice,
+    seeds::{has_fixed_seeds, seeds},
+    world::heavy,
+};
 
 const RUNS: usize = 7;
 /// Histories mostly wait, for the namespace controller above all. On a busy machine, more of them
@@ -57,7 +59,7 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     let clusters = control_plane.clusters();
     let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let apis = &join_all(clusters.iter().map(Api::of)).await;
-    let histories = stream::iter(seeds().unwrap_or(12..24)).map(async |seed| {
+    let histories = stream::iter(seeds(3, 12..24)).map(async |seed| {
         let tag = format!("h{seed}");
         let sites = [0, 1].map(|ix| Site::new(&clusters[ix], &apis[ix], &tag));
         let mut history =
@@ -84,7 +86,7 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
         "OTHER_INSTANCE",
         "STILL_NEEDED",
     ] {
-        assert!(seeds().is_some() || counts.contains_key(fate), "no history led to {fate}");
+        assert!(!has_fixed_seeds() || counts.contains_key(fate), "no history led to {fate}");
     }
 }
 

@@ -10,6 +10,7 @@ use switchyard_tests::{
 };
 
 use super::{Request, design, fates, object};
+use crate::seeds::seeds;
 use crate::world::{World, heavy};
 
 /// Returns what a run reports, without times and attempts.
@@ -61,7 +62,11 @@ async fn one_throttled_request_changes_no_result() {
     let cluster = control_plane.first();
     let (undisturbed, requests) = life_cycle(cluster, None).await;
     assert!(requests > 5, "{requests}");
-    for number in 0..u32::try_from(requests).unwrap() {
+
+    // Each seed stands for one request, and the fixed ones for all of them.
+    let requests = requests as u64;
+    for seed in seeds(3, 0..requests) {
+        let number = u32::try_from(seed % requests).unwrap();
         assert_eq!(
             life_cycle(cluster, Some(number)).await.0,
             undisturbed,

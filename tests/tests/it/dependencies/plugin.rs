@@ -95,7 +95,7 @@ async fn chart_and_adapter_work(
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
     let namespace = namespace("charts_token").await;
-    let client = Pair::plain().await.world.east().client().await.unwrap();
+    let client = Pair::shared().await.world.east().client().await.unwrap();
     let accounts = Api::<ServiceAccount>::namespaced(client, &namespace);
     let metadata = ObjectMeta { name: Some("robot".into()), ..ObjectMeta::default() };
     let post = PostParams::default();
@@ -118,7 +118,7 @@ async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
 async fn certificate_of_a_plugin_serves_helm_and_an_allowed_adapter() {
     let namespace = namespace("charts_certificate").await;
     let user = unique("plugin");
-    let identity = Pair::plain().await.world.east().authority().client(&user, &[]).unwrap();
+    let identity = Pair::shared().await.world.east().authority().client(&user, &[]).unwrap();
     let status =
         json!({"clientCertificateData": identity.certificate, "clientKeyData": identity.key});
     chart_and_adapter_work(&namespace, &user, status, identity.key.lines().nth(2).unwrap()).await;

@@ -90,7 +90,7 @@ async fn only_other_values_cause_an_upgrade(tool: Tool) {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn only_other_values_cause_an_upgrade_with_helm_3() {
     only_other_values_cause_an_upgrade(Tool::Helm3).await;
 }

@@ -86,7 +86,7 @@ async fn life_of_a_release(tool: Tool) {
 }
 
 #[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[cfg_attr(not(long), ignore = "long")]
 async fn helm_3_installs_upgrades_and_removes_a_chart() {
     life_of_a_release(Tool::Helm3).await;
 }

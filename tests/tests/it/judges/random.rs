@@ -19,12 +19,11 @@ use crate::{
     design::Design,
     dice::Dice,
     pair::Pair,
+    seeds::seeds,
     world::{LIMIT, heavy},
 };
 
 const CLUSTERS: [&str; 3] = ["east", "west", "north"];
-/// Number of designs. Each one has four runs.
-const SEEDS: u64 = 36;
 /// Number of concurrent designs.
 const AT_ONCE: usize = 3;
 
@@ -468,15 +467,12 @@ async fn try_one(clusters: &ControlPlane, seed: u64) {
 }
 
 /// Random designs with random faults are deployed and undeployed, and their order and results are
-/// checked against the model. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
+/// checked against the model. A failure names its seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
     let _cores = heavy().await;
-    let seeds = match std::env::var("SWITCHYARD_SEED") {
-        Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
-        Err(_) => (1..=SEEDS).collect::<Vec<_>>(),
-    };
+    let seeds = seeds(4, 1..37);
     let clusters = CLUSTERS
         .iter()
         .fold(ControlPlane::builder(), |builder, name| builder.cluster(name))

@@ -8,9 +8,8 @@ use switchyard_tests::{
     sandbox::{Tool, helmfile},
 };
 
-use crate::{command::User, dice::Dice};
+use crate::{command::User, dice::Dice, seeds::seeds};
 
-const SEEDS: u64 = 3;
 /// Stands for a variable of the environment until the files are written.
 const VARIABLE: &str = "VARIABLE";
 const TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }} }\n\
@@ -97,7 +96,7 @@ async fn values_order_and_needs_of_a_part_are_those_of_helmfile() {
     if !Prerequisite::Helmfile.is_met() {
         return Prerequisite::Helmfile.skip();
     }
-    for seed in 0..SEEDS {
+    for seed in seeds(1, 0..3) {
         let user = User::new("");
         user.install(Tool::Helm, "helm").await;
         let mut dice = Dice(seed);

@@ -1,7 +1,5 @@
 //! Seeded sequences of runs on two clusters, one of which is disturbed in the middle of a run,
 //! checked by the laws of the model. With an odd seed, each cluster has a design of its own.
-//!
-//! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,8 +22,9 @@ use super::{
     set_image, workload,
 };
 use crate::{
-    deletion::{Api, HISTORY_TIMEOUT, lease, object, path, seeds, text, until, with},
+    deletion::{Api, HISTORY_TIMEOUT, lease, object, path, text, until, with},
     dice::Dice,
+    seeds::{has_fixed_seeds, seeds},
     world::heavy,
 };
 
@@ -81,7 +80,7 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         api.restore(&class).await.unwrap();
         api.restore(&object(CRD, "", GROUP)).await.unwrap();
     }
-    let histories = stream::iter(seeds().unwrap_or(0..16)).map(async |seed| {
+    let histories = stream::iter(seeds(3, 0..16)).map(async |seed| {
         let id = format!("h{seed}");
         let log = Vec::new();
         let seen = Vec::new();
@@ -121,7 +120,7 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         "EditedByHand",
     ] {
         assert!(
-            seeds().is_some() || counts.keys().any(|observation| observation.contains(word)),
+            !has_fixed_seeds() || counts.keys().any(|observation| observation.contains(word)),
             "no history led to {word}"
         );
     }

@@ -1,10 +1,8 @@
 //! Seeded histories in which somebody scales, edits and annotates objects during a run that is then
 //! rolled back. Afterwards each field that the run has changed is as before, and every other field
 //! is as the third party has left it.
-//!
-//! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
@@ -13,6 +11,7 @@ use super::{Case, workload};
 use crate::{
     deletion::{until, with},
     dice::Dice,
+    seeds::seeds,
 };
 
 /// A field that a version may declare: the kind of its object, its keys, and its values. A key such
@@ -164,11 +163,7 @@ async fn play(seed: u64) -> Vec<String> {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_undoes_the_changes_of_its_run_and_no_others() {
-    let chosen = std::env::var("SWITCHYARD_HISTORIES").unwrap_or("0..16".into());
-    let (first, end) = chosen.split_once("..").expect("a range such as 0..500");
-    let seeds: Range<u64> = first.parse().unwrap()..end.parse().unwrap();
-
-    let wrong = stream::iter(seeds).map(play).buffer_unordered(4).concat().await;
+    let wrong = stream::iter(seeds(3, 0..16)).map(play).buffer_unordered(4).concat().await;
 
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

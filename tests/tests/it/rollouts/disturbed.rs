@@ -20,6 +20,7 @@ use super::{FAILS_LAST, FIRST, SECOND, Site, api, fleet, hook, version};
 use crate::{
     command::config_map,
     dice::Dice,
+    seeds::seed,
     world::{eventually, heavy, within},
 };
 
@@ -177,19 +178,14 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     assert_eq!(site.proxies[0].count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 }
 
-/// Returns the even seed that `SWITCHYARD_SEED` stands for.
-fn seed() -> u64 {
-    std::env::var("SWITCHYARD_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap().wrapping_mul(2))
-}
-
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_that_goes_back_ends_as_without_kills() {
-    disturb("kills-back", seed()).await;
+    disturb("kills-back", seed() * 2).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_that_passes_ends_as_without_kills() {
-    disturb("kills-pass", seed() + 1).await;
+    disturb("kills-pass", seed() * 2 + 1).await;
 }

@@ -1,10 +1,9 @@
 //! A run of 300 components on two clusters that differ is disturbed at a seeded moment, and ends as
 //! if it had not been.
 //!
-//! Three executors share a PostgreSQL behind a balancer. `SWITCHYARD_TAKEOVERS` is the number of
-//! seeds for each disturbance, and `SWITCHYARD_SEED` the first of them.
+//! Three executors share a PostgreSQL behind a balancer.
 
-use std::{collections::BTreeMap, env};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, ExecuteResponse, OnFailure, Outcome, Prune, Verdict};
@@ -16,7 +15,12 @@ use switchyard_tests::{
 };
 
 use super::stage::{App, Stage, State, Store, TERM, eventually, resumed, within};
-use crate::{deletion::with, dice::Dice, world::heavy};
+use crate::{
+    deletion::with,
+    dice::Dice,
+    seeds::{has_fixed_seeds, seeds},
+    world::heavy,
+};
 
 const COMPONENTS: usize = 300;
 
@@ -59,27 +63,30 @@ enum Phase {
     Rollback,
 }
 
-/// Returns the disturbances with their seeds: those given, or each one with as many seeds as a
-/// variable asks for.
-fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
-    let number =
-        |name| env::var(name).ok().map(|text: String| text.parse::<u64>().expect("it is a number"));
-    let seeds = match (number("SWITCHYARD_SEED"), number("SWITCHYARD_TAKEOVERS")) {
-        (None, None) => return by_default.to_vec(),
-        (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize),
-    };
-    let all = [
-        Disturbance::Kill,
-        Disturbance::Pause,
-        Disturbance::Restart,
-        Disturbance::Outage,
-        Disturbance::ReadOnly,
-        Disturbance::Full,
-        Disturbance::Silence,
-        Disturbance::Restore,
-        Disturbance::RollingRestart,
-    ];
-    seeds.flat_map(|seed| all.map(|disturbance| (disturbance, seed))).collect()
+const DISTURBANCES: [Disturbance; 9] = [
+    Disturbance::Kill,
+    Disturbance::Pause,
+    Disturbance::Restart,
+    Disturbance::Outage,
+    Disturbance::ReadOnly,
+    Disturbance::Full,
+    Disturbance::Silence,
+    Disturbance::Restore,
+    Disturbance::RollingRestart,
+];
+
+/// Returns the disturbances to try, each with the seed of its moment. The seeds take the
+/// disturbances in turn, so nine in a row try all of them.
+fn trials(fixed: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
+    let mut trials: Vec<_> = seeds(1, 0..0)
+        .into_iter()
+        .map(|seed| (DISTURBANCES[seed as usize % DISTURBANCES.len()], seed))
+        .collect();
+
+    if has_fixed_seeds() {
+        trials.extend(fixed);
+    }
+    trials
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,14 +106,14 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let wanted = without_digests(app.state().await);
     assert_eq!(wanted.len(), 2 * COMPONENTS + PLACED.len());
 
-    let by_default = [
+    let fixed = [
         (Disturbance::Kill, 1),
         (Disturbance::Pause, 3),
         (Disturbance::Outage, 4),
         (Disturbance::Silence, 5),
         (Disturbance::Restore, 6),
     ];
-    for (disturbance, seed) in trials(&by_default) {
+    for (disturbance, seed) in trials(&fixed) {
         let (app, draft) = prepare(&stage).await;
         let outcome =
             disturb(&mut stage, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed)
@@ -155,14 +162,14 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     wanted.extend(PLACED.map(|(name, _)| (name.to_owned(), Outcome::RolledBack)));
     wanted.insert("wrong".to_owned(), Outcome::Failed);
 
-    let by_default = [
+    let fixed = [
         (Disturbance::Kill, 1),
         (Disturbance::Kill, 2),
         (Disturbance::ReadOnly, 3),
         (Disturbance::Full, 4),
         (Disturbance::RollingRestart, 5),
     ];
-    for (disturbance, seed) in trials(&by_default) {
+    for (disturbance, seed) in trials(&fixed) {
         let phase = if seed % 2 == 0 {
             (Phase::Deployment, COMPONENTS / 3 * 2)
         } else {

@@ -1,0 +1,81 @@
+//! The seeds of randomised tests. Some change with the commit, so that the gate tries new cases
+//! over time, and yet gives the same verdict whenever it runs on one commit.
+
+use std::{env, ops::Range, process::Command, sync::LazyLock, thread};
+
+use switchyard_tests::sandbox::report;
+
+/// Seeds of commits are in this range: above all fixed ones, and short enough for names of objects.
+const OF_COMMITS: Range<u64> = 100_000..1_000_000;
+
+/// The first seed of this commit. Without git, as in an archive of the source, it is a fixed one.
+static OF_THIS_COMMIT: LazyLock<u64> = LazyLock::new(|| {
+    let mut git = Command::new("git");
+    git.args(["rev-parse", "HEAD"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+
+    let output = git.output().map(|output| output.stdout).unwrap_or_default();
+    seed_of(&String::from_utf8_lossy(&output))
+});
+
+fn seed_of(commit: &str) -> u64 {
+    let number = commit.get(..12).and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    OF_COMMITS.start + number.unwrap_or(0) % (OF_COMMITS.end - OF_COMMITS.start)
+}
+
+/// Returns the seeds to play, and prints them: `count` seeds of this commit and, with the long
+/// tests, the `fixed` ones. Seeds that a variable chooses replace both.
+pub(crate) fn seeds(count: u64, fixed: Range<u64>) -> Vec<u64> {
+    let played = chosen().unwrap_or(*OF_THIS_COMMIT..*OF_THIS_COMMIT + count);
+    let fixed = if has_fixed_seeds() { fixed } else { 0..0 };
+
+    // The harness shows what a test prints only if it fails, and nothing if it hangs.
+    let test = thread::current().name().unwrap_or("a test").to_owned();
+    let also = if fixed.is_empty() { String::new() } else { format!(" and {fixed:?}") };
+    report(&format!("{test} plays the seeds {played:?}{also}; SWITCHYARD_SEED repeats one"));
+
+    played.chain(fixed).collect()
+}
+
+/// Like [`seeds`], for a test that plays only one.
+pub(crate) fn seed() -> u64 {
+    seeds(1, 0..0)[0]
+}
+
+/// Reports whether the fixed seeds are played. They are known to reach every situation of their
+/// test, which a few others need not.
+pub(crate) fn has_fixed_seeds() -> bool {
+    cfg!(long) && chosen().is_none()
+}
+
+/// Returns the seeds in `SWITCHYARD_SEED`: a number, or a range such as `0..500`.
+fn chosen() -> Option<Range<u64>> {
+    let text = env::var("SWITCHYARD_SEED").ok()?;
+    let seeds = parse(&text);
+    Some(seeds.unwrap_or_else(|| {
+        panic!("SWITCHYARD_SEED is `{text}`; set it to a number, or to a range such as 0..500")
+    }))
+}
+
+fn parse(text: &str) -> Option<Range<u64>> {
+    let Some((first, end)) = text.split_once("..") else {
+        let seed: u64 = text.parse().ok()?;
+        return Some(seed..seed.checked_add(1)?);
+    };
+
+    let seeds = first.parse().ok()?..end.parse().ok()?;
+    if seeds.is_empty() { None } else { Some(seeds) }
+}
+
+#[test]
+fn seed_changes_with_the_commit() {
+    let seeds = ["9fe7bad0c1d2e3f4\n", "1489aae0c1d2e3f4\n", ""].map(seed_of);
+
+    assert!(seeds.iter().all(|seed| OF_COMMITS.contains(seed)), "{seeds:?}");
+    assert!(seeds[0] != seeds[1] && seeds[1] != seeds[2], "{seeds:?}");
+}
+
+#[test]
+fn variable_chooses_at_least_one_seed() {
+    assert_eq!(["7", "0..500"].map(parse), [Some(7..8), Some(0..500)]);
+    assert_eq!(["", "5..5", "9..1", "1..", "seven"].map(parse), [const { None }; 5]);
+}
