@@ -8,6 +8,8 @@ mod api;
 mod backoff;
 mod clients;
 mod engine;
+#[cfg(test)]
+mod exhaustive;
 mod in_use;
 mod kubernetes;
 mod mask;

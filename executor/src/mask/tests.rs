@@ -172,7 +172,7 @@ fn leaks(masked: &str, spelled: &str) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(crate::exhaustive::cases(32, 128)))]
 
     #[test]
     fn value_is_masked_in_every_spelling(value in value(), given_encoded in any::<bool>()) {

@@ -601,8 +601,7 @@ impl World {
 fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
     let mut ends = BTreeMap::<_, u32>::new();
     let mut aborted = BTreeSet::new();
-    let seeds: u32 =
-        if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 10_000 } else { 2_000 };
+    let seeds = crate::exhaustive::cases(2_000, 10_000);
     for seed in 0..seeds.into() {
         let mut world = World::new(seed);
         for step in 0.. {

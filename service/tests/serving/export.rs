@@ -123,6 +123,9 @@ async fn nothing_is_exported_when_the_environment_says_so() {
 async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("http://{}", silent.local_addr().unwrap());
+
+    // Each child may wait for seconds at its end, for the last export.
+    let mut children = Vec::new();
     for endpoint in ["http://127.0.0.1:9".to_owned(), silent] {
         for child in ["export::child_on_one_thread", "export::child_on_one_worker"] {
             // An export that is waited for takes an hour.
@@ -130,11 +133,13 @@ async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
                 ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.clone()),
                 ("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000".to_owned()),
             ];
-            let output = tokio::time::timeout(support::LIMIT, in_a_process(child, environment))
-                .await
-                .expect("it ends");
-            assert!(output.status.success(), "{output:?}");
+            children.push(tokio::time::timeout(support::LIMIT, in_a_process(child, environment)));
         }
+    }
+
+    for output in futures::future::join_all(children).await {
+        let output = output.expect("it ends");
+        assert!(output.status.success(), "{output:?}");
     }
 }
 

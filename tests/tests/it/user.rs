@@ -78,6 +78,8 @@ impl User {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).current_dir(self.folder.path()).kill_on_drop(true).env_clear();
         shell.env("HOME", self.folder.path()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        // helm and kubectl would spend a quarter of their start collecting garbage.
+        shell.env("GOGC", "400");
         shell.envs(self.variables.iter().cloned());
         shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
         shell.env(

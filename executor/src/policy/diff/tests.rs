@@ -182,6 +182,7 @@ proptest! {
     #![
         proptest_config(
             ProptestConfig {
+                cases: crate::exhaustive::cases(64, 256),
                 rng_seed: RngSeed::Fixed(37),
                 failure_persistence: None,
                 ..ProptestConfig::default()

@@ -90,6 +90,7 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
 
 /// An endless response is stopped by helm's memory limit.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn endless_response_is_ended_by_its_size() {
     let stand = ScriptedStand::start().await;
     let host = &stand.host;

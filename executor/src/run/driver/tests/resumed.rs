@@ -459,7 +459,7 @@ proptest! {
     #![
         proptest_config(
             ProptestConfig {
-                cases: 48,
+                cases: crate::exhaustive::cases(12, 48),
                 rng_seed: RngSeed::Fixed(26),
                 failure_persistence: None,
                 max_shrink_iters: 100,
