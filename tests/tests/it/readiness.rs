@@ -356,10 +356,11 @@ async fn watch_that_died_is_opened_again() {
     let proxy = &stage.east;
     proxy.scripted().control(reconcile);
     let expired = Canned::refusal(410, "Expired", "too old resource version", Value::Null);
-    // Closed at once three times, refused as expired once, and never answered once.
+    // Closed at once three times, refused as expired, never answered, and opened without an event.
     proxy.add(Rule::watch("/deployments", Fault::Respond(Canned::status(200))).times(3));
     proxy.add(Rule::watch("/deployments", Fault::Respond(expired)).times(1));
     proxy.add(Rule::watch("/deployments", Fault::Ignore).times(1));
+    proxy.add(Rule::watch("/deployments", Fault::Begin(Canned::status(200))).times(1));
     proxy.add(Rule::get(
         "/deployments/web",
         Fault::Respond(Canned::refusal(403, "Forbidden", "no", Value::Null)),
@@ -383,7 +384,7 @@ async fn watch_that_died_is_opened_again() {
         "every watch belongs to the trace of the run"
     );
     let opened = proxy.count(Seen::is_watch);
-    assert!(opened >= 6, "five that died and one that reported: {opened}");
+    assert!(opened >= 7, "six that died and one that reported: {opened}");
     assert!(opened as u64 <= began.elapsed().as_secs() + 1, "at most one a second");
 }
 

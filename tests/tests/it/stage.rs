@@ -67,13 +67,17 @@ impl Stage {
         stage
     }
 
-    /// Like [`Self::set`], with scripted clusters and no socket. It is for tests with paused time.
+    /// Like [`Self::set`], with scripted clusters and no socket. Time has to be paused.
     pub(crate) async fn in_memory() -> Self {
         Self::in_memory_with(&[]).await.with_locks_apart()
     }
 
     /// Like [`Self::set_with`], with scripted clusters and no socket.
     pub(crate) async fn in_memory_with(flags: &[&str]) -> Self {
+        // The executor relies on a Lease by whichever clock is ahead, the real one or Tokio's. On a
+        // busy machine, that would be the real one at first.
+        tokio::time::advance(Duration::from_secs(3_600)).await;
+
         let network = Network::default();
         let executor = Executor::in_memory(&network, flags).unwrap();
         Self {

@@ -341,13 +341,13 @@ async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     }
 }
 
-/// The pause is as long as a run relies on a Lease, so the Leases of both clusters have to be
+/// The pause is longer than a run relies on a Lease, so the Leases of both clusters have to be
 /// renewed before it begins.
 #[tokio::test(start_paused = true)]
 async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     let stage = Stage::in_memory_with(&[]).await;
     let lock = "/kube-system/leases/";
-    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(25))).times(1));
+    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(26))).times(1));
     let id = design();
     let draft = chain(&stage, &["east", "west"], 1).design(&id);
 
@@ -356,7 +356,7 @@ async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
     let sent: Vec<_> =
         stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
-    assert!(sent[1].at - sent[0].at >= Duration::from_secs(25));
+    assert!(sent[1].at - sent[0].at >= Duration::from_secs(26));
     assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
 }
 
