@@ -628,6 +628,24 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
 }
 
+/// A path that is no longer served shows that the cached discovery of its group is out of date.
+#[tokio::test(start_paused = true)]
+async fn kind_that_has_another_path_than_in_the_last_run_is_found() {
+    let stage = Stage::in_memory().await;
+    let group = own_group(&stage);
+    let cluster = stage.east.scripted();
+    cluster.create(&crd(&group, "engines", "Engine"));
+    let draft = Draft::on(&["east"]).apply("engine", &[], &custom(&stage, "Engine", "engine"));
+    assert_applied(&stage.run(&draft).await, "engine", Change::Created);
+
+    let old = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
+    cluster.edit(&old, |crd| crd["spec"]["versions"][0]["served"] = json!(false));
+    cluster.create(&crd(&group, "motors", "Engine"));
+
+    assert_applied(&stage.run(&draft).await, "engine", Change::Created);
+    assert!(stage.object(&format!("{group}/v1/motors"), "engine").await.is_some());
+}
+
 /// Groups that the aggregated response lacks, or all groups if that response never comes, are
 /// requested individually.
 #[tokio::test(start_paused = true)]
