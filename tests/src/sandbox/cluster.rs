@@ -11,8 +11,9 @@ use anyhow::bail;
 
 use super::{
     audit,
-    certs::{Authority, Identity, SigningKey},
+    certs::{Authority, SigningKey},
     folder::Folder,
+    kubeconfig::Credential,
     ports::{self, ATTEMPTS, closed_address, is_clash},
     process::{POLL, Process, START},
     tools::are_pinned,
@@ -24,6 +25,10 @@ mod restore;
 
 /// Limit for the stop. An API server ends within a second or two after its last response.
 const STOP: Duration = Duration::from_secs(20);
+
+/// Name and group of the administrator.
+pub(super) const ADMIN: &str = "sandbox-admin";
+pub(super) const ADMIN_GROUP: &str = "system:masters";
 
 /// A user that authenticates with a token.
 #[derive(Debug, Clone)]
@@ -51,7 +56,7 @@ pub struct Cluster {
     etcd: String,
     folder: Folder,
     authority: Authority,
-    admin: Identity,
+    admin: Credential,
     // Taken out while the API server is down. Never held across an await.
     process: Mutex<Option<Process>>,
     companions: Mutex<Vec<Process>>,
@@ -87,7 +92,10 @@ impl Cluster {
         let folder = Folder::new(&format!("cluster-{name}"))?;
         let [port] = ports::free()?;
         let authority = Authority::new(&format!("{name}-ca"))?;
-        let admin = authority.client("sandbox-admin", &["system:masters"])?;
+        let admin = match settings.token_users.iter().find(|user| user.user == ADMIN) {
+            Some(user) => Credential::Token(user.token.clone()),
+            None => Credential::Certificate(authority.client(ADMIN, &[ADMIN_GROUP])?),
+        };
         let mut cluster = Self {
             name: name.to_owned(),
             etcd: etcd.to_owned(),

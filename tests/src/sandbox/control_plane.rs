@@ -6,7 +6,7 @@ use futures::future::{try_join, try_join_all};
 use tokio::sync::Semaphore;
 
 use super::{
-    cluster::{Cluster, Settings, TokenUser},
+    cluster::{ADMIN, ADMIN_GROUP, Cluster, Settings, TokenUser},
     controllers,
     etcd::Etcd,
     folder::Folder,
@@ -112,6 +112,13 @@ impl Builder {
             groups: groups.iter().map(|&group| group.to_owned()).collect(),
         });
         self
+    }
+
+    /// Gives the administrator a token instead of a certificate. An API server verifies a
+    /// certificate with every request, which takes a tenth of its processor time.
+    #[must_use]
+    pub fn admin_with_token(self) -> Self {
+        self.token_user(&uuid::Uuid::new_v4().to_string(), ADMIN, &[ADMIN_GROUP])
     }
 
     /// Adds a flag of the API servers, for example `--max-requests-inflight=5`.

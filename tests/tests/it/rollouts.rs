@@ -50,7 +50,7 @@ impl Site {
         let builder = CLUSTERS
             .into_iter()
             .fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
-        let plane = PLANE.get(builder.controller_manager()).await;
+        let plane = PLANE.get(builder.admin_with_token().controller_manager()).await;
         let mut proxies = Vec::new();
         let mut kubelets = JoinSet::new();
         for cluster in plane.clusters() {

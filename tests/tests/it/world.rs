@@ -101,7 +101,8 @@ impl World {
     pub(crate) async fn shared() -> &'static Self {
         let start = || async {
             let (token, user) = Self::DEPLOYER;
-            let control_plane = ControlPlane::builder().audit().token_user(token, user, &[]);
+            let control_plane =
+                ControlPlane::builder().admin_with_token().audit().token_user(token, user, &[]);
             let control_plane =
                 control_plane.controller_manager().scheduler().kwok().start().await?;
             let planner = Program::Planner.prepare().start().await?;

@@ -24,7 +24,7 @@ use crate::sandbox::{
 impl Cluster {
     /// Returns the kubeconfig of an administrator, a member of `system:masters`.
     pub fn kubeconfig_admin(&self) -> Kubeconfig {
-        self.kubeconfig(Credential::Certificate(self.admin.clone()))
+        self.kubeconfig(self.admin.clone())
     }
 
     /// Returns the kubeconfig of a user with a client certificate and at most one group.
@@ -46,7 +46,7 @@ impl Cluster {
     /// Returns an administrator's kubeconfig that trusts an authority other than the cluster's.
     pub fn kubeconfig_wrong_authority(&self) -> anyhow::Result<Kubeconfig> {
         let other = Authority::new("another-ca")?;
-        let credential = Credential::Certificate(self.admin.clone());
+        let credential = self.admin.clone();
         Ok(Kubeconfig::new().context(&self.name, &self.url(), other.certificate(), credential))
     }
 
