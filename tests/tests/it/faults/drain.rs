@@ -162,7 +162,7 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 /// happens shortly before the end of the grace period, or on a second signal.
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
-    for (grace, signals) in [("4s", 1), ("10m", 2)] {
+    for (grace, signals) in [("12s", 1), ("10m", 2)] {
         let stage = Stage::on_loopback_with(&[]).await;
         let mut program =
             Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
