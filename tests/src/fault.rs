@@ -1,4 +1,5 @@
-//! A proxy between the executor and a cluster, real or [scripted](crate::scripted), that injects faults.
+//! A proxy between the executor and a cluster, real or [scripted](crate::scripted), that injects
+//! faults.
 //!
 //! The proxy terminates TLS (HTTP/2 or HTTP/1.1, by ALPN), records every request, and forwards it
 //! to the API server. A [`Rule`] can change this: the request gets another response, a late one,

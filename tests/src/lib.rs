@@ -4,8 +4,8 @@
 //! Tests share one environment per test binary, [`Sandbox::shared`](sandbox::Sandbox::shared), and
 //! use separate namespaces. A test that disturbs a cluster starts its own
 //! [`ControlPlane`](sandbox::ControlPlane). Everything runs on this machine, listens only on
-//! loopback, and ends with the process that started it. A test that is not about the API server's own
-//! behaviour uses a [`ScriptedCluster`](scripted::ScriptedCluster) instead.
+//! loopback, and ends with the process that started it. A test that is not about the API server's
+//! own behaviour uses a [`ScriptedCluster`](scripted::ScriptedCluster) instead.
 
 pub mod adapter;
 pub mod chart;
