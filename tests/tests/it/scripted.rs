@@ -1,7 +1,7 @@
 //! Compares the responses of a scripted cluster with those of a real API server, and records the
 //! discovery documents that it serves.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, sync::LazyLock};
 
 use http::{Method, Request, header};
 use regex::Regex;
@@ -20,6 +20,9 @@ const APPLY: &str = "application/apply-patch+yaml";
 const JSON_PATCH: &str = "application/json-patch+json";
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+
+/// Messages quote UIDs and resource versions in parentheses.
+static PARENTHESES: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\([^)]*\)").unwrap());
 
 /// Requests to one cluster, and their responses without what differs from run to run.
 struct Transcript {
@@ -76,7 +79,7 @@ impl Transcript {
                     *field = "set".into();
                 }
                 ("message", Some(message)) => {
-                    *field = Regex::new(r"\([^)]*\)").unwrap().replace_all(message, "(…)").into();
+                    *field = PARENTHESES.replace_all(message, "(…)").into();
                 }
                 _ => self.stabilise(field),
             }
