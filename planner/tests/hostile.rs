@@ -30,19 +30,22 @@ struct Case {
     message: &'static str,
     /// Permitted memory per byte of the document. 64 MiB are always permitted.
     memory: u64,
+    /// Whether it takes a second or more, and so is tried only with `SWITCHYARD_EXHAUSTIVE`.
+    is_slow: bool,
 }
 
 fn case(name: &'static str, message: &'static str, text: impl Fn() -> String + 'static) -> Case {
-    Case { name, text: Box::new(text), message, memory: 10 }
+    Case { name, text: Box::new(text), message, memory: 10, is_slow: false }
 }
 
-fn long_key() -> String {
-    "k".repeat(10 << 20)
+fn slow(case: Case) -> Case {
+    Case { is_slow: true, ..case }
 }
 
 fn cases() -> Vec<Case> {
     let nested =
         |levels: usize| format!("{{\"components\": {}{}}}", "[".repeat(levels), "]".repeat(levels));
+    let long = || "k".repeat(10 << 20);
     vec![
         case("a nine-level alias bomb", "aliases", laughs),
         case("a string aliased 20,000 times", "aliases", || {
@@ -72,11 +75,12 @@ fn cases() -> Vec<Case> {
             (0..3000).map(|level| format!("{}a:\n", " ".repeat(level))).collect()
         }),
         case("20,000 dashes", "levels deep", || "- ".repeat(20_000)),
-        case("a 10 MiB key of JSON", "limit for a key is 1022", || {
-            format!("{{\"{}\": 1}}", long_key())
+        case("a 10 MiB key of JSON", "limit for a key is 1022", move || {
+            format!("{{\"{}\": 1}}", long())
         }),
-        case("a 10 MiB key of YAML, explicit", "limit for a key is 1022", || {
-            format!("? {}\n: 1\n", long_key())
+        slow(case("a 10 MiB key of YAML", "", move || format!("\"{}\": 1\n", long()))),
+        case("a 10 MiB key of YAML, explicit", "limit for a key is 1022", move || {
+            format!("? {}\n: 1\n", long())
         }),
         case("a map of 1,000,000 keys", "200000 keys", || {
             format!(
@@ -84,6 +88,12 @@ fn cases() -> Vec<Case> {
                 (0..1_000_000).map(|key| format!("\"k{key}\":1")).collect::<Vec<_>>().join(",")
             )
         }),
+        slow(case("a YAML map of 300,000 keys", "200000 keys", || {
+            (0..300_000).map(|key| format!("k{key}: 1\n")).collect()
+        })),
+        slow(case("a list of 8,000,000 numbers", "values", || {
+            format!("[{}1]", "1,".repeat(8_000_000))
+        })),
         case("a scalar of 50 MiB", "limit is 16777216", || {
             format!("{{\"a\": \"{}\"}}", "x".repeat(50 << 20))
         }),
@@ -93,25 +103,17 @@ fn cases() -> Vec<Case> {
         case("50,000 duplicate keys", "appears twice", || {
             format!("{{\"a\":{}1}}", "1,\"a\":".repeat(50_000))
         }),
-        Case { memory: 200, ..case("a knot of everybody with everybody", "cycle", || knot(600)) },
-    ]
-}
-
-/// Returns the cases that take a second or more each in a debug build.
-fn slow_cases() -> Vec<Case> {
-    vec![
-        case("a 10 MiB key of YAML", "", || format!("\"{}\": 1\n", long_key())),
-        case("a YAML map of 300,000 keys", "200000 keys", || {
-            (0..300_000).map(|key| format!("k{key}: 1\n")).collect()
-        }),
-        case("a list of 8,000,000 numbers", "values", || format!("[{}1]", "1,".repeat(8_000_000))),
-        Case {
+        slow(Case {
             memory: 40,
             ..case("30,000 unknown names", "not a component of this design", || {
                 unknown_names(30_000)
             })
-        },
-        Case { memory: 40, ..case("40,000 twins", "same Kubernetes object", || twins(40_000)) },
+        }),
+        slow(Case {
+            memory: 40,
+            ..case("40,000 twins", "same Kubernetes object", || twins(40_000))
+        }),
+        Case { memory: 200, ..case("a knot of everybody with everybody", "cycle", || knot(600)) },
     ]
 }
 
@@ -167,13 +169,14 @@ fn hostile_documents_are_refused_cheaply() {
     // The limits are for a release build; unoptimised code gets more processor time.
     let timeout =
         if cfg!(debug_assertions) { Duration::from_secs(60) } else { Duration::from_secs(1) };
-    let mut cases = cases();
-    if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() {
-        cases.extend(slow_cases());
-    }
-
+    let is_exhaustive = std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some();
     let base = forget_peak();
-    for Case { name, text, message, memory } in cases {
+    for Case { name, text, message, memory, is_slow } in cases() {
+        if is_slow && !is_exhaustive {
+            eprintln!("{name}: left to the exhaustive tests");
+            continue;
+        }
+
         let text = text();
         forget_peak();
         let start = processor_time(std::process::id());
