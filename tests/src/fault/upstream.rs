@@ -68,15 +68,22 @@ pub(super) struct ApiServer {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     authority: String,
     identity: Identity,
+    /// The administrator's token, if that is used instead of a certificate.
+    token: Option<String>,
 }
 
 impl ApiServer {
     pub(super) async fn new(cluster: &Cluster, identity: Identity) -> anyhow::Result<Self> {
-        let kubeconfig = match identity {
-            Identity::Administrator => cluster.kubeconfig_admin(),
-            Identity::Caller => cluster.kubeconfig(Credential::Nothing),
+        let credential = match identity {
+            Identity::Administrator => cluster.admin().clone(),
+            Identity::Caller => Credential::Nothing,
         };
-        let tls = config(&kubeconfig).await?.rustls_client_config()?;
+        let token = match &credential {
+            Credential::Token(token) => Some(token.clone()),
+            Credential::Certificate(_) | Credential::Nothing => None,
+        };
+
+        let tls = config(&cluster.kubeconfig(credential)).await?.rustls_client_config()?;
         let mut http = HttpConnector::new();
         http.enforce_http(false);
         http.set_nodelay(true);
@@ -86,7 +93,7 @@ impl ApiServer {
             .enable_http2()
             .wrap_connector(http);
         let client = Client::builder(TokioExecutor::new()).http2_only(true).build(https);
-        Ok(Self { client, authority: format!("127.0.0.1:{}", cluster.port()), identity })
+        Ok(Self { client, authority: format!("127.0.0.1:{}", cluster.port()), identity, token })
     }
 
     async fn send(&self, seen: &Seen) -> anyhow::Result<Canned> {
@@ -122,6 +129,10 @@ impl ApiServer {
                 request.headers_mut().append(name, value.clone());
             }
         }
+        if let Some(token) = &self.token {
+            request.headers_mut().insert(header::AUTHORIZATION, format!("Bearer {token}").parse()?);
+        }
+
         let mut response =
             self.client.request(request).await.context("the API server did not answer")?;
         response.headers_mut().remove(header::CONNECTION);

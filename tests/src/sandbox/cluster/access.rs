@@ -22,6 +22,11 @@ use crate::sandbox::{
 };
 
 impl Cluster {
+    /// Returns the credential of the administrator.
+    pub(crate) fn admin(&self) -> &Credential {
+        &self.admin
+    }
+
     /// Returns the kubeconfig of an administrator, a member of `system:masters`.
     pub fn kubeconfig_admin(&self) -> Kubeconfig {
         self.kubeconfig(self.admin.clone())
