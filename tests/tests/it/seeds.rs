@@ -41,11 +41,6 @@ pub(crate) fn seed() -> u64 {
     seeds(1, 0..0)[0]
 }
 
-/// Returns the seed that `SWITCHYARD_SEED` chooses, or else this one.
-pub(crate) fn chosen_or(fixed: u64) -> u64 {
-    chosen().map_or(fixed, |seeds| seeds.start)
-}
-
 /// Reports whether the fixed seeds are played. They are known to reach every situation of their
 /// test, which a few others need not.
 pub(crate) fn has_fixed_seeds() -> bool {

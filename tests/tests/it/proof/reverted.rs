@@ -6,7 +6,7 @@ use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};
 use switchyard_tests::{client, embedded::Executor, plan::Draft, sandbox::ControlPlane};
 
 use super::{Server, draw, edit, number};
-use crate::{dice::Dice, seeds::chosen_or, world::heavy};
+use crate::{dice::Dice, seeds::seeds, world::heavy};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 150;
@@ -40,9 +40,13 @@ fn on_main() -> Draft {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
     let _cores = heavy().await;
-    // Not the seed of the commit: some seeds, such as 308376, show that a rollback can move
-    // somebody else's item within a list.
-    let first = chosen_or(1);
+
+    for seed in seeds(1, 308_376..308_377) {
+        roll_back_random_changes(seed).await;
+    }
+}
+
+async fn roll_back_random_changes(seed: u64) {
     let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let server =
@@ -60,7 +64,7 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
         tokio::time::timeout(crate::world::LIMIT, run).await.expect("it ends in time").unwrap()
     };
 
-    let dice = &mut Dice(first);
+    let dice = &mut Dice(seed);
     let drawn: Vec<_> = (0..objects)
         .map(|ix| draw::object(dice, server.namespace, &format!("object-{ix}")))
         .collect();
@@ -94,7 +98,11 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
         let owner = object["metadata"]["labels"]["design.meshery.io/id"].as_str();
         // And nobody can make an immutable object mutable again.
         let becomes_immutable = changed["immutable"] == true && object["immutable"] != true;
-        if owner.is_some_and(|owner| owner != DESIGN) || becomes_immutable {
+        // Nor change the pod template of a Job that has been resumed.
+        let resumes_job = object["kind"] == "Job"
+            && object["spec"]["suspend"] == true
+            && changed["spec"]["suspend"] != true;
+        if owner.is_some_and(|owner| owner != DESIGN) || becomes_immutable || resumes_job {
             continue;
         }
         next = next.apply(&name(drawn), &[], &changed);
@@ -139,7 +147,7 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
             ));
         }
     }
-    println!("{reverted} objects were reverted, {} are not as before", wrong.len());
+    println!("seed {seed}: {reverted} objects were reverted, {} are not as before", wrong.len());
     assert!(wrong.is_empty(), "{} of {reverted} are not as before: {}", wrong.len(), wrong[0]);
     assert!(reverted as u64 * 4 > objects, "only {reverted} objects were changed");
 }

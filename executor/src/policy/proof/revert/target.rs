@@ -30,6 +30,8 @@ struct FieldStates<'a> {
     now: Option<&'a Value>,
     others_before: Vec<&'a Fields>,
     others_now: Vec<&'a Fields>,
+    /// The fields of the design, before the run and after it.
+    ours: Vec<&'a Fields>,
     /// The fields of all managers, which tell how the items of a list are identified.
     all: Vec<&'a Fields>,
     /// Whether the object is a custom resource, which may have its number of replicas in any field.
@@ -55,6 +57,11 @@ pub(crate) fn target(
         now: Some(now),
         others_before: of(before, false).collect(),
         others_now: of(now, false).collect(),
+        ours: entries(before)
+            .chain(entries(found))
+            .filter(|entry| is_ours(entry.manager))
+            .filter_map(ManagedFieldsEntry::fields)
+            .collect(),
         all: [before, found, now].into_iter().flat_map(|object| of(object, true)).collect(),
         is_custom: is_custom(now["apiVersion"].as_str().unwrap_or_default()),
     };
@@ -68,9 +75,16 @@ pub(crate) fn target(
 
 impl<'a> FieldStates<'a> {
     fn below(&self, member: &str, [before, found, now]: [Option<&'a Value>; 3]) -> Self {
-        let [others_before, others_now, all] =
-            [&self.others_before, &self.others_now, &self.all].map(|fields| below(fields, member));
-        Self { before, found, now, others_before, others_now, all, is_custom: self.is_custom }
+        Self {
+            before,
+            found,
+            now,
+            others_before: below(&self.others_before, member),
+            others_now: below(&self.others_now, member),
+            ours: below(&self.ours, member),
+            all: below(&self.all, member),
+            is_custom: self.is_custom,
+        }
     }
 
     /// `has_parent` is whether the rollback found the map or list that this field is in.
@@ -147,17 +161,18 @@ impl<'a> FieldStates<'a> {
         if keyed.iter().any(has_repeats) {
             return if self.others_now.is_empty() { before } else { now }.into();
         }
-        // The order is that of before, unless others may have set it.
-        let [first, second] = if self.others_now.is_empty() {
-            [&keyed[0], &keyed[2]]
+
+        // An apply that adds, removes or moves an item of ours can also move the items of others,
+        // and the inverse apply does not move them back. Any other order may be what others want.
+        let is_order_of_the_run = self.our_keys(&keyed[0]) != self.our_keys(&keyed[1]);
+        let items = if self.others_now.is_empty() || is_order_of_the_run {
+            in_order_of(&keyed[0], &keyed[2])
         } else {
-            [&keyed[2], &keyed[0]]
+            in_order_of(&keyed[2], &keyed[0])
         };
-        let items = first
-            .iter()
-            .chain(second.iter().filter(|(key, _)| first.iter().all(|listed| listed.0 != *key)));
+
         path.push("[]");
-        let items = items.filter_map(|(key, item)| {
+        let items = items.into_iter().filter_map(|(key, item)| {
             let member = lists
                 .iter()
                 .find_map(|members| members.find(item))
@@ -171,6 +186,35 @@ impl<'a> FieldStates<'a> {
         path.pop();
         items
     }
+
+    /// Returns the keys of the items in which the design has a field, in their order.
+    fn our_keys<'k>(&self, items: &'k [KeyedItem<'_>]) -> Vec<&'k str> {
+        let ours: Vec<_> = self.ours.iter().map(|fields| ListMembers::read(fields)).collect();
+
+        items
+            .iter()
+            .filter(|(_, item)| ours.iter().any(|members| members.find(item).is_some()))
+            .map(|(key, _)| key.as_str())
+            .collect()
+    }
+}
+
+/// An item of a list, with the text that identifies it.
+type KeyedItem<'a> = (String, &'a Value);
+
+/// Returns the items of `leading` in their order. Those that only `other` has keep their position.
+fn in_order_of<'k, 'a>(
+    leading: &'k [KeyedItem<'a>],
+    other: &'k [KeyedItem<'a>],
+) -> Vec<&'k KeyedItem<'a>> {
+    let mut items: Vec<_> = leading.iter().collect();
+
+    for (position, item) in other.iter().enumerate() {
+        if leading.iter().all(|listed| listed.0 != item.0) {
+            items.insert(position.min(items.len()), item);
+        }
+    }
+    items
 }
 
 #[cfg(test)]
@@ -216,6 +260,43 @@ mod tests {
             "ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}],
         });
         assert_eq!(spec(&before, &found, &now), expected);
+    }
+
+    /// Returns an object whose `env` has a variable for each letter. Capitals are those of others.
+    fn with_env(names: &str) -> Value {
+        let members = |is_owned: fn(&char) -> bool| {
+            let keys =
+                names.chars().filter(is_owned).map(|name| format!(r#"k:{{"name":"{name}"}}"#));
+            json!({"f:env": Map::from_iter(keys.map(|key| (key, json!({".": {}, "f:name": {}}))))})
+        };
+
+        let env: Vec<_> = names.chars().map(|name| json!({"name": name})).collect();
+        object(
+            json!({"env": env}),
+            members(char::is_ascii_lowercase),
+            members(char::is_ascii_uppercase),
+        )
+    }
+
+    #[test]
+    fn item_of_others_goes_back_to_its_position_only_if_the_run_may_have_moved_it() {
+        let cases = [
+            // The run has removed an item, or swapped two.
+            ("aXb", "Xb", "Xab", "aXb"),
+            ("aXb", "Xba", "Xab", "aXb"),
+            // Others have also added one at the beginning, or at the end.
+            ("aXb", "NXb", "NXab", "NaXb"),
+            ("aXb", "XbN", "XabN", "aXbN"),
+            // The run has left the list alone, so others have moved their item.
+            ("aXb", "Xab", "Xab", "Xab"),
+            ("XY", "YX", "YX", "YX"),
+        ];
+
+        for (before, found, now, expected) in cases {
+            let restored = spec(&with_env(before), &with_env(found), &with_env(now));
+
+            assert_eq!(restored, with_env(expected)["spec"], "{before} {found} {now}");
+        }
     }
 
     type Drawn = (Option<i32>, Option<i32>, bool);
