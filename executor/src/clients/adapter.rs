@@ -575,7 +575,13 @@ mod tests {
             assert_eq!(why, "this address is not allowed (--deny-private-addresses)", "{host}");
         }
         assert!(listener.accept().is_err());
-        ask(Adapters::new(None, named, Reach::Public).at("127.0.0.1", port)).await.unwrap_err();
-        assert!(listener.accept().is_ok());
+
+        let listener = tokio::net::TcpListener::from_std(listener).unwrap();
+        tokio::select! {
+            accepted = listener.accept() => drop(accepted.unwrap()),
+            _ = ask(Adapters::new(None, named, Reach::Public).at("127.0.0.1", port)) => {
+                panic!("the call has ended without a connection")
+            }
+        }
     }
 }

@@ -285,7 +285,11 @@ fn an_undeploy_has_every_edge_turned_round() {
 }
 
 #[test]
-fn a_chain_of_100_000_components_is_planned_on_a_small_stack() {
+fn a_long_chain_of_components_is_planned_on_a_small_stack() {
+    // Even the shorter chain leaves a recursion only 13 bytes of stack for each component.
+    let is_exhaustive = std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some();
+    let length = if is_exhaustive { 100_000 } else { 20_000 };
+
     let component = |number: usize| {
         let on = if number == 0 { String::new() } else { format!("\"n{}\"", number - 1) };
         format!(
@@ -293,12 +297,12 @@ fn a_chain_of_100_000_components_is_planned_on_a_small_stack() {
         )
     };
     // In reverse, so that document order does not help.
-    let components = (0..100_000).rev().map(component).collect::<Vec<_>>().join(",");
+    let components = (0..length).rev().map(component).collect::<Vec<_>>().join(",");
     let text = format!("{{\"name\":\"x\",\"components\":[{components}]}}");
     let plan = move || {
         let plan = plan::plan(request(&text), Layers { request: None, own: &Registry::builtin() })
             .unwrap();
-        assert_eq!(plan.steps.last().unwrap().wave, 99_999);
+        assert_eq!(plan.steps.last().unwrap().wave as usize, length - 1);
     };
     std::thread::Builder::new().stack_size(256 << 10).spawn(plan).unwrap().join().unwrap();
 }

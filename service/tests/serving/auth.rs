@@ -433,7 +433,16 @@ async fn renewed_credentials_of_the_server_need_no_restart() {
 async fn an_auth_cluster_that_never_responds_is_unavailable() {
     let setup = start(&[]).await;
     setup.reviews.holding.send_replace(true);
-    assert_eq!(setup.who("canary-slow").await, "AUTH_UNAVAILABLE");
+    let skip_the_wait = async {
+        setup.reviews.until_count(1).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(10)).await;
+        tokio::time::resume();
+    };
+
+    let (caller, ()) = tokio::join!(setup.who("canary-slow"), skip_the_wait);
+
+    assert_eq!(caller, "AUTH_UNAVAILABLE");
 }
 
 #[tokio::test]
