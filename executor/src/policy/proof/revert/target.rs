@@ -162,13 +162,14 @@ impl<'a> FieldStates<'a> {
             return if self.others_now.is_empty() { before } else { now }.into();
         }
 
+        let [items_before, items_found, items_now] = &keyed;
         // An apply that adds, removes or moves an item of ours can also move the items of others,
         // and the inverse apply does not move them back. Any other order may be what others want.
-        let is_order_of_the_run = self.our_keys(&keyed[0]) != self.our_keys(&keyed[1]);
+        let is_order_of_the_run = self.our_keys(items_before) != self.our_keys(items_found);
         let items = if self.others_now.is_empty() || is_order_of_the_run {
-            in_order_of(&keyed[0], &keyed[2])
+            in_order_of(items_before, items_now)
         } else {
-            in_order_of(&keyed[2], &keyed[0])
+            in_order_of(items_now, items_before)
         };
 
         path.push("[]");
