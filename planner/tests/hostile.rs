@@ -42,10 +42,13 @@ fn slow(case: Case) -> Case {
     Case { is_slow: true, ..case }
 }
 
+fn long_key() -> String {
+    "k".repeat(10 << 20)
+}
+
 fn cases() -> Vec<Case> {
     let nested =
         |levels: usize| format!("{{\"components\": {}{}}}", "[".repeat(levels), "]".repeat(levels));
-    let long = || "k".repeat(10 << 20);
     vec![
         case("a nine-level alias bomb", "aliases", laughs),
         case("a string aliased 20,000 times", "aliases", || {
@@ -75,12 +78,12 @@ fn cases() -> Vec<Case> {
             (0..3000).map(|level| format!("{}a:\n", " ".repeat(level))).collect()
         }),
         case("20,000 dashes", "levels deep", || "- ".repeat(20_000)),
-        case("a 10 MiB key of JSON", "limit for a key is 1022", move || {
-            format!("{{\"{}\": 1}}", long())
+        case("a 10 MiB key of JSON", "limit for a key is 1022", || {
+            format!("{{\"{}\": 1}}", long_key())
         }),
-        slow(case("a 10 MiB key of YAML", "", move || format!("\"{}\": 1\n", long()))),
-        case("a 10 MiB key of YAML, explicit", "limit for a key is 1022", move || {
-            format!("? {}\n: 1\n", long())
+        slow(case("a 10 MiB key of YAML", "", || format!("\"{}\": 1\n", long_key()))),
+        case("a 10 MiB key of YAML, explicit", "limit for a key is 1022", || {
+            format!("? {}\n: 1\n", long_key())
         }),
         case("a map of 1,000,000 keys", "200000 keys", || {
             format!(
