@@ -578,6 +578,8 @@ mod tests {
 
         let listener = tokio::net::TcpListener::from_std(listener).unwrap();
         tokio::select! {
+            // On a busy machine, the call may have timed out by the time that this is polled.
+            biased;
             accepted = listener.accept() => drop(accepted.unwrap()),
             _ = ask(Adapters::new(None, named, Reach::Public).at("127.0.0.1", port)) => {
                 panic!("the call has ended without a connection")
