@@ -286,7 +286,7 @@ fn an_undeploy_has_every_edge_turned_round() {
 
 #[test]
 fn a_long_chain_of_components_is_planned_on_a_small_stack() {
-    // Even the shorter chain leaves a recursion only 13 bytes of stack for each component.
+    // A planner that recursed along the chain would overflow the stack below with either length.
     let is_exhaustive = std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some();
     let length = if is_exhaustive { 100_000 } else { 20_000 };
 

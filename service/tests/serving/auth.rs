@@ -433,6 +433,7 @@ async fn renewed_credentials_of_the_server_need_no_restart() {
 async fn an_auth_cluster_that_never_responds_is_unavailable() {
     let setup = start(&[]).await;
     setup.reviews.holding.send_replace(true);
+    // A review may take 10 s. The clock skips them once the request has arrived.
     let skip_the_wait = async {
         setup.reviews.until_count(1).await;
         tokio::time::pause();
