@@ -1,20 +1,17 @@
-//! Asks for approval of a preview, and holds the run to what was approved.
+//! Asks for approval of a preview, and tells the executor what was approved.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::HashSet,
     fs::File,
     io::{self, BufRead as _, BufReader, IsTerminal as _},
     os::fd::AsFd as _,
 };
 
-use switchyard_proto::v1::{Change, Expectation, Prune, Route, RunOptions};
+use switchyard_proto::v1::{self, Expectation, Route, execute_request::Part};
 
 use crate::{
     error::Error,
-    model::{
-        names::{object_label, target_name},
-        run::Run,
-    },
+    model::{names::target_name, run::Run},
     render::Screen,
 };
 
@@ -58,64 +55,45 @@ impl Terminal {
     }
 }
 
-/// Returns the states that the preview is based on. The executor refuses the run if an object has
-/// left its state.
-pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
-    let direct = preview.steps.iter().filter(|step| step.route() == Route::Direct);
-    let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
-    let observed = preview
-        .targets
-        .iter()
-        .filter(|result| !result.observed.is_empty() && direct.contains(&result.step_id));
-    let expectations = observed.map(|result| Expectation {
-        step_id: result.step_id.clone(),
-        cluster: target_name(result).to_owned(),
-        observed: result.observed.clone(),
-    });
-    expectations.collect()
+/// What a run tells the executor of its preview. The executor refuses the run if it would do
+/// anything else.
+#[derive(Clone, Default)]
+pub(crate) enum Hold {
+    #[default]
+    Nothing,
+    Digest(String),
+    /// For a preview that has no digest, or after which the command itself changes something.
+    Tokens(Vec<Expectation>),
 }
 
-/// Returns cluster, name and uid of what a preview deletes. Expectations do not cover deletions, so
-/// the preview is repeated after the answer, and these are compared.
-pub(crate) fn deletions(preview: &Run<'_>) -> BTreeSet<[String; 3]> {
-    let steps = preview
-        .targets
-        .iter()
-        .map(|result| (result.change(), target_name(result), result.object.as_ref()));
-    let left_overs = preview.left_overs.iter().map(|left_over| {
-        (left_over.change(), left_over.cluster.as_str(), left_over.object.as_ref())
-    });
-    let removed = steps.chain(left_overs).filter(|(change, ..)| *change == Change::Removed);
-    let named = removed.map(|(_, cluster, object)| {
-        [
-            cluster.to_owned(),
-            object_label(object),
-            object.map(|object| object.uid.clone()).unwrap_or_default(),
-        ]
-    });
-    named.collect()
-}
+impl Hold {
+    pub(crate) fn to(preview: &Run<'_>) -> Self {
+        preview
+            .digest()
+            .map_or_else(|| Self::to_tokens(preview), |digest| Self::Digest(digest.into()))
+    }
 
-/// Keeps the run from pruning more than the preview has shown. Returns whether that withholds a
-/// prune which the preview could not carry out.
-pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
-    if options.prune() != Prune::Delete || options.keep_objects {
-        return false;
+    pub(crate) fn to_tokens(preview: &Run<'_>) -> Self {
+        let direct = preview.steps.iter().filter(|step| step.route() == Route::Direct);
+        let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
+        let observed = preview
+            .targets
+            .iter()
+            .filter(|result| !result.observed.is_empty() && direct.contains(&result.step_id));
+
+        let expectations = observed.map(|result| Expectation {
+            step_id: result.step_id.clone(),
+            cluster: target_name(result).to_owned(),
+            observed: result.observed.clone(),
+        });
+        Self::Tokens(expectations.collect())
     }
-    let removed = preview
-        .left_overs
-        .iter()
-        .filter(|left_over| matches!(left_over.change(), Change::Removed | Change::Absent))
-        .count();
-    let failed = preview.left_overs.iter().filter(|left_over| left_over.error.is_some()).count();
-    // Without a prune, an undeploy by name runs no hook either.
-    if removed == 0 && preview.recorded_hooks.is_empty() {
-        options.set_prune(Prune::Report);
-        return failed > 0;
+
+    pub(crate) fn parts(self) -> Vec<Part> {
+        match self {
+            Self::Nothing => Vec::new(),
+            Self::Digest(digest) => vec![Part::Approval(v1::Approval { digest })],
+            Self::Tokens(expectations) => expectations.into_iter().map(Part::Expect).collect(),
+        }
     }
-    // The executor also counts a Namespace that it then keeps for its contents.
-    let shown = u32::try_from((removed + failed).max(1)).unwrap_or(u32::MAX);
-    options.prune_at_most =
-        if options.prune_at_most == 0 { shown } else { options.prune_at_most.min(shown) };
-    false
 }

@@ -457,6 +457,9 @@ pub(crate) struct Approval {
     /// Show the preview and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Do exactly what the diff or dry run with this digest has shown, or nothing; does not ask
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) digest: Option<String>,
     /// Print the fields that the run changes, and keep them in the store
     #[arg(long)]
     pub(crate) show_diff: bool,
@@ -1068,6 +1071,7 @@ impl RunArgs {
             is_rollback: false,
             is_repair: false,
             keep_objects: remove.keep_objects,
+            revertible: false,
             report_diff: false,
             logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),

@@ -81,11 +81,6 @@ pub(crate) enum Error {
     Store(String),
     #[error("not approved; nothing was changed")]
     Declined,
-    #[error(
-        "what would be deleted has changed since the preview; nothing was changed. Run the \
-         command again"
-    )]
-    Outdated,
     #[error("the result is unknown: {}. {advice}", status.message())]
     Lost { status: Status, advice: String },
     #[error("interrupted; nothing was changed")]
@@ -178,7 +173,6 @@ impl Error {
             | Self::NotFound(_)
             | Self::Store(_)
             | Self::Declined
-            | Self::Outdated
             | Self::System(_) => Exit::Refused,
             Self::Report { .. } | Self::Output(_) | Self::Takeover(_) => Exit::Failed,
             Self::Lost { .. } => Exit::Indeterminate,

@@ -40,7 +40,7 @@ pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String,
 }
 
 pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunResponse, Error> {
-    let request = GetRunRequest { run_id: resolve(executor, prefix).await? };
+    let request = GetRunRequest { run_id: resolve(executor, prefix).await?, ..Default::default() };
     Ok(executor.client.clone().get_run(request).await.map_err(Error::Refused)?.into_inner())
 }
 

@@ -8,7 +8,11 @@ use switchyard_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::{connect::Executor, error::Error, plan::default_namespace};
+use crate::{
+    connect::{Executor, Planner},
+    error::Error,
+    plan::default_namespace,
+};
 
 pub(crate) fn refused(status: Status) -> Error {
     match status.code() {
@@ -26,7 +30,7 @@ pub(crate) async fn list(
     let responses = executor
         .deployments
         .clone()
-        .list_deployments(ListDeploymentsRequest { filter: Some(filter) })
+        .list_deployments(ListDeploymentsRequest { filter: Some(filter), ..Default::default() })
         .await;
     responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)
 }
@@ -101,33 +105,45 @@ pub(crate) fn not_found(
     ))
 }
 
-/// Points a request without files at the deployment that its name means. The name may be the id of
-/// a design, or the name of a design whose id does not follow from its name. If the clusters cannot
-/// be read, the request stays as it is, and its run reports why. Returns the clusters on which it
-/// is a chart.
-pub(crate) async fn resolve(
+/// Returns the name of the chart's release that a request without files means, and the clusters
+/// that have it. If the clusters cannot be read, its run reports why.
+pub(crate) async fn deployed_chart(
+    executor: &Executor,
+    request: &PlanRequest,
+) -> Option<(String, Vec<String>)> {
+    let mut listed = named_by(executor, request).await;
+    listed.retain(|response| {
+        let mut revisions = response.deployment.iter().flat_map(|deployment| &deployment.revisions);
+        revisions.any(|revision| !revision.chart.is_empty())
+    });
+
+    let name = listed.first()?.deployment.as_ref()?.name.clone();
+    Some((name, listed.into_iter().map(|response| response.cluster).collect()))
+}
+
+async fn named_by(executor: &Executor, request: &PlanRequest) -> Vec<ListDeploymentsResponse> {
+    let filter = DeploymentFilter {
+        clusters: request.clusters.clone(),
+        name: request.name.clone(),
+        instance: Some(request.instance.clone()),
+        namespace: default_namespace(request).to_owned(),
+        ..Default::default()
+    };
+    list(executor, filter).await.unwrap_or_default()
+}
+
+/// Points a request without files at the deployment that its name or id means, if a server without
+/// the feature `by_name` takes part.
+pub(crate) async fn resolve_for_older_servers(
+    planner: &Planner,
     executor: &Executor,
     request: &mut PlanRequest,
-) -> Result<Vec<String>, Error> {
-    let clusters = request.clusters.clone();
-    let name = request.name.clone();
-    let instance = Some(request.instance.clone());
-    let namespace = default_namespace(request).to_owned();
-    let listed = list(
-        executor,
-        DeploymentFilter { clusters, name, instance, namespace, ..Default::default() },
-    )
-    .await;
-    let listed = listed.unwrap_or_default();
-    let is_chart = |response: &&ListDeploymentsResponse| {
-        response
-            .deployment
-            .iter()
-            .flat_map(|deployment| &deployment.revisions)
-            .any(|revision| !revision.chart.is_empty())
-    };
-    let with_chart =
-        listed.iter().filter(is_chart).map(|response| response.cluster.clone()).collect();
+) -> Result<(), Error> {
+    if executor.knows("by_name").await && planner.has_feature("by_name").await? {
+        return Ok(());
+    }
+
+    let listed = named_by(executor, request).await;
     let mut found: Vec<_> = listed.into_iter().filter_map(|response| response.deployment).collect();
     found.sort_by(|one, other| one.design_id.cmp(&other.design_id));
     found.dedup_by(|one, other| one.design_id == other.design_id);
@@ -169,5 +185,5 @@ pub(crate) async fn resolve(
             return Err(Error::Usage(text));
         }
     }
-    Ok(with_chart)
+    Ok(())
 }

@@ -65,6 +65,15 @@ pub(crate) fn show_error(screen: &Screen, is_json: bool, failure: Error) {
     screen.note(&error(failure));
 }
 
+/// Prints how a run is held to the preview with this digest, after that preview.
+pub(crate) fn conclude_with_digest(screen: &Screen, format: Format, digest: &str) {
+    screen.result(&match format {
+        Format::Json => serde_json::json!({ "digest": digest }).to_string(),
+        Format::Markdown => markdown::digest_paragraph(digest),
+        Format::Text => format!("to do exactly this or nothing, add --digest {digest}"),
+    });
+}
+
 /// Prints what a command has done to the deployments of a project, or would do.
 pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcome) {
     screen.result(&match format {
@@ -80,7 +89,12 @@ pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
     match format {
         Format::Json => {}
         Format::Markdown => screen.result(&markdown(run)),
-        Format::Text if run.changes_nothing() => screen.result(&changes_of(run)),
+        Format::Text if run.changes_nothing() => {
+            screen.result(&changes_of(run));
+            if let Some(digest) = run.digest() {
+                conclude_with_digest(screen, format, digest);
+            }
+        }
         Format::Text => screen.result(&summary_of(run)),
     }
 }

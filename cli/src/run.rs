@@ -4,8 +4,8 @@ use std::{cell::RefCell, collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use switchyard_proto::v1::{
-    self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, Expectation,
-    WatchRunRequest, execute_request::Part, execute_response::Event,
+    self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, WatchRunRequest,
+    execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::ExtendedReason;
 use tokio::time::Instant;
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use crate::{
+    approval::Hold,
     connect::Executor,
     error::{Error, reason},
     reconnect::{Outage, is_lost, is_passing},
@@ -36,7 +37,7 @@ pub(crate) struct RunCall {
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     pub(crate) stored: Option<v1::StoredPlan>,
     pub(crate) labels: HashMap<String, String>,
-    pub(crate) expectations: Vec<Expectation>,
+    pub(crate) hold: Hold,
     pub(crate) sources: Vec<v1::PlanSource>,
 }
 
@@ -195,13 +196,12 @@ impl RunEventFollower<'_> {
         let start =
             Part::Start(v1::Start { request_id: request_id.clone(), labels: call.labels.clone() });
         let parts = call.parts.clone();
-        // Expectations and sources have to come after the header, which is the first part, and
+        // The hold and the sources have to come after the header, which is the first part, and
         // before the trailer.
         let mut plan = (0..parts.len()).map(move |ix| Part::Encoded(parts[ix].clone()));
-        let expectations = call.expectations.clone().into_iter().map(Part::Expect);
+        let hold = call.hold.clone().parts();
         let sources = call.sources.clone().into_iter().map(Part::Source);
-        let all =
-            [start].into_iter().chain(plan.next()).chain(sources).chain(expectations).chain(plan);
+        let all = [start].into_iter().chain(plan.next()).chain(sources).chain(hold).chain(plan);
         let all = all.chain(call.stored.clone().map(Part::Stored));
         let stop = self.stop.clone();
         let cancel = stream::once(async move {

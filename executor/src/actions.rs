@@ -6,6 +6,7 @@
 
 mod adapter;
 mod apply;
+mod approval;
 pub(crate) mod chart;
 mod compare;
 mod context;
@@ -21,6 +22,7 @@ mod hook_state;
 mod hooks;
 mod inventory;
 mod last_look;
+mod live_state;
 mod manifests;
 mod namespaces;
 mod output;
@@ -51,12 +53,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
+    approval::{ApprovalRefusal, Changed},
     compare::Compare,
     context::Context,
     direct::DirectActions,
     dry_run::DryRun,
     execute::Execute,
-    expected::Changed,
     hooks::{HookReport, Moment, RecordedHook},
 };
 use crate::{
@@ -376,6 +378,15 @@ pub(crate) struct LeftOverResults {
     pub(crate) warnings: Vec<String>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
+    /// The clusters on which objects of the design may have been missed.
+    pub(crate) unproven: Vec<ClusterIx>,
+    /// The clusters on which the design is only deployed with another default namespace, if it is
+    /// nowhere deployed with that of the run.
+    pub(crate) elsewhere: Vec<ClusterIx>,
+    /// Number of objects of the design's other copies, which are not among `found`.
+    pub(crate) of_copies: usize,
+    /// The digest of a preview.
+    pub(crate) digest: Option<String>,
 }
 
 /// Result for a left-over.

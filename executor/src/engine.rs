@@ -10,12 +10,14 @@
 //! rollout. [`rollouts`] start runs of their own ([`child`]), and keep others from their
 //! deployments ([`reservations`]).
 
+mod by_name;
 pub(crate) mod callers;
 mod child;
 mod claims;
 pub(crate) mod deployments;
 mod error;
 pub(crate) mod feed;
+mod follow_up;
 pub(crate) mod history;
 pub(crate) mod intake;
 mod locks;

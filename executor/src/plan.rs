@@ -116,6 +116,8 @@ pub(crate) struct Options {
     pub(crate) is_repair: bool,
     /// Only in an undeploy.
     pub(crate) keep_objects: bool,
+    /// Only in a run that can be rolled back.
+    pub(crate) revertible: bool,
     pub(crate) history_max: usize,
     pub(crate) fleet_name: String,
 }
@@ -307,6 +309,11 @@ impl Plan {
 
     pub(crate) fn undeploys(&self) -> bool {
         self.operation == v1::Operation::Undeploy
+    }
+
+    /// Reports whether the plan undeploys whatever the clusters have of its design.
+    pub(crate) fn removes_by_name(&self) -> bool {
+        self.undeploys() && self.steps.is_empty() && !self.partial
     }
 
     pub(crate) fn deploys(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Decisions about objects and responses. They are pure: the facts come in as arguments, and no
 //! request is sent from here.
 
+pub(crate) mod approval;
 pub(crate) mod crd;
 pub(crate) mod deletion;
 pub(crate) mod deployment;

@@ -90,8 +90,10 @@ pub(crate) struct NewRun {
     pub(crate) plan: EncodedPlan,
     /// Erased when the run ends.
     pub(crate) secrets: Bytes,
-    /// The task of a rollout that it is for, and the checkpoints that it begins with.
-    pub(crate) parent: Option<(tasks::StoredTask, Vec<Bytes>)>,
+    /// The checkpoints that it begins with.
+    pub(crate) checkpoints: Vec<Bytes>,
+    /// The task of a rollout that it is for.
+    pub(crate) parent: Option<tasks::StoredTask>,
 }
 
 /// The runs that a caller may see: its own, and those whose contexts are recorded and all among

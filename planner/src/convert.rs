@@ -168,7 +168,20 @@ impl Intake {
         self::clusters(&clusters, &mut mistakes);
         let placements = self::placements(placements, &clusters, &mut mistakes);
         let selection = Selection { only, except, with_dependencies, with_dependents, placements };
-        let options = self::options(options.unwrap_or_default(), &mut mistakes);
+
+        let source = design.and_then(|design| design.source);
+        let has_no_files = source.as_ref().is_none_or(
+            |source| matches!(source, v1::design::Source::Files(given) if given.files.is_empty()),
+        );
+        let undeploys = operation == Operation::Undeploy;
+        let is_by_name = has_no_files && !name.is_empty() && (undeploys || tests);
+
+        let mut options = options.unwrap_or_default();
+        if is_by_name && undeploys {
+            remove_everything(&mut options);
+        }
+        let options = self::options(options, &mut mistakes);
+
         if !instance.is_empty() && !manifest::is_label(&instance) {
             let name = quoted(&instance);
             mistakes.add(
@@ -178,21 +191,14 @@ impl Intake {
                 ),
             );
         }
-        if !name.is_empty() && (name.len() > 63 || !name.split('.').all(manifest::is_label)) {
-            let name = quoted(&name);
-            mistakes.add(
-                "name",
-                format!(
-                    "{name} is not a valid name: use at most 63 lower-case letters, digits, `-` \
-                     and `.`, with a letter or digit at both ends"
-                ),
-            );
-        }
+        check_name(&name, is_by_name, &mut mistakes);
+
         let values = registry
             .as_ref()
             .map(|registry| self::registry::values(registry, &mut mistakes, budget));
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
-        let design = match design.and_then(|design| design.source) {
+        let design = match source {
+            None if is_by_name => Some(DesignInput::Files(Vec::new())),
             Some(v1::design::Source::Files(v1::Files { files })) => {
                 let bytes: usize = files.iter().map(|file| file.content.len()).sum();
                 if bytes > limits.bytes {
@@ -410,6 +416,7 @@ impl Intake {
             instance: self.instance,
             clusters_differ: false,
             versions: Vec::new(),
+            has_stages: false,
         };
         Messages { header, steps, encoded: self.encoded }
     }
@@ -421,6 +428,13 @@ pub(crate) struct Messages {
     pub(crate) steps: Vec<v1::PlanStep>,
     /// Whether the client wants the parts as bytes.
     pub(crate) encoded: bool,
+}
+
+impl Messages {
+    pub(crate) fn with_stages(mut self, has_stages: bool) -> Self {
+        self.header.has_stages = has_stages;
+        self
+    }
 }
 
 impl Parts {
@@ -611,7 +625,45 @@ fn placements(
     placements.collect()
 }
 
+/// A request that `is_by_name` may mean a Meshery design, whose name or id can be any text.
+fn check_name(name: &str, is_by_name: bool, mistakes: &mut Mistakes) {
+    let is_valid = if is_by_name {
+        name.len() <= 1_024 && !name.contains(char::is_control)
+    } else {
+        name.is_empty() || (name.len() <= 63 && name.split('.').all(manifest::is_label))
+    };
+    if is_valid {
+        return;
+    }
+
+    let name = quoted(name);
+    mistakes.add(
+        "name",
+        format!(
+            "{name} is not a valid name: use at most 63 lower-case letters, digits, `-` and `.`, \
+             with a letter or digit at both ends"
+        ),
+    );
+}
+
+/// Makes an undeploy without files delete its objects, all of which are left-overs to it, unless
+/// the request asks only to report them.
+fn remove_everything(options: &mut v1::RunOptions) {
+    if options.prune == v1::Prune::Unspecified as i32 {
+        options.set_prune(v1::Prune::Delete);
+    }
+    options.allow_prune_all |= options.prune() == v1::Prune::Delete;
+}
+
 fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptions {
+    if options.revertible && options.on_failure == v1::OnFailure::Unspecified as i32 {
+        options.set_on_failure(v1::OnFailure::RollBack);
+    }
+    if options.revertible && options.on_failure() != v1::OnFailure::RollBack {
+        let message = "needs ON_FAILURE_ROLL_BACK; leave `on_failure` out";
+        mistakes.add("options.revertible", message.into());
+    }
+
     if options.default_namespace.is_empty() {
         options.default_namespace = "default".into();
     } else if !manifest::is_label(&options.default_namespace) {

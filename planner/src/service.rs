@@ -85,6 +85,9 @@ impl Planner {
                 "fleet_name",
                 "repair",
                 "keep_objects",
+                "has_stages",
+                "by_name",
+                "follow_up",
             ]
             .map(String::from)
             .into(),

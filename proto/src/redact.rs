@@ -169,6 +169,8 @@ impl fmt::Debug for ExecuteRequest {
             Some(Part::Expect(_)) => "expect",
             Some(Part::Stored(_)) => "stored",
             Some(Part::Source(_)) => "source",
+            Some(Part::Approval(_)) => "approval",
+            Some(Part::FollowUp(_)) => "follow_up",
         };
         f.debug_struct("ExecuteRequest").field("part", &part).finish()
     }

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use switchyard_proto::v1::Operation;
+use switchyard_proto::v1::PlanRequest;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -82,7 +83,8 @@ impl Subcommand {
         let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
         let executor = interruptible(stop, starting).await?;
         let working = async {
-            let mut deployment = self.deployment((source, sops), fleet, &executor, stop).await?;
+            let mut deployment =
+                self.deployment((source, sops), fleet, &planner, &executor, stop).await?;
             interruptible(
                 stop,
                 patches::add(&mut deployment.request, input, &planner, &mut deployment.sops),
@@ -123,6 +125,7 @@ impl Subcommand {
         Session {
             executor,
             labels: self.flags.labels.clone(),
+            digest: self.digest().map(str::to_owned),
             format: self.flags.output.format,
             shows_diff: matches!(&self.verb, DeployVerb::Deploy(approval, _) if approval.show_diff),
             logs: match &self.verb {
@@ -161,6 +164,16 @@ impl Subcommand {
             ));
         }
         if rolls_out { webhooks.file() } else { None }
+    }
+
+    /// Returns the value of `--digest`.
+    pub(super) fn digest(&self) -> Option<&str> {
+        match &self.verb {
+            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => {
+                approval.digest.as_deref()
+            }
+            DeployVerb::Diff | DeployVerb::Test(_) => None,
+        }
     }
 
     pub(super) fn deploys(&self) -> bool {
@@ -232,6 +245,7 @@ impl Subcommand {
         &self,
         (source, sops): (DeploymentSource, Sops<'a>),
         fleet: Option<Fleet<'a>>,
+        planner: &connect::Planner,
         executor: &Executor,
         stop: &CancellationToken,
     ) -> Result<Deployment<'a>, Error> {
@@ -252,12 +266,21 @@ impl Subcommand {
         request.set_operation(self.operation());
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
         if matches!(source, DeploymentSource::Name) {
-            let with_chart = interruptible(stop, records::resolve(executor, &mut request)).await?;
             // A takeover that has failed leaves objects that both the release and the deployment
             // have.
             if self.operation() == Operation::Undeploy && !executor.is_server() {
-                interruptible(stop, refuse_releases(executor, &request, &with_chart)).await?;
+                let checking = async {
+                    let Some((name, clusters)) = records::deployed_chart(executor, &request).await
+                    else {
+                        return Ok(());
+                    };
+                    refuse_releases(executor, &PlanRequest { name, ..request.clone() }, &clusters)
+                        .await
+                };
+                interruptible(stop, checking).await?;
             }
+            let resolving = records::resolve_for_older_servers(planner, executor, &mut request);
+            interruptible(stop, resolving).await?;
         }
         if self.deploys() && apply.history_max.is_none() && executor.knows("history_max").await {
             request.options.get_or_insert_default().history_max = HISTORY_MAX;

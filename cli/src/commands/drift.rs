@@ -11,6 +11,7 @@ use tonic::Code;
 
 use super::runs::ReportFile;
 use crate::{
+    approval::Hold,
     args::{self, Apply, Drift},
     connect::{self, Executor},
     deployment::fleet::Fleet,
@@ -180,7 +181,7 @@ impl DriftCheck<'_> {
             parts: Default::default(),
             stored: Some(revisions::plan(chosen, options).0),
             labels: self.flags.labels.iter().cloned().collect(),
-            expectations: Vec::new(),
+            hold: Hold::Nothing,
             sources: Vec::new(),
         };
         let mut events = Vec::new();

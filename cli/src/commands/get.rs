@@ -48,6 +48,7 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
         revision: Some(records::stored_revision(deployment, number, filter.clusters.clone())),
         show_secrets: flags.output.show_secrets,
         without_objects: flags.what != ContentArg::Manifests,
+        ..Default::default()
     };
     let (source, manifests) =
         records::revision(executor, request).await.map_err(|status| match status.code() {

@@ -61,5 +61,12 @@ pub(super) async fn run(
         }
         other => unreachable!("{other:?} has no flags for a project"),
     };
+    if subcommand.digest().is_some() {
+        return Err(Error::Usage(
+            "--digest holds one deployment to its preview, and a project has several; leave it \
+             out, and answer the question or add --yes"
+                .into(),
+        ));
+    }
     Box::pin(run::run(&subcommand, &project, screen, stop)).await
 }

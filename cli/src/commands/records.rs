@@ -170,7 +170,7 @@ async fn status(
         let responses = executor
             .deployments
             .clone()
-            .get_status(GetStatusRequest { filter: Some(filter.clone()) })
+            .get_status(GetStatusRequest { filter: Some(filter.clone()), ..Default::default() })
             .await;
         let mut responses: Vec<_> =
             responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;

@@ -50,7 +50,8 @@ pub(super) async fn run(
         let format = flags.output.format;
         let shows_diff = flags.approval.show_diff;
         let logs = flags.approval.logs;
-        Session { executor: &executor, labels, format, shows_diff, logs, screen, stop }
+        let digest = flags.approval.digest.clone();
+        Session { executor: &executor, digest, labels, format, shows_diff, logs, screen, stop }
             .run_to_end(origin, report, mode)
             .await
     };

@@ -2,15 +2,15 @@
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, Expectation, Logs, Operation};
+use switchyard_proto::v1::{ExecuteResponse, Logs, Operation};
 use tokio_util::sync::CancellationToken;
 
 use super::runs::ReportFile;
 use crate::{
-    approval::{self, Stdin, Terminal},
+    approval::{Hold, Stdin, Terminal},
     args::{Approval, Format, LogFlags},
     connect::Executor,
-    deployment::origin::{Approved, Origin},
+    deployment::origin::Origin,
     error::{Error, Exit},
     interrupt::interruptible,
     model::{changes::MergedChanges, run::Run},
@@ -30,6 +30,8 @@ pub(super) enum Mode {
 pub(super) struct Session<'a> {
     pub(super) executor: &'a Executor,
     pub(super) labels: Vec<(String, String)>,
+    /// The value of `--digest`.
+    pub(super) digest: Option<String>,
     pub(super) format: Format,
     /// Whether the fields that a run changes are printed.
     pub(super) shows_diff: bool,
@@ -65,7 +67,7 @@ impl Mode {
     pub(super) fn of(approval: &Approval, stdin: Stdin) -> Result<Self, Error> {
         if approval.dry_run {
             Ok(Self::DryRun)
-        } else if approval.yes {
+        } else if approval.yes || approval.digest.is_some() {
             Ok(Self::Run)
         } else {
             Ok(Self::Ask(Terminal::open(stdin)?))
@@ -85,20 +87,63 @@ impl Session<'_> {
         mode: Mode,
     ) -> Result<Exit, Error> {
         self.recording(report.is_some(), &mode).await.apply(&mut origin);
+        let hold = self.hold_of_flag(&origin).await?;
         let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
         match mode {
-            Mode::Compare => self.show(&origin, &plan, report, Method::Compare).await,
-            Mode::DryRun => self.show(&origin, &plan, report, Method::Execute).await,
+            Mode::Compare => self.show(&origin, &plan, report, Method::Compare, hold).await,
+            Mode::DryRun => self.show(&origin, &plan, report, Method::Execute, hold).await,
             Mode::Ask(terminal) => {
                 let preview = self.preview(&plan, Method::Execute, Format::Text).await?;
-                let approved = self
-                    .ask(&mut origin, &plan, &Run::read(&plan.steps, &preview), terminal)
-                    .await?;
-                self.execute(&origin, approved, report, &preview).await
+                let hold =
+                    self.ask(&origin, &plan, &Run::read(&plan.steps, &preview), terminal).await?;
+                let approved = origin.plan_again().await?;
+                self.execute(&origin, &approved, hold, report, &preview).await
             }
-            Mode::Run => {
-                self.execute(&origin, Approved { plan, withholds_prune: false }, report, &[]).await
-            }
+            Mode::Run => self.execute(&origin, &plan, hold, report, &[]).await,
+        }
+    }
+
+    /// Returns what `--digest` holds the run to.
+    pub(super) async fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold, Error> {
+        let Some(digest) = &self.digest else { return Ok(Hold::Nothing) };
+        if origin.takes_over() {
+            return Err(Error::Usage(
+                "--from-helm changes objects before the run, which --digest would refuse; leave \
+                 one of them out"
+                    .into(),
+            ));
+        }
+        if !self.executor.has_feature("approval").await? {
+            let text = "the server of --executor is too old for --digest; upgrade it";
+            return Err(Error::Usage(text.into()));
+        }
+        Ok(Hold::Digest(digest.clone()))
+    }
+
+    /// Fails if the run of a plan could delete more than its preview has shown, because the
+    /// executor could not be told of that.
+    pub(super) async fn check_hold(&self, plan: &Plan, hold: &Hold) -> Result<(), Error> {
+        let covers_deletions = match hold {
+            Hold::Digest(_) => true,
+            Hold::Tokens(tokens) => !tokens.is_empty(),
+            Hold::Nothing => false,
+        };
+        if !plan.deletes() {
+            Ok(())
+        } else if !self.executor.has_feature("approval").await? {
+            Err(Error::Usage(
+                "the server of --executor is too old to delete only what a preview has shown; \
+                 upgrade it, or add --yes to go on without a preview"
+                    .into(),
+            ))
+        } else if covers_deletions {
+            Ok(())
+        } else {
+            Err(Error::Cluster(
+                "the preview could not read all objects, so the run might delete more than it has \
+                 shown; run the command again, or add --yes to go on without a preview"
+                    .into(),
+            ))
         }
     }
 
@@ -154,8 +199,9 @@ impl Session<'_> {
         plan: &Plan,
         report: Option<ReportFile>,
         method: Method,
+        hold: Hold,
     ) -> Result<Exit, Error> {
-        let events = self.preview(plan, method, self.format).await?;
+        let events = self.held_preview(plan, method, self.format, hold).await?;
         let run = Run::read(&plan.steps, &events);
         render::conclude(self.screen, self.format, &run);
 
@@ -169,22 +215,23 @@ impl Session<'_> {
         })
     }
 
-    /// Shows the preview of a plan, asks, and returns the plan that was approved.
+    /// Shows the preview of a plan, asks, and returns what the run is held to.
     async fn ask(
         &self,
-        origin: &mut Origin<'_>,
+        origin: &Origin<'_>,
         plan: &Plan,
         preview: &Run<'_>,
         terminal: Terminal,
-    ) -> Result<Approved, Error> {
+    ) -> Result<Hold, Error> {
         self.show_before_question(&render::changes_of(preview));
+        let hold = if origin.takes_over() { Hold::to_tokens(preview) } else { Hold::to(preview) };
+        self.check_hold(plan, &hold).await?;
+
         if MergedChanges::of(preview).needs_approval() || origin.takes_over() {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen))
                 .await?;
         }
-
-        self.check_deletions(plan, preview).await?;
-        origin.approved(preview).await
+        Ok(hold)
     }
 
     /// Shows a preview where the user sees it. If standard output is a file or a pipe, the preview
@@ -197,22 +244,6 @@ impl Session<'_> {
         }
     }
 
-    /// Repeats a dry run after the question, and fails if it would now delete something that the
-    /// user has not seen.
-    async fn check_deletions(&self, plan: &Plan, preview: &Run<'_>) -> Result<(), Error> {
-        let shown = approval::deletions(preview);
-        if shown.is_empty() && plan.header.operation() != Operation::Undeploy {
-            return Ok(());
-        }
-
-        let again = self.preview(plan, Method::Execute, Format::Text).await?;
-        if approval::deletions(&Run::read(&[], &again)).is_subset(&shown) {
-            Ok(())
-        } else {
-            Err(Error::Outdated)
-        }
-    }
-
     /// Does a dry run or a comparison.
     pub(super) async fn preview(
         &self,
@@ -220,8 +251,19 @@ impl Session<'_> {
         method: Method,
         format: Format,
     ) -> Result<Vec<ExecuteResponse>, Error> {
+        self.held_preview(plan, method, format, Hold::Nothing).await
+    }
+
+    /// Does the same, and fails if it would not show what an earlier preview has.
+    pub(super) async fn held_preview(
+        &self,
+        plan: &Plan,
+        method: Method,
+        format: Format,
+        hold: Hold,
+    ) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
-        let source = self.source(plan, method, Vec::new());
+        let source = self.source(plan, method, hold);
         run::show(self.executor, source, (self.screen, self.stop), &mut live).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
@@ -231,13 +273,13 @@ impl Session<'_> {
     async fn execute(
         &self,
         origin: &Origin<'_>,
-        approved: Approved,
+        plan: &Plan,
+        hold: Hold,
         report: Option<ReportFile>,
         preview: &[ExecuteResponse],
     ) -> Result<Exit, Error> {
         let preview = Run::read(&[], preview);
-        let plan = &approved.plan;
-        let Ran { events, followed } = self.run(origin, plan, &preview).await;
+        let Ran { events, followed } = self.run(origin, plan, hold).await;
         let run = Run::read(&plan.steps, &events);
 
         // The summary of a run without any test would say that it has succeeded.
@@ -256,17 +298,16 @@ impl Session<'_> {
 
         followed?;
         written?;
-        Ok(self.end(origin, &approved, &run).await)
+        Ok(self.end(origin, plan, &run).await)
     }
 
-    /// Carries a plan out, on the condition that the objects are still as the preview saw them.
-    pub(super) async fn run(&self, origin: &Origin<'_>, plan: &Plan, preview: &Run<'_>) -> Ran {
+    /// Carries a plan out, unless it would not do what its preview has shown.
+    pub(super) async fn run(&self, origin: &Origin<'_>, plan: &Plan, mut hold: Hold) -> Ran {
         let mut live =
             Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let following = async {
-            let mut expectations = approval::expectations(preview);
-            let has_written = origin.before_run(&mut expectations).await?;
-            let source = self.source(plan, Method::Execute, expectations);
+            let has_written = origin.before_run(&mut hold).await?;
+            let source = self.source(plan, Method::Execute, hold);
             let followed =
                 run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
             followed.map_err(|error| error.after_adoption(has_written))
@@ -276,25 +317,12 @@ impl Session<'_> {
     }
 
     /// Does what comes after a run, and returns the exit code.
-    pub(super) async fn end(
-        &self,
-        origin: &Origin<'_>,
-        approved: &Approved,
-        run: &Run<'_>,
-    ) -> Exit {
+    pub(super) async fn end(&self, origin: &Origin<'_>, plan: &Plan, run: &Run<'_>) -> Exit {
         let exit = run.exit(self.stop.is_cancelled());
-        let exit =
-            origin.after_run(run, &approved.plan.header, exit, self.format, self.screen).await;
-
-        if approved.withholds_prune && exit == Exit::Done {
-            self.screen
-                .say("nothing was pruned, because the preview could not; run the command again");
-            return Exit::Failed;
-        }
-        exit
+        origin.after_run(run, &plan.header, exit, self.format, self.screen).await
     }
 
-    fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> EventSource {
+    fn source(&self, plan: &Plan, method: Method, hold: Hold) -> EventSource {
         let labels = self.labels.iter().cloned().collect();
         let sources = plan.sources.clone();
         let call = RunCall {
@@ -302,7 +330,7 @@ impl Session<'_> {
             parts: plan.parts.clone(),
             stored: plan.stored.clone(),
             labels,
-            expectations,
+            hold,
             sources,
         };
         EventSource::Start(Box::new(call))

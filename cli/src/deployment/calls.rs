@@ -5,6 +5,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::problems::show_findings;
 use crate::{
+    approval::Hold,
     connect::{Executor, Planner},
     error::Error,
     plan::{self, Plan},
@@ -42,7 +43,7 @@ impl Calls<'_> {
             parts,
             stored: None,
             labels: [].into(),
-            expectations: Vec::new(),
+            hold: Hold::Nothing,
             sources,
         };
 

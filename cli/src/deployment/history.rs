@@ -196,6 +196,7 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
         )),
         show_secrets: true,
         without_objects: true,
+        ..Default::default()
     };
     history.last = match records::revision(calls.executor, request).await {
         Ok((source, _)) => {

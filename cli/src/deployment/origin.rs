@@ -1,13 +1,12 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
 use switchyard_proto::v1::{
-    Expectation, FleetInput, Logs, Operation, Outcome, PlanHeader, Problem, Prune, RunOptions,
-    StoredPlan,
+    FleetInput, Logs, Operation, Outcome, PlanHeader, PlanRequest, Problem, Prune, StoredPlan,
 };
 
 use super::{chart::Rendered, problems::show_findings, request::PlannerRequest};
 use crate::{
-    approval,
+    approval::Hold,
     args::Format,
     digest::Digest,
     error::{Error, Exit},
@@ -23,14 +22,6 @@ pub(crate) enum Origin<'a> {
     Chart(PlannerRequest<'a>, Box<Rendered<'a>>),
     /// An earlier run or revisions, and the header of its plan.
     Stored(StoredPlan, PlanHeader),
-}
-
-/// The plan that follows a preview.
-pub(crate) struct Approved {
-    pub(crate) plan: Plan,
-    /// Whether the plan leaves out a prune that was asked for, because the preview could not show
-    /// it.
-    pub(crate) withholds_prune: bool,
 }
 
 impl Origin<'_> {
@@ -109,36 +100,19 @@ impl Origin<'_> {
         }
     }
 
-    /// Returns a plan that deletes no more than the preview has shown.
-    pub(crate) async fn approved(&mut self, preview: &Run<'_>) -> Result<Approved, Error> {
+    /// Returns the plan for the run that follows a preview, whose findings have been shown.
+    pub(crate) async fn plan_again(&mut self) -> Result<Plan, Error> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
-                let mut message = std::mem::take(&mut request.message);
-                let withholds_prune =
-                    approval::limit_prune(message.options.get_or_insert_default(), preview);
-                message.dry_run = false;
-
+                let message =
+                    PlanRequest { dry_run: false, ..std::mem::take(&mut request.message) };
                 match plan::plan(request.planner, message).await {
-                    Ok(plan) => Ok(Approved {
-                        plan: Plan { sources: request.sources.clone(), ..plan },
-                        withholds_prune,
-                    }),
+                    Ok(plan) => Ok(Plan { sources: request.sources.clone(), ..plan }),
                     Err(Refusal::Status(status)) => Err(Error::Refused(status)),
                     Err(Refusal::Problems(problems)) => Err(Error::Problems(problems.len())),
                 }
             }
-            Self::Stored(stored, header) => {
-                let mut options = RunOptions {
-                    prune: stored.prune,
-                    prune_at_most: stored.prune_at_most(),
-                    ..RunOptions::default()
-                };
-                let withholds_prune = approval::limit_prune(&mut options, preview);
-
-                stored.prune = options.prune;
-                stored.prune_at_most = Some(options.prune_at_most);
-                Ok(Approved { plan: Plan::stored(stored.clone(), header.clone()), withholds_prune })
-            }
+            Self::Stored(stored, header) => Ok(Plan::stored(stored.clone(), header.clone())),
         }
     }
 
@@ -156,20 +130,18 @@ impl Origin<'_> {
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
-    pub(crate) async fn before_run(
-        &self,
-        expectations: &mut Vec<Expectation>,
-    ) -> Result<bool, Error> {
-        match self {
-            Self::Chart(_, rendered) => rendered.before(expectations).await,
-            Self::Files(_) | Self::Name(_) | Self::Stored(..) => Ok(false),
+    pub(crate) async fn before_run(&self, hold: &mut Hold) -> Result<bool, Error> {
+        let Self::Chart(_, rendered) = self else { return Ok(false) };
+        match hold {
+            Hold::Tokens(expectations) => rendered.before(expectations).await,
+            Hold::Nothing | Hold::Digest(_) => rendered.before(&mut Vec::new()).await,
         }
     }
 
     /// Returns the exit code of a dry run.
     pub(crate) fn after_dry_run(&self, run: &Run<'_>, screen: &Screen) -> Exit {
         match (self, run.exit(false)) {
-            (Self::Name(_), Exit::Done) => removed_by_name(run, screen),
+            (Self::Name(_), Exit::Done) => note_if_absent(run, screen),
             (_, exit) => exit,
         }
     }
@@ -195,7 +167,7 @@ impl Origin<'_> {
             }
             _ if exit != Exit::Done => exit,
             _ if header.operation() == Operation::Test => self.tested(run, header, screen),
-            Self::Name(_) => removed_by_name(run, screen),
+            Self::Name(_) => note_if_absent(run, screen),
             Self::Chart(_, rendered) if header.operation() == Operation::Deploy => {
                 rendered.after(run, format).await
             }
@@ -253,23 +225,11 @@ fn note_left_overs(run: &Run<'_>, screen: &Screen) {
     }
 }
 
-/// Returns the exit code of an undeploy without files. The run itself succeeds even with a wrong
-/// name or namespace, so the user is told if nothing was found.
-fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
-    if run.left_overs.is_empty() {
-        if run.results().next().is_none() {
-            screen.say("nothing is deployed under this name; `switchyard list` shows what is");
-        }
-        return Exit::Done;
-    }
-
-    let are_of_another_copy = run
-        .left_overs
-        .iter()
-        .all(|left| left.kept.as_ref().is_some_and(|kept| kept.reason == "OTHER_INSTANCE"));
-    if are_of_another_copy {
-        screen.say("nothing was deleted: the objects were deployed with another --namespace");
-        return Exit::Failed;
+/// Tells the user if an undeploy without files has succeeded because there was nothing, which a
+/// misspelled name causes too.
+fn note_if_absent(run: &Run<'_>, screen: &Screen) -> Exit {
+    if run.left_overs.is_empty() && run.results().next().is_none() {
+        screen.say("nothing is deployed under this name; `switchyard list` shows what is");
     }
     Exit::Done
 }

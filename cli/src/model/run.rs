@@ -6,8 +6,8 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState, RunStarted,
-    RunSummary, StepResult, SummaryRow, TargetResult, Verdict, execute_response::Event,
+    self, CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState,
+    RunStarted, RunSummary, StepResult, SummaryRow, TargetResult, Verdict, execute_response::Event,
 };
 
 use super::{
@@ -255,6 +255,26 @@ impl<'a> Run<'a> {
     /// says how the rollback went, and its verdict does not.
     pub(crate) fn summary_of_rollback(&self) -> Option<&'a RunSummary> {
         if self.purpose == RolloutClusterState::RollingBack { self.summary } else { None }
+    }
+
+    /// Returns the digest of a preview, with which a run can be held to it.
+    pub(crate) fn digest(&self) -> Option<&str> {
+        self.summary.map(|summary| summary.digest.as_str()).filter(|digest| !digest.is_empty())
+    }
+
+    /// Returns the objects that the run has deleted or would delete, each with its cluster.
+    pub(crate) fn deletions(&self) -> impl Iterator<Item = (&str, &v1::ObjectRef)> {
+        let steps = self
+            .targets
+            .iter()
+            .map(|result| (result.change(), target_name(result), &result.object));
+        let left_overs = self
+            .left_overs
+            .iter()
+            .map(|left_over| (left_over.change(), left_over.cluster.as_str(), &left_over.object));
+
+        let removed = steps.chain(left_overs).filter(|(change, ..)| *change == v1::Change::Removed);
+        removed.filter_map(|(_, cluster, object)| Some((cluster, object.as_ref()?)))
     }
 
     /// Returns the exit code of a run that deploys or undeploys.

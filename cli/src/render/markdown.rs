@@ -29,6 +29,11 @@ const FRAME_OF_SECTION: usize = 250;
 /// Up to this number of deployments, all are shown without a click.
 const FEW_SECTIONS: usize = 3;
 
+/// Returns the paragraph that tells how a run is held to a preview.
+pub(super) fn digest_paragraph(digest: &str) -> String {
+    format!("\nTo do exactly this or nothing, add {}.\n", code(&format!("--digest {digest}")))
+}
+
 /// Returns what a run has changed, or what a dry run or a comparison has found.
 pub(crate) fn markdown(run: &Run<'_>) -> String {
     let started = &run.started;
@@ -59,6 +64,10 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(),
         MOST / 4,
     );
+
+    if let Some(digest) = run.digest() {
+        page.0 += &digest_paragraph(digest);
+    }
 
     // Deletions and failures come first, so that they are never what is left out.
     let mut objects = changes.shown();

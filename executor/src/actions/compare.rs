@@ -78,7 +78,7 @@ impl Actions for Compare {
         let Target::Cluster(at) = order.target else {
             unreachable!("steps are compared on clusters")
         };
-        match self.direct.cx.work(&order) {
+        let mut attempt = match self.direct.cx.work(&order) {
             Work::Direct(object) | Work::Adapter(AdapterWork { object: Some(object), .. }) => {
                 self.object(object, at, &order).await
             }
@@ -88,7 +88,9 @@ impl Actions for Compare {
                             only its adapter knows its state";
                 unknown(Failure::new(Reason::KindUnknown, text))
             }
-        }
+        };
+        self.direct.show((order.step, at), &mut attempt).await;
+        attempt
     }
 
     async fn clear_up(self: Arc<Self>, _: ProgressReporter) -> Needs {
@@ -238,7 +240,7 @@ fn conflict(cx: &Context, head: &plan::ManifestHead, diff: &[FieldDiff]) -> Opti
 /// Reports whether a refusal is about the credentials, and not about the object as that of a quota
 /// or of pod security is. Our sentence and that of an admission plugin both say "is forbidden", and
 /// an authorizer goes on to name the user.
-fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
+pub(super) fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
     let is_of_admission =
         message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
     *reason == Reason::Forbidden && !is_of_admission

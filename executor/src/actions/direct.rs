@@ -12,8 +12,9 @@ use tokio_util::sync::CancellationToken;
 use super::{
     AttemptRequest, AttemptResult, Observed, UnitSuccess, Update,
     apply::{crd, protected},
+    approval::ShownUnits,
     context::Context,
-    expected::{Changed, Expectations},
+    expected::Expectations,
     hook_state::HookState,
     inventory::{
         Inventory, InventoryObject, deadline_of,
@@ -32,7 +33,7 @@ use crate::{
         objects::readiness,
     },
     plan::{
-        self, ExpectedTokens, Work,
+        self, Work,
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -48,6 +49,7 @@ pub(crate) struct DirectActions {
     pub(super) inventory: Inventory,
     pub(super) left_overs: LeftOverSearches,
     pub(super) expected: Expectations,
+    pub(super) shown: ShownUnits,
     pub(super) hooks: HookState,
     /// Empty in a run that writes nothing.
     pub(super) run_id: String,
@@ -55,7 +57,7 @@ pub(crate) struct DirectActions {
 
 impl DirectActions {
     /// `design_history` is what the Lease on each cluster records of the design, and lists count
-    /// against `budget`. A run that `has_expectations` goes on with [`DirectActions::hold_to`].
+    /// against `budget`. A run that `has_expectations` is then held to a digest or to tokens.
     pub(crate) fn new(
         cx: Context,
         design_history: Clusters<DesignHistory>,
@@ -66,24 +68,11 @@ impl DirectActions {
             inventory: Inventory::new(&cx.plan, design_history, budget, has_expectations),
             left_overs: LeftOverSearches::new(&cx.plan),
             expected: Expectations::default(),
+            shown: ShownUnits::default(),
             hooks: HookState::new(&cx.plan),
             run_id: String::new(),
             cx,
         }
-    }
-
-    /// Holds the run to the states that the caller observed, and returns the objects that are in
-    /// another state already.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message about the first object that cannot be read.
-    pub(crate) async fn hold_to(
-        &mut self,
-        expected: &ExpectedTokens,
-        deadline: Instant,
-    ) -> Result<Vec<Changed>, String> {
-        self.expected.check(&self.cx, &self.inventory, expected, deadline).await
     }
 
     /// Continues from what earlier owners of the run have recorded, and records what a successor
@@ -91,6 +80,7 @@ impl DirectActions {
     pub(crate) fn resume(&mut self, earlier: Arc<ResumeState>, recorder: Recorder) {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
+        self.inventory.note_lists(&self.cx.plan, &recorder);
         self.hooks.resume(&earlier);
         self.cx.ready_observations = ReadyObservations::recorded(&earlier);
         self.cx.earlier = earlier;

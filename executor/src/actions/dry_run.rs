@@ -122,7 +122,7 @@ impl Actions for DryRun {
         let Target::Cluster(at) = order.target else {
             unreachable!("a dry run has clusters as targets")
         };
-        match self.direct.cx.work(&order) {
+        let mut attempt = match self.direct.cx.work(&order) {
             Work::Direct(object) => {
                 try_object(&self.direct, &self.schemas, (object, at), &order).await
             }
@@ -141,7 +141,9 @@ impl Actions for DryRun {
                 );
                 attempt
             }
-        }
+        };
+        self.direct.show((order.step, at), &mut attempt).await;
+        attempt
     }
 
     fn not_removed(&self, step: StepIx, target: Target, kept: Option<&KeepDecision>) {

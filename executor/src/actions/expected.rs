@@ -1,25 +1,14 @@
-//! Checks that objects are still as the caller observed them, before a run writes anything and with
-//! each write.
+//! Binds each write of a run to the object that its preview has shown.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use futures::{StreamExt, stream};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{context::Context, diff::describe_owner, inventory::Inventory, task::ObjectTask};
+use super::{live_state::ObjectUnit, task::ObjectTask};
 use crate::{
-    kubernetes::{
-        client::discovery::{self, Absence},
-        objects::object::{self, ReadResult},
-    },
-    mask::Secrets,
-    plan::{
-        self, ExpectedTokens, Work,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::target::Target,
     policy::{
-        diff::{compare, owners},
         responses::{
             classify::{self, Verdict},
             failure::{Failure, Reason},
@@ -28,53 +17,39 @@ use crate::{
     },
 };
 
-/// Number of objects that are read concurrently.
-const AT_ONCE: usize = 16;
-/// Number of fields that a message names.
-const NAMED: usize = 3;
+/// Time for which the check at the start of a run stands in for a read before an object is created.
+/// That read would double the requests of an install.
+const FRESH: Duration = Duration::from_secs(5);
 
-/// Uids of the objects that must still be as observed; `None` for an object that must not exist.
 #[derive(Default)]
-pub(super) struct Expectations(BTreeMap<(StepIx, ClusterIx), Option<String>>);
-
-/// An object that is no longer as the caller observed it.
-pub(crate) struct Changed {
-    /// Name of the component.
-    pub(crate) component: String,
-    pub(crate) cluster: ClusterIx,
-    /// Its present state, and who changed it.
-    pub(crate) what: String,
+pub(super) struct Expectations {
+    /// Uids of the objects that must still be as observed; `None` for an object that must not
+    /// exist.
+    uids: BTreeMap<ObjectUnit, Option<String>>,
+    /// Until when an object that did not exist is created without another read.
+    fresh_until: Option<Instant>,
 }
 
 impl Expectations {
-    /// Remembers the objects that are as the caller observed them, and returns the others. The
-    /// error is a message about the first object that cannot be read.
-    pub(super) async fn check(
+    /// Adds the uids that a check has found. An object that did not exist is read again before it
+    /// is created.
+    pub(super) fn insist_on(
         &mut self,
-        cx: &Context,
-        inventory: &Inventory,
-        expected: &ExpectedTokens,
-        deadline: Instant,
-    ) -> Result<Vec<Changed>, String> {
-        let checks: Vec<_> = expected
-            .iter()
-            .map(|(&unit, token)| Box::pin(check(cx, inventory, unit, token, deadline)))
-            .collect();
-        let checked: Vec<_> = stream::iter(checks).buffered(AT_ONCE).collect().await;
-        let mut changed = Vec::new();
-        for (unit, checked) in expected.keys().zip(checked) {
-            match checked.map_err(|verdict| verdict.failure().message.clone())? {
-                Ok(uid) => _ = self.0.insert(*unit, uid),
-                Err(what) => changed.push(what),
-            }
-        }
-        Ok(changed)
+        uids: impl IntoIterator<Item = (ObjectUnit, Option<String>)>,
+    ) {
+        self.uids.extend(uids);
+    }
+
+    /// Does the same, without that read while the check is recent.
+    pub(super) fn trust_for_now(&mut self, uids: Vec<(ObjectUnit, Option<String>)>) {
+        self.insist_on(uids);
+        self.fresh_until = Some(Instant::now() + FRESH);
     }
 
     /// Records the expectations for a successor, and adds those that an earlier owner of the run
     /// has recorded.
     pub(super) fn resume(&mut self, earlier: &ResumeState, recorder: &Recorder) {
-        for (&(step, cluster), uid) in &self.0 {
+        for (&(step, cluster), uid) in &self.uids {
             let expected = || checkpoint::ExpectationCheckpoint {
                 step: step.0,
                 cluster: cluster.0.into(),
@@ -82,7 +57,7 @@ impl Expectations {
             };
             recorder.note(|| Checkpoint::Expected(expected()));
         }
-        self.0.extend(earlier.expected.clone());
+        self.uids.extend(earlier.expected.clone());
     }
 
     /// Binds a write to the object that the caller observed: another object of that name is refused
@@ -92,7 +67,8 @@ impl Expectations {
         task: &mut ObjectTask<'_>,
         has_written: bool,
     ) -> Result<(), Verdict> {
-        match self.0.get(&task.unit()) {
+        match self.uids.get(&task.unit()) {
+            Some(None) if self.fresh_until.is_some_and(|until| Instant::now() < until) => Ok(()),
             Some(uid) => Box::pin(bind(task, uid.as_deref(), has_written)).await,
             None => Ok(()),
         }
@@ -123,84 +99,4 @@ async fn bind(
         return Err(Verdict::Refused(Failure::new(Reason::Stale, text)));
     }
     Ok(())
-}
-
-/// Returns the uid of an object that is still as observed.
-async fn check(
-    cx: &Context,
-    inventory: &Inventory,
-    (step, at): (StepIx, ClusterIx),
-    token: &str,
-    deadline: Instant,
-) -> Result<Result<Option<String>, Changed>, Verdict> {
-    let Some(Work::Direct(direct)) = cx.plan.steps[step].work_on(at) else {
-        unreachable!("only direct steps are expected")
-    };
-    if let Some(seen) = inventory.seen(cx, (step, at), deadline).await
-        && seen.observed == token
-    {
-        return Ok(Ok(Some(seen.uid.clone())));
-    }
-    // It is not listed, or changed: the object itself shows how.
-    let cluster = cx.cluster(at);
-    let subject = cx.subject(direct, cluster);
-    let found =
-        match cluster.find(subject.api_version, subject.kind, Instant::now(), deadline).await {
-            Ok(resource) => {
-                let namespace = if resource.namespaced { subject.namespace } else { "" };
-                let subject = classify::Subject { namespace, ..subject.clone() };
-                object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
-                    .await?
-            }
-            Err(discovery::Error::Unknown { .. }) => {
-                match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                    Ok(Absence::Proven) => ReadResult::NotThere,
-                    Ok(Absence::Elsewhere(version, _)) => {
-                        return Err(classify::kind_unknown(&subject, None, Some(&version)));
-                    }
-                    Err(why) => return Err(classify::discovery_failed(&subject, &why)),
-                }
-            }
-            Err(discovery::Error::NoVersion) => return Err(classify::no_version(&subject)),
-            Err(discovery::Error::Failed(why)) => {
-                return Err(classify::discovery_failed(&subject, &why));
-            }
-        };
-    let found = match found {
-        ReadResult::There(object) => Some(object),
-        ReadResult::NotThere => None,
-    };
-    if cx.token(direct, found.as_ref()) == token {
-        return Ok(Ok(found
-            .as_ref()
-            .and_then(|live| live["metadata"]["uid"].as_str())
-            .map(str::to_owned)));
-    }
-    let what = match &found {
-        None => format!("{} does not exist any more", classify::name(&subject)),
-        Some(object) => {
-            format!("{} {}", classify::name(&subject), describe_state(cx, direct, object))
-        }
-    };
-    let component = cx.plan.steps[step].component.name.clone();
-    Ok(Err(Changed { component, cluster: at, what }))
-}
-
-/// Describes how an object differs from its manifest, and who changed it.
-fn describe_state(cx: &Context, direct: &plan::DirectObject, object: &Value) -> String {
-    let declared: Value = serde_json::from_slice(&direct.manifest).unwrap_or_default();
-    let differences = compare::differences(&declared, object);
-    let secrets = Secrets::between(&direct.manifest, object, &cx.secrets);
-    let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], &secrets);
-    let named = fields.iter().map(|field| {
-        let by = owners::owner(object, &field.path)
-            .map(|owner| describe_owner(&owner))
-            .unwrap_or_default();
-        format!("{} is {}{by}", field.path, field.before.in_sentence())
-    });
-    let named: Vec<_> = named.collect();
-    match named.is_empty() {
-        true => "was changed or recreated, and is as planned now".to_owned(),
-        false => format!("has changed: {}", named.join("; ")),
-    }
 }

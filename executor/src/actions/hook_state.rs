@@ -91,12 +91,10 @@ impl HookState {
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
         // By now the cluster has the record of the version that is rolled back.
-        if earlier.reverts.is_some()
-            && let Some(former) = earlier.former_hooks.clone()
-            && let Some(only) = self.clusters.first_mut()
-        {
-            only.stored = former.map_or(StoredHookRecord::Absent, StoredHookRecord::There).into();
-            only.announced = ().into();
+        for (&at, former) in earlier.former_hooks.iter().filter(|_| earlier.reverts.is_some()) {
+            let stored = former.clone().map_or(StoredHookRecord::Absent, StoredHookRecord::There);
+            self.clusters[at].stored = stored.into();
+            self.clusters[at].announced = ().into();
         }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at]

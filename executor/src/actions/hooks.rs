@@ -89,7 +89,7 @@ impl<'a> HookRunner<'a> {
             Some(DesignHistory::Unknown) | None => true,
         };
         let is_by_name = self.plan.steps.is_empty() && !self.plan.deploys();
-        let is_inherited = self.direct.cx.earlier.former_hooks.is_some();
+        let is_inherited = self.direct.cx.earlier.former_hooks.contains_key(&self.at);
         self.state.has_steps
             || is_by_name
             || is_inherited
@@ -215,7 +215,9 @@ impl<'a> HookRunner<'a> {
                 self.record_end(*decision, state).await
             }
             _ if is_done && replaces_all && !plan.records_hooks(self.at) => self.remove().await,
-            _ if let (Some(_), Some(Some(former))) = (&earlier.reverts, &earlier.former_hooks) => {
+            _ if let (Some(_), Some(Some(former))) =
+                (&earlier.reverts, earlier.former_hooks.get(&self.at)) =>
+            {
                 self.write(former).await
             }
             _ => Ok(()),

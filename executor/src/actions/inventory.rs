@@ -52,7 +52,7 @@ use crate::{
     policy::{
         ownership::tracking::{Tracking, address},
         proof::DESIGN_LABEL,
-        resume::{Checkpoint, checkpoint},
+        resume::{Checkpoint, Recorder, checkpoint},
     },
 };
 
@@ -189,6 +189,15 @@ impl Inventory {
             .unwrap_or_else(|| self.new_origin.get_or_init(new))
     }
 
+    /// Records the lists that were taken to check an approval, when the run had no recorder yet.
+    pub(super) fn note_lists(&self, plan: &Plan, recorder: &Recorder) {
+        for (at, lists) in self.by_cluster.iter_enumerated() {
+            if let Some(listed) = lists.get().and_then(|lists| lists.checkpoint(plan, at)) {
+                recorder.note(|| Checkpoint::Listed(listed));
+            }
+        }
+    }
+
     /// Returns the result of a cluster's lists, which are taken once.
     async fn lists(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> &ClusterListings {
         self.by_cluster[at].get_or_init(|| self.list(cx, at, deadline).boxed()).await
@@ -215,15 +224,10 @@ impl Inventory {
         if cx.state.instance.is_derived {
             lists.origins.extend(generated::origins(plan, at, &lists.others));
         }
-        // The writes give all objects one origin, and a prune has to know the others.
-        if lists.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {
-            let origins = lists.origins.iter().cloned().collect();
-            let before = checkpoint::InventoryCheckpoint {
-                cluster: at.0.into(),
-                origins,
-                ..Default::default()
-            };
-            cx.recorder.commit(|| Checkpoint::Listed(before)).boxed().await.ok();
+        if !plan.undeploys()
+            && let Some(listed) = lists.checkpoint(plan, at)
+        {
+            cx.recorder.commit(|| Checkpoint::Listed(listed)).boxed().await.ok();
         }
         lists
     }
@@ -312,6 +316,23 @@ impl Inventory {
 }
 
 impl ClusterListings {
+    /// Returns what the run destroys of the lists, and a successor needs. An undeploy deletes the
+    /// objects. A deployment gives them all one origin, and its prune has to know the others.
+    fn checkpoint(&self, plan: &Plan, at: ClusterIx) -> Option<checkpoint::InventoryCheckpoint> {
+        let is_needed = plan.undeploys() || (plan.prunes() && self.origins.len() > 1);
+        if plan.dry_run || !is_needed {
+            return None;
+        }
+
+        let to_delete = self.seen.iter().filter(|_| plan.undeploys());
+        Some(checkpoint::InventoryCheckpoint {
+            cluster: at.0.into(),
+            origins: self.origins.iter().cloned().collect(),
+            uids: to_delete.map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
+            is_complete: plan.undeploys() && self.kinds.values().all(Result::is_ok),
+        })
+    }
+
     /// Adds the list of a kind, and reports whether it covers all namespaces.
     fn add(&mut self, listed: KindListing<InventoryItem>, origins: BTreeSet<String>) -> bool {
         self.origins.extend(origins);

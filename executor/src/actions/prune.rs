@@ -2,7 +2,7 @@
 //! differ only in how they remove one object.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     sync::{OnceLock, atomic::Ordering},
 };
 
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     LeftOver, LeftOverResult, LeftOverResults, ObjectId,
+    compare::lacks_rights,
     context::Context,
     direct::DirectActions,
     inventory::{
@@ -26,14 +27,16 @@ use super::{
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
     plan::{
+        Plan,
         removal::{DeletionPhase, OwnRights},
         target::ClusterIx,
     },
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live},
+        ownership::tracking::Tracking,
         responses::{
             classify::{Subject, Verdict},
-            failure::Reason,
+            failure::{Reason, capped},
         },
         resume::{Checkpoint, checkpoint::Pruning},
     },
@@ -46,6 +49,11 @@ const AT_ONCE: usize = 8;
 const TRIES: u32 = 3;
 /// Least time for the search, however short the timeout of a step is.
 const SEARCH: Duration = Duration::from_secs(30);
+
+/// Returns the deadline of a search that begins now.
+pub(super) fn search_deadline(plan: &Plan) -> Instant {
+    Instant::now() + plan.time_on_cluster().max(SEARCH)
+}
 
 /// Handles the left-overs of a run.
 pub(super) struct Pruner<'a> {
@@ -61,7 +69,7 @@ impl<'a> Pruner<'a> {
 
     /// Searches all clusters; `None` if the run is stopped meanwhile.
     async fn search_all(&self) -> Option<Vec<(ClusterIx, &Dropped)>> {
-        let deadline = Instant::now() + self.cx.plan.time_on_cluster().max(SEARCH);
+        let deadline = search_deadline(&self.cx.plan);
         let searches = self
             .cx
             .plan
@@ -166,6 +174,11 @@ impl<'a> Pruner<'a> {
     /// `verdict`.
     pub(super) async fn after_steps(&self, verdict: RunVerdict) -> LeftOverResults {
         let mut search = self.rest(verdict).await;
+        if self.cx.plan.dry_run && verdict != RunVerdict::Cancelled {
+            search.digest =
+                self.stop.run_until_cancelled(self.direct.digest().boxed()).await.flatten();
+        }
+
         let mut ahead = self
             .direct
             .left_overs
@@ -207,14 +220,76 @@ impl<'a> Pruner<'a> {
             .collect();
         let found = join_all(each).await.concat();
         let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
+        let (elsewhere, about_elsewhere): (_, Vec<_>) = self.elsewhere(&all).into_iter().unzip();
+        let of_copies = all.iter().map(|&(at, dropped)| {
+            dropped.objects.iter().filter(|object| self.is_of_recorded_copy(at, object)).count()
+        });
+        let warnings = named().filter_map(|(name, dropped)| dropped.warning(name));
         LeftOverResults {
             found,
             is_done: true,
-            warnings: named().filter_map(|(name, dropped)| dropped.warning(name)).collect(),
+            unproven: all
+                .iter()
+                .filter(|(_, dropped)| dropped.is_unproven)
+                .map(|(at, _)| *at)
+                .collect(),
+            elsewhere,
+            of_copies: of_copies.sum(),
+            digest: None,
+            warnings: warnings.chain(about_elsewhere).collect(),
             inventories: named()
                 .filter_map(|(name, dropped)| Some((name.clone(), dropped.inventory.clone()?)))
                 .collect(),
         }
+    }
+
+    /// Reports whether an object belongs to a deployment of the same name in another namespace,
+    /// which is none of this run's business.
+    fn is_of_recorded_copy(&self, at: ClusterIx, object: &Labelled) -> bool {
+        let copies = self.cx.cluster(at).copies.get().filter(|copies| !copies.is_empty());
+        copies.is_some_and(|copies| {
+            self.cx.judge(at, None).is_of_another_copy(object.live())
+                && self.default_namespaces(object).is_subset(copies)
+        })
+    }
+
+    fn default_namespaces(&self, object: &Labelled) -> BTreeSet<String> {
+        Tracking::of(&self.cx.plan.design.id, &object.metadata, &object.live().address())
+            .map(|tracking| tracking.default_namespaces)
+            .unwrap_or_default()
+    }
+
+    /// Returns the clusters on which an undeploy by name has found only what was deployed with
+    /// another default namespace, each with a warning. The caller has most likely named the wrong
+    /// one.
+    fn elsewhere(&self, all: &[(ClusterIx, &Dropped)]) -> Vec<(ClusterIx, String)> {
+        let plan = &self.cx.plan;
+        let has_its_own = |&(at, dropped): &(ClusterIx, &Dropped)| {
+            let judge = self.cx.judge(at, None);
+            // Only the record is left of the deployment, and the undeploy removes that.
+            let has_only_a_record = self.cx.cluster(at).record.get().is_some()
+                && dropped.objects.iter().all(|object| self.is_of_recorded_copy(at, object));
+            has_only_a_record
+                || dropped.objects.iter().any(|object| !judge.is_of_another_copy(object.live()))
+        };
+        if !plan.removes_by_name() || all.iter().any(has_its_own) {
+            return Vec::new();
+        }
+
+        let mut elsewhere = Vec::new();
+        for &(at, dropped) in all.iter().filter(|(_, dropped)| !dropped.objects.is_empty()) {
+            let namespaces: BTreeSet<_> =
+                dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
+            let warning = format!(
+                "nothing was deleted on cluster {}: it was deployed there with namespace {}, not \
+                 {}; run again with that `default_namespace`",
+                plan.clusters[at],
+                Vec::from_iter(namespaces).join(" and "),
+                plan.options.default_namespace
+            );
+            elsewhere.push((at, capped(&warning)));
+        }
+        elsewhere
     }
 
     /// Finds out which left-overs are still used by pods, and then whether the others are too many.
@@ -291,6 +366,7 @@ impl<'a> Pruner<'a> {
                 .expect("nothing panics while it holds the lock")
                 .insert(object.metadata.uid.clone())
         });
+        objects.retain(|object| !self.is_of_recorded_copy(at, object));
         // The result of their Namespace or CRD has named them.
         objects.retain(|object| {
             self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live())
@@ -415,6 +491,13 @@ impl<'a> Pruner<'a> {
             _ => match self.remove_left_over(at, found).await {
                 Ok(Removed { kept: Some(kept), .. }) => kept,
                 Ok(removed) => return (LeftOverResult::Gone(removed.change.into()), None),
+                // Those who deploy may have more rights than those who compare.
+                Err(Verdict::Refused(failure))
+                    if self.cx.plan.compares && lacks_rights(&failure) =>
+                {
+                    judge.removed(object);
+                    return (LeftOverResult::Gone(v1::Change::Removed), None);
+                }
                 Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
                     return (LeftOverResult::Failed(v1::Outcome::Indeterminate, failure), None);
                 }

@@ -501,7 +501,7 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
     // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster
     // could never be tried again.
-    if task.cx.earlier.is_of_rollout && !may_have_pods(api_version, kind) {
+    if task.cx.earlier.tolerates_kept_objects() && !may_have_pods(api_version, kind) {
         return Ok(());
     }
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };

@@ -62,10 +62,10 @@ impl Engine {
         permit: &ClusterPermit,
         filter: &v1::DeploymentFilter,
     ) -> Vec<v1::ListDeploymentsResponse> {
-        let cluster = permit.context();
+        let (cluster, source) = permit.cluster();
         let response =
             v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
-        match self.records(caller, (cluster, &AccessSource::Name), None, &filter.namespace).await {
+        match self.records(caller, (cluster, source), None, &filter.namespace).await {
             Err(ListError::Forbidden(error)) => {
                 vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }]
             }
@@ -92,15 +92,13 @@ impl Engine {
         permit: &ClusterPermit,
         filter: &v1::DeploymentFilter,
     ) -> Vec<v1::GetStatusResponse> {
-        let name = permit.context();
+        let (name, source) = permit.cluster();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
-        let (cluster, mut records) = match self
-            .records(caller, (name, &AccessSource::Name), None, &filter.namespace)
-            .await
-        {
-            Ok(found) => found,
-            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
-        };
+        let (cluster, mut records) =
+            match self.records(caller, (name, source), None, &filter.namespace).await {
+                Ok(found) => found,
+                Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
+            };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status = StatusReader {
             cluster: &cluster,
@@ -200,6 +198,29 @@ impl Engine {
         }))
     }
 
+    /// Lists the deployments on a cluster, or only those of one `design`. Credentials that may not
+    /// list all Leases search the lock namespace and `namespace`.
+    pub(super) async fn list_records(
+        &self,
+        cluster: &Cluster,
+        design: Option<&str>,
+        namespace: &str,
+    ) -> Result<RecordedDeployments, ListError> {
+        let own = self.namespace_to_search(cluster, namespace);
+        let of_locks = self.locking.iter().map(|locking| locking.namespace.as_str());
+        let mut namespaces: Vec<_> = of_locks.chain([own.as_str()]).collect();
+        namespaces.dedup();
+
+        match list::all(cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
+            Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
+                "the credentials may not list leases.coordination.k8s.io in namespace {}; grant \
+                 that, or name the deployment's namespace",
+                namespaces.join(" or ")
+            ))),
+            listed => listed,
+        }
+    }
+
     /// Connects to a cluster and lists its deployments, or only those of one `design`.
     async fn records(
         &self,
@@ -222,23 +243,8 @@ impl Engine {
         let mut connection = connection.map_err(failed)?;
         let list = async |connection: &Connection| {
             let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
-            let own = self.namespace_to_search(&cluster, namespace);
-            let mut namespaces: Vec<_> = self
-                .locking
-                .iter()
-                .map(|locking| locking.namespace.as_str())
-                .chain([own.as_str()])
-                .collect();
-            namespaces.dedup();
-            match list::all(&cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
-                Ok(records) => Ok((cluster, records)),
-                Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
-                    "the credentials may not list leases.coordination.k8s.io in namespace {}; \
-                     grant that, or name the deployment's namespace",
-                    namespaces.join(" or ")
-                ))),
-                Err(failed) => Err(failed),
-            }
+            let records = self.list_records(&cluster, design, namespace).await?;
+            Ok((cluster, records))
         };
         let began = Instant::now();
         match list(&connection).await {
@@ -317,6 +323,7 @@ fn message(
         revision: deployment.revision,
         revisions: deployment.revisions.into_iter().map(revision).collect(),
         installing: deployment.is_installing,
+        images: Vec::new(),
         last_good_revision: last_good.map_or(0, |revision| revision.number),
     }
 }

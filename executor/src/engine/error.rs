@@ -9,6 +9,7 @@ use switchyard_service::{
 use tonic::Code;
 use tracing::Span;
 
+use super::intake;
 use crate::{
     actions::handover::NotAllowed,
     kubernetes::locks::{self, LockConflict},
@@ -60,6 +61,20 @@ pub(crate) enum Error {
     /// Each object that is not as the caller expects, and its state.
     #[error("{}; nothing was written", changed(.0.len()))]
     Changed(Vec<(String, String)>),
+    /// Each thing that is not as in the preview, and its state.
+    #[error("the run would not do what the preview has shown; nothing was written")]
+    NotAsPreviewed(Vec<(String, String)>),
+    /// Each cluster on which the run that is followed up is not the last one, and why.
+    #[error(
+        "run {run_id} is no longer the last run on {}; nothing was written",
+        list(clusters, |(name, _)| name)
+    )]
+    Overtaken { run_id: String, clusters: Vec<(String, String)> },
+    #[error("several deployments have the name {name}; give one of their ids instead: {ids}")]
+    AmbiguousName { name: String, ids: String },
+    /// What is wrong with a request that has been received in full.
+    #[error(transparent)]
+    Intake(#[from] intake::Error),
     #[error("cannot check an expectation: {0}")]
     ExpectationUnchecked(String),
     #[error(transparent)]
@@ -154,7 +169,16 @@ impl Error {
                     refusal.precondition("ADAPTER", &adapter.address, adapter.to_string())
                 },
             ),
-            Self::Changed(objects) => objects
+            Self::Overtaken { clusters, .. } => {
+                clusters.iter().fold(refusal(Reason::StateChanged, text), |refusal, (name, why)| {
+                    refusal.precondition("CLUSTER", name, format!("cluster {name}: {why}"))
+                })
+            }
+            Self::AmbiguousName { .. } => {
+                refusal(Reason::PlanInvalid, &text).violation("header.design.name", &text)
+            }
+            Self::Intake(error) => error.refusal(),
+            Self::Changed(objects) | Self::NotAsPreviewed(objects) => objects
                 .iter()
                 .fold(refusal(Reason::StateChanged, text), |refusal, (object, state)| {
                     refusal.precondition("OBJECT", object, state)

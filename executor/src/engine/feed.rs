@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use switchyard_proto::{Kept, v1};
 
+use switchyard_proto::v1::execute_response::Event;
+
 use super::{
-    history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun, tail::LogReadResult,
+    error::Error, history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun,
+    tail::LogReadResult,
 };
 use crate::{run::journal::JournalReader, store};
 
@@ -40,6 +43,28 @@ pub(crate) enum FeedEnd {
 }
 
 impl Feed {
+    /// Returns all events of a run, once it has ended. `each` sees them as they arrive.
+    pub(super) async fn read_all(mut self, each: impl Fn(&Event)) -> Result<Vec<Event>, Error> {
+        let mut all = Vec::new();
+        loop {
+            match self.next().await {
+                Ok(events) => all.extend(
+                    events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each),
+                ),
+                Err(FeedEnd::Complete | FeedEnd::Broken) => return Ok(all),
+                Err(FeedEnd::Elsewhere) => return Err(Error::ShuttingDown),
+                Err(FeedEnd::Store(error)) => return Err(error.into()),
+                Err(FeedEnd::UnknownRun | FeedEnd::UnknownSequence { .. }) => {
+                    return Err(store::Error::Unreadable(format!(
+                        "run {} is no longer in the store",
+                        self.run_id
+                    ))
+                    .into());
+                }
+            }
+        }
+    }
+
     /// Reads a run from its first event. `run` is the run if it is in this executor.
     pub(super) fn of(engine: Arc<Engine>, run_id: String, run: Option<&Run>) -> Self {
         Self {

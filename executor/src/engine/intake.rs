@@ -9,6 +9,7 @@
 mod bounds;
 pub(crate) mod checks;
 pub(crate) mod narrow;
+mod refusal;
 mod restore;
 pub(crate) mod revision;
 pub(crate) mod revisions;
@@ -34,6 +35,8 @@ use switchyard_proto::{
 };
 use switchyard_service::budget::{Exceeded, Share};
 
+use super::follow_up::FollowedRun;
+use crate::policy::approval::ApprovalDigest;
 use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
@@ -74,6 +77,11 @@ pub(crate) enum Error {
     /// An invalid adapter address.
     #[error("the adapter address {address} of component {component} is invalid")]
     Address { component: String, address: String },
+    #[error(
+        "the plan was made with a fleet that has stages, which Execute would skip with their \
+         checks and approvals; send all responses of the Plan call to StartRollout"
+    )]
+    HasStages,
     /// The caller cancelled before the plan was complete.
     #[error("cancelled before the plan was complete; nothing was started")]
     Cancelled,
@@ -88,6 +96,9 @@ pub(crate) struct Accepted {
     pub(crate) start: v1::Start,
     /// States in which objects must still be.
     pub(crate) expected: ExpectedTokens,
+    /// The digest of the preview that the run is held to.
+    pub(crate) approval: Option<ApprovalDigest>,
+    pub(in crate::engine) follows: Option<FollowedRun>,
     /// The plan's header, for GetRun.
     pub(crate) header: v1::PlanHeader,
     /// The plan's share of the memory budget of all requests. Keep it as long as the plan.
@@ -97,6 +108,10 @@ pub(crate) struct Accepted {
 }
 
 impl Accepted {
+    pub(crate) fn is_follow_up(&self) -> bool {
+        self.follows.is_some()
+    }
+
     /// Makes the run a comparison, which is a dry run whatever the plan's header states.
     pub(crate) fn compare_only(&mut self) {
         let plan =
@@ -141,6 +156,7 @@ pub(crate) struct Intake {
     access_bytes: usize,
     adapters: Addresses,
     expectations: Vec<v1::Expectation>,
+    approval: Option<ApprovalDigest>,
     sources: Vec<v1::PlanSource>,
     names_charts: bool,
     encoder: Option<stored::PartsEncoder>,
@@ -211,6 +227,7 @@ impl Intake {
             access_bytes: 0,
             adapters: Addresses::default(),
             expectations: Vec::new(),
+            approval: None,
             sources: Vec::new(),
             names_charts: false,
             encoder: None,
@@ -269,6 +286,17 @@ impl Intake {
                 bounds::check_expectation(&expectation)?;
                 self.expectations.push(expectation);
             }
+            Some(Part::Approval(_)) if self.approval.is_some() => {
+                invalid("approval", "the approval was sent twice")?
+            }
+            Some(Part::Approval(approval)) => {
+                let Some(digest) = ApprovalDigest::parse(&approval.digest) else {
+                    let what = "this is not the digest of a dry run or comparison; copy all of it";
+                    return invalid("approval.digest", what);
+                };
+                self.approval = Some(digest);
+            }
+            Some(Part::FollowUp(_)) => invalid("follow_up", "only Execute takes a follow-up")?,
             Some(Part::Source(source)) => {
                 source::check(&source)?;
                 self.sources.push(source);
@@ -280,6 +308,15 @@ impl Intake {
             Some(Part::Trailer(trailer)) => return self.trailer(&trailer).map(Some),
         }
         Ok(None)
+    }
+
+    /// Also accepts the plan if it had `has_stages` before a client with earlier protos dropped
+    /// that from the header which has just arrived.
+    fn restore_stages(&mut self) {
+        if let Some((header, _)) = self.header.as_ref().filter(|(header, _)| !header.has_stages) {
+            let header = v1::PlanHeader { has_stages: true, ..header.clone() };
+            self.restored.get_or_insert_with(|| PlanDigest::new(&header));
+        }
     }
 
     /// Returns what is known of the plan; `None` before its first step.
@@ -569,6 +606,13 @@ impl Intake {
         let mut options = options(header.options.unwrap_or_default())?;
         options.is_repair &= operation == v1::Operation::Deploy;
         options.keep_objects &= operation == v1::Operation::Undeploy;
+        options.revertible &= operation == v1::Operation::Deploy && !header.dry_run;
+        if options.revertible && options.on_failure != v1::OnFailure::RollBack {
+            return invalid("header.options.revertible", "needs ON_FAILURE_ROLL_BACK");
+        }
+        if self.approval.is_some() && operation == v1::Operation::Test {
+            return invalid("approval", "a test has no preview; leave the approval out");
+        }
         if options.keep_objects {
             if !self.adapters.addresses.is_empty() || options.remove_dependencies {
                 let what = "adapters and helm would delete all the same; leave out \
@@ -617,6 +661,8 @@ impl Intake {
             access,
             start,
             expected,
+            approval: self.approval.take(),
+            follows: None,
             header: kept,
             share: self.share.hand_over(),
             parts,
@@ -906,6 +952,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         is_rollback: options.is_rollback,
         is_repair: options.is_repair,
         keep_objects: options.keep_objects,
+        revertible: options.revertible,
         prune,
         allow_prune_all: options.allow_prune_all,
         prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use switchyard_service::status::capped;
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -29,7 +29,7 @@ use crate::{
 /// Locks the design on its clusters. A run that writes nothing only reads what the Leases record.
 pub(super) async fn lock(
     engine: &Engine,
-    plan: &Plan,
+    plan: &Arc<Plan>,
     (deployments, epoch): (&Clusters<Deployment>, u32),
     sites: &Clusters<ClusterHandle>,
     may_give_up: bool,
@@ -71,21 +71,20 @@ pub(super) async fn lock(
             hooks: homes[at].clone(),
         }
     };
-    let has_caller = deployments.iter().all(|deployment| !deployment.caller.is_empty());
     let for_run = ForRun {
         clusters: deployments.iter_enumerated().map(on_cluster).collect(),
         is_whole,
         epoch,
         stop: engine.shutdown.token(),
         removes: plan.undeploys(),
-        is_confined: has_caller && is_confined(plan, &clusters).await,
+        is_confined: is_confined(plan.clone(), clusters.clone()).boxed().shared(),
         may_give_up,
     };
     Ok(locking.lock(for_run, &clusters.raw).await?)
 }
 
 /// Reports whether all that a plan writes is in its default namespace, or is that namespace.
-async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
+async fn is_confined(plan: Arc<Plan>, clusters: Clusters<Arc<Cluster>>) -> bool {
     let home = &plan.options.default_namespace;
     let mut unsure = BTreeSet::new();
     if plan.steps.iter().any(|step| step.chart.is_some()) {

@@ -14,6 +14,7 @@ use super::{
     runs::RunFollower,
     state::Engine,
 };
+use crate::kubernetes::client::access::AccessSource;
 
 /// Allows reading a run.
 pub(crate) struct ReadPermit {
@@ -28,8 +29,11 @@ pub(crate) struct CancelPermit(String);
 /// Allows loading the plan of a run, secrets included, to run it again.
 pub(crate) struct RepeatPermit(String);
 
-/// Allows reading the deployments on one of the executor's contexts.
-pub(crate) struct ClusterPermit(String);
+/// Allows reading the deployments on a cluster.
+pub(crate) struct ClusterPermit {
+    name: String,
+    source: AccessSource,
+}
 
 impl ReadPermit {
     pub(super) fn run_id(&self) -> &str {
@@ -55,8 +59,9 @@ impl RepeatPermit {
 }
 
 impl ClusterPermit {
-    pub(super) fn context(&self) -> &str {
-        &self.0
+    /// Returns the cluster's name in the request, and how it is reached.
+    pub(super) fn cluster(&self) -> (&str, &AccessSource) {
+        (&self.name, &self.source)
     }
 }
 
@@ -119,35 +124,55 @@ impl Engine {
         Ok(permit)
     }
 
+    /// A follow-up returns nothing of the plan, and writes only to the API servers that the run has
+    /// written to. So it needs no `rollback`, but the permissions of the plan, which its start
+    /// checks.
+    pub(super) async fn may_follow_up(
+        &self,
+        caller: Option<&Identity>,
+        run_id: &str,
+    ) -> Result<Option<RepeatPermit>, Error> {
+        Ok(self.may_read(caller, run_id).await?.map(|permit| RepeatPermit(permit.run_id)))
+    }
+
     /// Returns a permit for each named cluster, or fails if the caller may not read one of them.
-    /// Without names, returns a permit for each cluster that the caller may read.
+    /// Without names, returns a permit for each context that the caller may read.
     pub(crate) async fn may_read_clusters(
         &self,
         caller: Option<&Identity>,
-        named: &[String],
+        named: Vec<(String, AccessSource)>,
     ) -> Result<Vec<ClusterPermit>, Error> {
-        let mut clusters =
-            if named.is_empty() { self.access.clusters_to_list() } else { named.to_vec() };
+        let is_named = !named.is_empty();
+        let mut clusters = named;
+        if !is_named {
+            let contexts = self.access.clusters_to_list();
+            clusters.extend(contexts.into_iter().map(|name| (name, AccessSource::Name)));
+        }
         let mut distinct = BTreeSet::new();
-        clusters.retain(|name| distinct.insert(name.clone()));
+        clusters.retain(|(name, _)| distinct.insert(name.clone()));
 
         if let Some((auth, caller)) = self.callers.to_check(caller)? {
-            let auth = if named.is_empty() { auth.for_lists() } else { auth.clone() };
-            let mut denied = distinct;
+            let auth = if is_named { auth.clone() } else { auth.for_lists() };
+            let contexts = clusters.iter().map(|(name, source)| permissions::context(name, source));
+            let has_kubeconfig = contexts.clone().any(|context| context.is_none());
+            let mut denied: BTreeSet<_> = contexts.flatten().map(str::to_owned).collect();
             for verb in [Verb::Get, Verb::Compare] {
                 let granted = allowed(&auth, caller, verb, &denied).await?;
                 denied.retain(|name| !granted.contains(name));
             }
 
-            if !named.is_empty() {
-                let missing: Vec<_> =
+            if is_named {
+                let mut needed: Vec<_> =
                     denied.iter().map(|name| permissions::on(Verb::Get, name)).collect();
-                auth.require(caller, &missing).await?;
+                needed.extend(has_kubeconfig.then(Permission::use_kubeconfigs));
+                auth.require(caller, &needed).await?;
             }
-            clusters.retain(|name| !denied.contains(name));
+            clusters.retain(|(name, source)| {
+                permissions::context(name, source).is_none_or(|context| !denied.contains(context))
+            });
         }
 
-        Ok(clusters.into_iter().map(ClusterPermit).collect())
+        Ok(clusters.into_iter().map(|(name, source)| ClusterPermit { name, source }).collect())
     }
 
     async fn origin(&self, run_id: &str) -> Result<Option<Origin>, Error> {

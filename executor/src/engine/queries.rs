@@ -40,7 +40,12 @@ impl Engine {
         let mut found = if let Some(run) = self.unstored(permit.run_id()) {
             let info = run.info();
             let summary = if info.finished.is_some() { run.journal.summary() } else { None };
-            Some(v1::GetRunResponse { run: Some(info), header: run.header(), summary })
+            Some(v1::GetRunResponse {
+                run: Some(info),
+                header: run.header(),
+                summary,
+                ..Default::default()
+            })
         } else if let Some(history) = history_to_read(self).await {
             history.counted(history.store.get(permit.run_id()).await)?
         } else {

@@ -7,7 +7,7 @@
 mod clean_up;
 mod store;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState;
@@ -52,7 +52,7 @@ pub(super) struct Recording {
     /// that is.
     asks_clusters: bool,
     /// Set if the run only rolls another one back: what was recorded before that one.
-    restores: Option<Option<Deployment>>,
+    restores: Option<HashMap<ClusterIx, Deployment>>,
 }
 
 /// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
@@ -121,7 +121,7 @@ impl Recording {
     /// Has a run that only rolls another one back restore the record too, and store no revision.
     pub(super) fn follow(&mut self, earlier: &ResumeState) {
         if earlier.reverts.is_some() {
-            self.restores = Some(earlier.former_record.clone());
+            self.restores = Some(earlier.former_records.clone());
             self.drafts = None;
         }
     }
@@ -266,7 +266,7 @@ impl Recording {
         let former = record.known_former();
         let restored = former
             .zip(self.restores.as_ref())
-            .map(|(former, before)| former.taken_back(before.as_ref(), state));
+            .map(|(former, before)| former.taken_back(before.get(&at), state));
         let after = record.after.get_or_init(|| run.after(restored.as_ref().or(former), &end));
         warnings
             .extend(clean_up::delete_unnamed(record, &run, after.as_ref(), &end, deadline).await);

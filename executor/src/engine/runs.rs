@@ -209,6 +209,7 @@ impl Runs {
             labels: start.labels,
             caller: origin.caller.clone(),
             instance: plan.instance.clone(),
+            revertible: plan.options.revertible,
             ..Default::default()
         };
         let run = Arc::new(Run {

@@ -14,11 +14,12 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument, Span};
 
 use super::{
+    by_name,
     callers::{self, StoredCaller},
     claims::{self, HeldClaim},
     error::Error,
     history::History,
-    intake::{Accepted, stored::Parts},
+    intake::{self, Accepted, stored::Parts},
     locks, log,
     permissions::Origin,
     preflight::{self, CHECK_TIMEOUT, Preflight, PreflightResult},
@@ -29,7 +30,7 @@ use super::{
     task::RunTask,
 };
 use crate::{
-    actions::{Changed, ClusterHandle, Context, DirectActions},
+    actions::{ApprovalRefusal, Changed, ClusterHandle, Context, DirectActions},
     kubernetes::{locks::Locks, objects::lease::ReleaseReason},
     policy::{
         deployment::Deployment,
@@ -97,6 +98,17 @@ pub(super) async fn resume(
     Err(if start.engine.shutdown.is_draining() { Error::ShuttingDown } else { error })
 }
 
+/// Returns the error of a run that cannot be held to its preview. `changed` takes each thing that
+/// has changed, and its state.
+fn not_held(refusal: ApprovalRefusal, changed: fn(Vec<(String, String)>) -> Error) -> Error {
+    match refusal {
+        ApprovalRefusal::Changed(changes) => {
+            changed(changes.into_iter().map(|Changed { subject, what }| (subject, what)).collect())
+        }
+        ApprovalRefusal::Unreadable(why) => Error::ExpectationUnchecked(why),
+    }
+}
+
 impl StartingRun {
     fn new(accepted: Accepted, preflight: Preflight) -> Self {
         let engine = preflight.engine.clone();
@@ -117,10 +129,16 @@ impl StartingRun {
 
     async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<RunFollower, Error> {
         let history = self.preflight.history_for(&self.accepted.plan);
+        if self.accepted.plan.options.revertible && history.is_none() {
+            let what = "a run can only be reverted from a store; start the executor with --store";
+            let field = "header.options.revertible".into();
+            return Err(intake::Error::Invalid { field, what: what.into() }.into());
+        }
+
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref())?;
         let checked = self.check_with_rollouts(history.as_deref()).await?;
         self.lock(&checked, if history.is_some() { 1 } else { 0 }).await?;
-        let (checkpoints, earlier) = Box::pin(self.begin_child(&checked)).await?;
+        let (checkpoints, earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
         if is_gone() && !self.accepted.plan.options.continues_without_client {
             return Err(Error::CallerGone);
         }
@@ -185,18 +203,23 @@ impl StartingRun {
         &mut self,
         history: Option<&History>,
     ) -> Result<PreflightResult, Error> {
-        let plan = self.accepted.plan.clone();
-        let may_disturb_rollout = !plan.dry_run && !plan.tests() && self.preflight.child.is_none();
-        let reserved = async {
-            match history {
-                Some(history) if may_disturb_rollout => {
-                    Box::pin(Reserved::of(history, plan.design_key())).await
-                }
-                _ => Ok(Reserved::default()),
-            }
+        let design = self.accepted.plan.design_key().to_owned();
+        let may_disturb_rollout = !self.accepted.plan.dry_run
+            && !self.accepted.plan.tests()
+            && self.preflight.child.is_none();
+        let reserved_of = async |design: &str| match history {
+            Some(history) if may_disturb_rollout => Box::pin(Reserved::of(history, design)).await,
+            _ => Ok(Reserved::default()),
         };
-        let (checked, reserved) = tokio::join!(self.check(), reserved);
+        let (checked, mut reserved) = tokio::join!(self.check(), reserved_of(&design));
         let checked = checked?;
+
+        let resolving = by_name::resolve(&self.engine, &mut self.accepted, &checked.sites);
+        if Box::pin(resolving).instrument(self.span.clone()).await? {
+            reserved = reserved_of(self.accepted.plan.design_key()).await;
+        }
+
+        let plan = self.accepted.plan.clone();
         let reserved = reserved?;
         if !reserved.is_empty() {
             let runs = plan.by_design(|at| Deployment::of(&plan, at));
@@ -217,8 +240,34 @@ impl StartingRun {
         Ok(checked)
     }
 
-    /// Returns the checkpoints that the run of a rollout begins with, and what they say. Fails if a
-    /// run from outside the rollout has worked on the cluster.
+    /// Returns the checkpoints that the run begins with, and what they say.
+    async fn first_checkpoints(
+        &mut self,
+        checked: &PreflightResult,
+    ) -> Result<(Vec<Bytes>, ResumeState), Error> {
+        let plan = &self.accepted.plan;
+        if let Some(followed) = self.accepted.follows.take() {
+            let checkpoints = followed.into_checkpoints(plan, &self.locks)?;
+            let earlier = run::resume::load(plan, &[], &checkpoints).map_err(|why| {
+                store::Error::Unreadable(format!("the run to follow up cannot be read: {why}"))
+            })?;
+            return Ok((checkpoints, earlier));
+        }
+        if !plan.options.revertible {
+            return self.begin_child(checked).await;
+        }
+
+        let records = (0..).zip(&self.locks.records).map(|(cluster, record)| {
+            inherited::of_record_on(
+                cluster,
+                record.as_ref().and_then(|record| record.former.as_ref()),
+            )
+        });
+        Ok((records.collect(), ResumeState::default()))
+    }
+
+    /// Does the same for the run of a rollout. Fails if a run from outside the rollout has worked
+    /// on the cluster.
     async fn begin_child(
         &self,
         checked: &PreflightResult,
@@ -315,13 +364,13 @@ impl StartingRun {
         Ok(cancels.into_iter().find(|(id, _)| id == run_id).map(|(_, reason)| reason))
     }
 
-    /// Returns the run's direct path, unless an object is no longer as the caller observed it.
+    /// Returns the run's direct path, unless something is no longer as in the caller's preview.
     async fn hold_to_expectations(
         &self,
         PreflightResult { sites, secrets, .. }: &PreflightResult,
     ) -> Result<DirectActions, Error> {
         let engine = &self.engine;
-        let Accepted { plan, expected, .. } = &self.accepted;
+        let Accepted { plan, expected, approval, .. } = &self.accepted;
         let cx = Context::new(
             plan.clone(),
             sites.clone(),
@@ -332,27 +381,20 @@ impl StartingRun {
             cx,
             self.locks.design_history.clone().into(),
             engine.budget.clone(),
-            !expected.is_empty(),
+            !expected.is_empty() || approval.is_some(),
         );
-        if expected.is_empty() {
-            return Ok(direct);
+
+        let deadline = Instant::now() + CHECK_TIMEOUT;
+        if let Some(digest) = approval {
+            let held = Box::pin(direct.hold_to_digest(digest, deadline));
+            let held = held.instrument(self.span.clone()).await;
+            held.map_err(|refusal| not_held(refusal, Error::NotAsPreviewed))?;
+        } else if !expected.is_empty() {
+            let held = Box::pin(direct.hold_to_tokens(expected, deadline));
+            let held = held.instrument(self.span.clone()).await;
+            held.map_err(|refusal| not_held(refusal, Error::Changed))?;
         }
-        let changed = direct
-            .hold_to(expected, Instant::now() + CHECK_TIMEOUT)
-            .instrument(self.span.clone())
-            .await;
-        let changed = changed.map_err(Error::ExpectationUnchecked)?;
-        let named = |changed: Changed| {
-            (
-                format!("{} on cluster {}", changed.component, plan.clusters[changed.cluster]),
-                changed.what,
-            )
-        };
-        if changed.is_empty() {
-            Ok(direct)
-        } else {
-            Err(Error::Changed(changed.into_iter().map(named).collect()))
-        }
+        Ok(direct)
     }
 
     /// Adds the run to those of this executor. `stored` is what the store has of it; `None` if it
@@ -403,9 +445,17 @@ impl StartingRun {
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();
         let contexts = run.origin.contexts.clone();
-        let parent = self.preflight.child.as_ref().map(|child| (child.task, checkpoints));
-        let new =
-            store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
+        let parent = self.preflight.child.as_ref().map(|child| child.task);
+        let new = store::NewRun {
+            info: run.info(),
+            request_id,
+            contexts,
+            header,
+            plan,
+            secrets,
+            checkpoints,
+            parent,
+        };
         // Nothing is applied until the run is stored, so the revision is compressed meanwhile.
         // Later, that work would compete with the run for the processor.
         let (claim, ()) = tokio::join!(
@@ -441,6 +491,7 @@ impl StartingRun {
         let Accepted { plan, header, share, .. } = &mut self.accepted;
         let plan = plan.clone();
         let options = header.options.take();
+        let plan_warnings = mem::take(&mut header.warnings);
         let share = share.hand_over();
         let locks =
             mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
@@ -453,6 +504,7 @@ impl StartingRun {
             run,
             plan,
             options,
+            plan_warnings,
             controls,
             locks,
             recording,

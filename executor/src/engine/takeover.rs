@@ -281,6 +281,7 @@ fn read(
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
+    super::by_name::restore(&mut accepted, info);
 
     // A comparison is stored with a plan that deploys. Without this, its record would be read as
     // the record of a run that writes.

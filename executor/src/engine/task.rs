@@ -55,6 +55,7 @@ pub(super) struct RunTask {
     pub(super) plan: Arc<Plan>,
     /// Options as stated in the plan's header.
     pub(super) options: Option<v1::RunOptions>,
+    pub(super) plan_warnings: Vec<v1::Warning>,
     pub(super) controls: mpsc::Receiver<driver::Control>,
     pub(super) locks: Locks,
     pub(super) recording: Recording,
@@ -116,6 +117,7 @@ impl RunTask {
             run,
             plan,
             options: _,
+            plan_warnings: _,
             controls,
             locks,
             recording,
@@ -183,6 +185,7 @@ impl RunTask {
             clusters,
             warnings,
             options: self.options.take(),
+            plan_warnings: std::mem::take(&mut self.plan_warnings),
             ..runs::started(&self.run.at_start, Some(&self.plan))
         })
     }

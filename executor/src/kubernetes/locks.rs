@@ -23,7 +23,12 @@ use std::{
     },
 };
 
-use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use futures::{
+    StreamExt,
+    future::join_all,
+    future::{BoxFuture, Shared},
+    stream::FuturesUnordered,
+};
 use switchyard_service::status::capped;
 use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -140,8 +145,9 @@ pub(crate) struct ForRun {
     pub(crate) stop: CancellationToken,
     /// Whether the run only removes objects.
     pub(crate) removes: bool,
-    /// Whether it has an authenticated caller, and all its objects are in its default namespace.
-    pub(crate) is_confined: bool,
+    /// Whether all its objects are in its default namespace. That takes requests, so it is only
+    /// awaited if another run has the Lease in the lock namespace.
+    pub(crate) is_confined: Shared<BoxFuture<'static, bool>>,
     /// Whether clusters that cannot be locked are given up, as long as one is left.
     pub(crate) may_give_up: bool,
 }
@@ -244,7 +250,7 @@ impl Locking {
                 deployment,
                 is_whole,
                 removes,
-                is_confined,
+                is_confined: &is_confined,
                 stop: &stop,
             };
             let lock_requests: Vec<_> = deployments.iter().map(lock_request).collect();
@@ -517,9 +523,7 @@ impl Taking {
                 };
                 cluster.ahead.locked_after(last_run);
                 runs.retain(|last_run| last_run.run != run_of(&claim.holder));
-                if !lock_request.deployment.caller.is_empty()
-                    && witness::is_elsewhere(taken, lock_request.deployment)
-                {
+                if witness::is_elsewhere(taken, lock_request.deployment) {
                     runs.retain(|last_run| Some(*last_run) != taken.before.as_deref());
                 }
                 self.warnings

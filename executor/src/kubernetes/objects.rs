@@ -88,6 +88,8 @@ pub(crate) struct DeploymentRecord {
     /// Whether only some components were deployed or undeployed since the last run of all
     /// components.
     pub(crate) partial: bool,
+    /// Id of the last run.
+    pub(crate) run: String,
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.

@@ -65,6 +65,8 @@ struct DeletionFacts<'a> {
     unrecorded_user: Option<&'a str>,
     /// An object that stays and needs the object in question.
     need: Option<DependentObject>,
+    /// False if the run is held to a preview that has not shown this deletion.
+    is_approved: bool,
     /// Contents of a Namespace or CRD; `None` until they have been listed.
     contents: Option<&'a Contents>,
 }
@@ -87,6 +89,8 @@ enum PlanRelation<'a> {
         plan: Plausible<'a>,
         /// Why the run prunes nothing, or nothing more.
         hold: Option<&'a KeepDecision>,
+        /// Whether the caller has named the object as one to spare.
+        is_spared: bool,
     },
 }
 
@@ -242,6 +246,10 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
     }
 
+    if !facts.is_approved {
+        let text = "the preview has not shown its deletion; look at a new preview, and run again";
+        return DeletionDecision::Keep(KeepDecision::not_attempted(KeepReason::NotApproved, text));
+    }
     DeletionDecision::Delete(Permit {
         uid: uid.clone(),
         resource_version: Some(resource_version.clone()),
@@ -393,7 +401,7 @@ fn untouchable(
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
 
-    let PlanRelation::Dropped { is_current, plan, hold, .. } = facts.role else {
+    let PlanRelation::Dropped { is_current, plan, hold, is_spared, .. } = facts.role else {
         return facts
             .need
             .as_ref()
@@ -405,6 +413,10 @@ fn untouchable(
             KeepReason::InPlan,
             "this run applied it through another API group",
         ));
+    }
+
+    if is_spared {
+        return Some(KeepDecision::new(KeepReason::Spared, "the request spares it"));
     }
 
     let why = match plan {
@@ -591,7 +603,10 @@ impl KeepDecision {
     /// Returns the failure, if keeping the object with this name is one.
     pub(crate) fn as_failure(&self, name: &str) -> Option<Failure> {
         // The same plan meets the same limits again.
-        let is_final = matches!(self.reason, KeepReason::ImplausiblePlan | KeepReason::PruneLimit);
+        let is_final = matches!(
+            self.reason,
+            KeepReason::ImplausiblePlan | KeepReason::PruneLimit | KeepReason::NotApproved
+        );
         let failure = Failure::new(self.failure?, self.about(name));
         Some(Failure { retryable: failure.retryable && !is_final, ..failure })
     }

@@ -102,6 +102,13 @@ pub(crate) struct DeploymentResult {
     pub(crate) adapter_calls: Vec<ComponentAcknowledgement>,
 }
 
+impl DeploymentResult {
+    /// Returns the revisions that the run has stored, or has found to be stored.
+    pub(crate) fn written_revisions(&self) -> Vec<Revision> {
+        self.revision.iter().chain(&self.replaced).cloned().collect()
+    }
+}
+
 /// What a run has found of the design and left in place, beside the objects that it deploys.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RemainingObjects {
@@ -313,6 +320,9 @@ impl Deployment {
 
         if end.undeploys {
             self.undeployed(former?, next, end)
+        } else if former.is_none() && end.state == DeploymentState::Untouched {
+            // A record of a mistyped namespace would pass for a second deployment of this name.
+            None
         } else {
             Some(self.deployed(former, next, end))
         }

@@ -50,7 +50,7 @@ pub(crate) enum Error {
     NotInPlan(&'static str),
 }
 
-/// What a run goes on from: all that its earlier owners, or the run that it follows in a rollout,
+/// What a run goes on from: all that its earlier owners, or the run that it follows,
 /// have recorded. The default is a new run.
 #[derive(Default)]
 pub(crate) struct ResumeState {
@@ -101,17 +101,22 @@ pub(crate) struct ResumeState {
     pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
     /// The objects that were reported as no longer ready.
     pub(crate) readiness_losses: Vec<((StepIx, ClusterIx), v1::TargetResult)>,
-    /// Whether a later run may roll this run back.
+    /// Uids of the objects that the run may delete, if it is held to a preview.
+    pub(crate) approved: HashMap<ClusterIx, Vec<String>>,
+    pub(crate) spared: Vec<v1::SparedObject>,
+    /// Whether a rollout has started the run.
     pub(crate) is_of_rollout: bool,
+    /// Whether a caller has asked for the run as a follow-up.
+    pub(crate) is_follow_up: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
     pub(crate) reverts: Option<String>,
     /// Whether the rollback of the inherited steps keeps objects that hold data, because the
     /// version has been in use.
     pub(crate) keeps_claims: bool,
-    /// The cluster's record of the deployment before the inherited steps ran, and its record of the
-    /// hooks if those steps have read that.
-    pub(crate) former_record: Option<Deployment>,
-    pub(crate) former_hooks: Option<Option<hook_record::HookRecord>>,
+    /// Each cluster's record of the deployment before the inherited steps ran, and its record of
+    /// the hooks if those steps have read that.
+    pub(crate) former_records: HashMap<ClusterIx, Deployment>,
+    pub(crate) former_hooks: HashMap<ClusterIx, Option<hook_record::HookRecord>>,
     /// The step whose failure causes a rollback, if the plan asks for a rollback. The replay sets
     /// this field and the fields below.
     pub(crate) failed: Option<StepIx>,
@@ -353,6 +358,12 @@ impl ResumeState {
         }
     }
 
+    /// Reports whether a new object that a rollback must keep leaves its cluster rolled back all
+    /// the same. A rollout, or the caller of a follow-up, could otherwise never finish going back.
+    pub(crate) fn tolerates_kept_objects(&self) -> bool {
+        self.is_of_rollout || self.is_follow_up
+    }
+
     /// Reports whether a rollback has begun or is due.
     pub(crate) fn must_roll_back(&self, plan: &Plan) -> bool {
         let is_stopped =
@@ -450,12 +461,20 @@ impl ResumeState {
             }
             Checkpoint::OfRollout(json) => {
                 self.is_of_rollout = true;
-                self.former_record = serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?;
+                self.read_former_record(names.cluster_at(0)?, &json)?;
             }
-            Checkpoint::FormerHooks(json) => {
-                self.former_hooks
-                    .get_or_insert(serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
+            Checkpoint::RecordBefore(record) => {
+                self.read_former_record(names.cluster_at(record.cluster)?, &record.json)?
             }
+            Checkpoint::FormerHooks(json) => self.read_former_hooks(names.cluster_at(0)?, &json)?,
+            Checkpoint::HooksBefore(record) => {
+                self.read_former_hooks(names.cluster_at(record.cluster)?, &record.json)?
+            }
+            Checkpoint::Approved(approved) => {
+                _ = self.approved.insert(names.cluster_at(approved.cluster)?, approved.uids)
+            }
+            Checkpoint::Spared(object) => self.spared.push(object),
+            Checkpoint::FollowsUp(()) => self.is_follow_up = true,
             Checkpoint::Inherited(event) => inherited.push(Kept::from_encoded(event)),
             Checkpoint::Reverts(reason) => {
                 self.reverts = Some(reason.clone());
@@ -472,6 +491,18 @@ impl ResumeState {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);
             }
         }
+        Ok(())
+    }
+
+    fn read_former_record(&mut self, at: ClusterIx, json: &str) -> Result<(), Error> {
+        let record: Option<_> = serde_json::from_str(json).map_err(|_| Error::Checkpoint)?;
+        self.former_records.extend(record.map(|record| (at, record)));
+        Ok(())
+    }
+
+    fn read_former_hooks(&mut self, at: ClusterIx, json: &str) -> Result<(), Error> {
+        let record = serde_json::from_str(json).map_err(|_| Error::Checkpoint)?;
+        self.former_hooks.entry(at).or_insert(record);
         Ok(())
     }
 

@@ -92,6 +92,7 @@ pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
         instance: header.instance.clone(),
         clusters_differ: header.clusters_differ,
         versions: first_within(&header.versions, MAX_HEADER / 8),
+        has_stages: header.has_stages,
     }
 }
 

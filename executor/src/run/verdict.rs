@@ -67,6 +67,17 @@ impl Counts {
     }
 }
 
+/// Returns the verdict on a run that only reverts another one, and has left this `state`.
+pub(crate) fn of_revert(state: v1::DeploymentState, is_ready: bool) -> Verdict {
+    match state {
+        v1::DeploymentState::RolledBack | v1::DeploymentState::Untouched if is_ready => {
+            Verdict::Succeeded
+        }
+        v1::DeploymentState::RolledBack | v1::DeploymentState::PartlyChanged => Verdict::Partial,
+        _ => Verdict::Failed,
+    }
+}
+
 /// Returns the verdict on a run. An empty plan succeeds.
 pub(crate) fn decide(facts: VerdictFacts) -> Verdict {
     let VerdictFacts {

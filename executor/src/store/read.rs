@@ -51,6 +51,7 @@ impl Store {
             run: Some(info),
             header: Some(self.decode(run, HEADER, header)?),
             summary: summary.map(|summary| self.decode(run, SUMMARY, summary)).transpose()?,
+            ..Default::default()
         }))
     }
 
@@ -94,7 +95,7 @@ impl Store {
         Ok(StoredProgress { secrets, events, checkpoints })
     }
 
-    /// Returns the checkpoints of a run whose rollout is open.
+    /// Returns the checkpoints of a run that is revertible, or whose rollout is open.
     pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>, Error> {
         let mut session = self.database.reader().await?;
         let row = session

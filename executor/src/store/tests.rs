@@ -42,6 +42,7 @@ impl Files {
 fn new_run(id: &str) -> NewRun {
     NewRun {
         parent: None,
+        checkpoints: Vec::new(),
         info: v1::RunInfo {
             run_id: id.into(),
             started: Some(SystemTime::now().into()),

@@ -27,7 +27,7 @@ impl Store {
         owner: &str,
         term: Duration,
     ) -> Result<Option<RunClaim>, Error> {
-        let NewRun { info, request_id, contexts, header, plan, secrets, parent } = run;
+        let NewRun { info, request_id, contexts, header, plan, secrets, checkpoints, parent } = run;
         let id = info.run_id.as_str();
         let claim = |number| RunClaim { run_id: id.into(), epoch: 1, number };
         let digest = self.digest_of(&plan.steps).await?;
@@ -40,8 +40,6 @@ impl Store {
         let sql = "INSERT INTO runs (id, request, plan, owner, expires, filters, checkpoints) \
                    VALUES ($1, $2, $3, $4, {now} + $5, 1, $6) ON CONFLICT DO NOTHING RETURNING \
                    number";
-        let checkpoints =
-            parent.as_ref().map(|(_, checkpoints)| checkpoints.clone()).unwrap_or_default();
         let values = [
             Text(id),
             request,
@@ -74,10 +72,10 @@ impl Store {
         self.put(
             &mut session,
             run,
-            parts.into_iter().chain(PartRow::list(CHECKPOINTS, 0, checkpoints)),
+            parts.into_iter().chain(PartRow::list(CHECKPOINTS, 0, checkpoints.clone())),
         )
         .await?;
-        if let Some((task, _)) = parent {
+        if let Some(task) = parent {
             task.add_run(&mut session, number, owner).await?;
         } else if !request_id.is_empty() {
             session.execute("DELETE FROM reservations WHERE request = $1", &[request]).await?;
@@ -164,7 +162,8 @@ impl Store {
             .await
     }
 
-    /// Reports whether the run keeps its checkpoints, because its rollout may still need them.
+    /// Reports whether the run keeps its checkpoints, because its rollout or a follow-up may still
+    /// need them.
     async fn end(
         &self,
         session: &mut DatabaseSession<'_>,
@@ -178,6 +177,8 @@ impl Store {
             .row::<(Vec<u8>, Option<i64>)>(sql, &[Int(run.number)])
             .await?
             .unwrap_or_default();
+        let keeps_checkpoints = rollout.is_some()
+            || v1::RunInfo::decode(info.as_slice()).is_ok_and(|info| info.revertible);
         let sql = "DELETE FROM run_parts WHERE run = $1 AND kind IN ($2, $3)";
         session
             .execute(
@@ -185,7 +186,7 @@ impl Store {
                 &[
                     Int(run.number),
                     Text(SECRETS),
-                    Text(if rollout.is_some() { "" } else { CHECKPOINTS }),
+                    Text(if keeps_checkpoints { "" } else { CHECKPOINTS }),
                 ],
             )
             .await?;
@@ -202,7 +203,7 @@ impl Store {
                 )
                 .await?;
         }
-        index::end(session, run.number, end.verdict).await.map(|()| rollout.is_some())
+        index::end(session, run.number, end.verdict).await.map(|()| keeps_checkpoints)
     }
 }
 

@@ -94,16 +94,17 @@ impl Planning<'_> {
         } else {
             None
         };
-        if request.one_plan || files.is_some() {
-            Ok((strategy, vec![self.one_plan(request, files.as_ref(), groups.collect())?]))
+        // A dry run writes nothing, so an executor that knows no `has_stages` may still do it.
+        let has_stages = strategy.is_some() && !request.dry_run;
+
+        let plans = if request.one_plan || files.is_some() {
+            let plan = self.one_plan(request, files.as_ref(), groups.collect())?;
+            vec![self.sendable(plan.with_stages(has_stages))?]
         } else {
-            Ok((
-                strategy,
-                groups
-                    .map(|group| self.separate_plan(&request, group))
-                    .collect::<Result<_, _>>()?,
-            ))
-        }
+            let plans = groups.map(|group| self.separate_plan(&request, group, has_stages));
+            plans.collect::<Result<_, _>>()?
+        };
+        Ok((strategy, plans))
     }
 
     /// Takes the patches and images out of a request.
@@ -137,11 +138,12 @@ impl Planning<'_> {
         &self,
         request: &PlanRequest,
         PlanGroup { clusters, variant }: PlanGroup,
+        has_stages: bool,
     ) -> Result<Parts, Refused> {
         let before = self.budget.checkpoint();
         let mut intake = self.intake(convert::on_clusters(request, clusters))?;
         intake.variant = Some(variant);
-        let parts = self.sendable(self.plan(intake)?)?;
+        let parts = self.sendable(self.plan(intake)?.with_stages(has_stages))?;
         self.budget.rewind(before);
         let of_step = |step: &v1::PlanStep| {
             let texts = parts.header.clusters.len() + step.depends_on.len() + step.runs_after.len();
@@ -159,7 +161,7 @@ impl Planning<'_> {
         mut request: PlanRequest,
         files: Option<&FilesByCluster>,
         groups: Vec<PlanGroup>,
-    ) -> Result<Parts, Refused> {
+    ) -> Result<Messages, Refused> {
         // Copied for each group, the clusters would make the time grow with the square of their
         // number.
         let clusters = std::mem::take(&mut request.clusters);
@@ -182,14 +184,14 @@ impl Planning<'_> {
             intake.variant = Some(group.variant);
             let messages = self.plan(intake)?;
             if is_one_group {
-                return self.sendable(messages);
+                return Ok(messages);
             }
             let added = merge.add(messages.header, messages.steps).map_err(conflict)?;
             self.budget.rewind(before);
             spend(self.of_response, added)?;
         }
         let (header, steps) = merge.finish().map_err(conflict)?;
-        self.sendable(Messages { header, steps, encoded: request.encoded })
+        Ok(Messages { header, steps, encoded: request.encoded })
     }
 
     fn intake(&self, request: PlanRequest) -> Result<Intake, Refused> {

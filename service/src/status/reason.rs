@@ -144,9 +144,11 @@ pub enum ExtendedReason {
     RolloutUnknown,
     /// The state of a rollout, or the executor's flags, do not allow the call.
     RolloutRefused,
+    /// The plan has stages, and was sent to Execute.
+    PlanHasStages,
 }
 
-const EXTENDED: [(ExtendedReason, &str, Code); 7] = [
+const EXTENDED: [(ExtendedReason, &str, Code); 8] = [
     (ExtendedReason::StoreUnavailable, "STORE_UNAVAILABLE", Code::Unavailable),
     (ExtendedReason::StoreUnreadable, "STORE_UNREADABLE", Code::DataLoss),
     (ExtendedReason::Unauthenticated, "UNAUTHENTICATED", Code::Unauthenticated),
@@ -154,6 +156,7 @@ const EXTENDED: [(ExtendedReason, &str, Code); 7] = [
     (ExtendedReason::AuthUnavailable, "AUTH_UNAVAILABLE", Code::Unavailable),
     (ExtendedReason::RolloutUnknown, "ROLLOUT_UNKNOWN", Code::NotFound),
     (ExtendedReason::RolloutRefused, "ROLLOUT_REFUSED", Code::FailedPrecondition),
+    (ExtendedReason::PlanHasStages, "PLAN_HAS_STAGES", Code::FailedPrecondition),
 ];
 
 impl ExtendedReason {

@@ -74,7 +74,7 @@ async fn a_message_that_is_none_is_refused_in_the_contracts_terms() {
     let mut grpc = Grpc::new(running.channel().await);
     grpc.ready().await.unwrap();
     // The run id is decoded as a design, whose first field would have the invalid number 0.
-    let wrong = Request::new(GetRunRequest { run_id: "\u{1}".into() });
+    let wrong = Request::new(GetRunRequest { run_id: "\u{1}".into(), ..Default::default() });
     let path = PathAndQuery::from_static("/switchyard.v1.PlannerService/Plan");
     let codec = ProstCodec::<GetRunRequest, PlanResponse>::default();
 

@@ -111,7 +111,7 @@ async fn run(executor: &Running, request_id: &str) -> Outcome {
 }
 
 async fn get(executor: &Running, run_id: &str) -> Result<GetRunResponse, Status> {
-    let request = GetRunRequest { run_id: run_id.to_owned() };
+    let request = GetRunRequest { run_id: run_id.to_owned(), ..Default::default() };
     Ok(connect(executor).await.executor().get_run(request).await?.into_inner())
 }
 

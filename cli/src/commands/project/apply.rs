@@ -12,7 +12,6 @@ use super::{
     work::{ProjectContext, Prune},
 };
 use crate::{
-    approval,
     args::Format,
     commands::rollout::RolledOut,
     commands::session::Session,
@@ -205,9 +204,9 @@ impl<'a> ProjectContext<'a> {
         let mut preview = None;
         if self.asks {
             let approved = self.row(position).preview.clone();
-            // Expectations do not cover deletions, so a preview that has some is repeated.
+            // The deployments before this one may have changed what it deletes.
             let deletes = self.undeploys(position)
-                || approved.iter().any(|seen| !approval::deletions(&seen.run()).is_empty());
+                || approved.iter().any(|seen| seen.run().deletions().next().is_some());
             preview = if is_as_previewed && !deletes { approved } else { None };
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
             if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {

@@ -237,7 +237,7 @@ impl<'a> Preparer<'a> {
         let mut staged = None;
         if let RenderTarget::Clusters(online) = self.target {
             staged = self.stages(&mut inputs, assumed.unplanned, online)?;
-            find_by_name(task, &mut inputs, online).await?;
+            find_by_name(task, &mut inputs, self.planner, online).await?;
             if let DeploymentSource::Chart(chart) = &mut inputs.source {
                 let listed = online.records.listed(task.place(), &inputs.request.clusters);
                 chart.records = if assumed.has_current_records { listed } else { None };
@@ -411,6 +411,7 @@ fn is_failure_of_a_template(error: &Error) -> bool {
 async fn find_by_name(
     task: &DeploymentTask,
     inputs: &mut Inputs,
+    planner: &Planner,
     Online { executor, records, .. }: Online<'_>,
 ) -> Result<(), Error> {
     if !matches!(inputs.source, DeploymentSource::Name) {
@@ -426,7 +427,7 @@ async fn find_by_name(
         recorded.clone().find(|(_, deployment)| deployment.design_id != derived::id(&task.name, ""))
     {
         request.name.clone_from(&design.design_id);
-        records::resolve(executor, request).await?;
+        records::resolve_for_older_servers(planner, executor, request).await?;
     }
 
     if request.operation() != Operation::Undeploy || executor.is_server() {

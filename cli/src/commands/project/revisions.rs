@@ -11,11 +11,10 @@ use super::{
     work::{ProjectContext, Prune},
 };
 use crate::{
-    approval,
     deployment::origin::Origin,
     error::{Error, Exit},
     model::{
-        names::{REVISION, ROLLBACK_TO, object_label, target_name},
+        names::{REVISION, ROLLBACK_TO, target_name},
         project::{DeploymentRow, Ending},
     },
     project::{
@@ -129,7 +128,11 @@ impl ProjectContext<'_> {
         // rollback to delete.
         let mut origin = Origin::Stored(stored.clone(), header.clone());
         let preview = self.dry_run(&session, &session.plan(&mut origin, true).await?).await?;
-        let deletions = approval::deletions(&preview.run());
+        let preview = preview.run();
+        let deletions: BTreeSet<_> = preview
+            .deletions()
+            .map(|(cluster, object)| [cluster, &object.uid].map(str::to_owned))
+            .collect();
         if deletions.is_empty() || !deletions.is_subset(&self.created_without_data(position)) {
             stored.set_prune(v1::Prune::Report);
         }
@@ -191,10 +194,10 @@ impl ProjectContext<'_> {
         }
     }
 
-    /// Returns the objects that the run of a deployment has created, as [`approval::deletions`]
-    /// names them. PersistentVolumes and their claims are left out, since they may hold data by
+    /// Returns cluster and uid of the objects that the run of a deployment has created.
+    /// PersistentVolumes and their claims are left out, since they may hold data by
     /// now.
-    fn created_without_data(&self, position: usize) -> BTreeSet<[String; 3]> {
+    fn created_without_data(&self, position: usize) -> BTreeSet<[String; 2]> {
         let row = self.row(position);
         let results = row.runs.iter().flat_map(|recorded| recorded.run().targets);
         let created = results.filter(|result| result.change() == Change::Created);
@@ -202,11 +205,7 @@ impl ProjectContext<'_> {
             created.filter_map(|result| Some((target_name(result), result.object.as_ref()?)));
         let without_data =
             objects.filter(|(_, object)| !object.kind.starts_with("PersistentVolume"));
-        without_data
-            .map(|(cluster, object)| {
-                [cluster.to_owned(), object_label(Some(object)), object.uid.clone()]
-            })
-            .collect()
+        without_data.map(|(cluster, object)| [cluster.to_owned(), object.uid.clone()]).collect()
     }
 
     fn set_ending_of_rollback(&self, position: usize, rolled_back: Result<Option<Exit>, Error>) {

@@ -135,7 +135,7 @@ async fn of_one(
         let stream = executor
             .deployments
             .clone()
-            .get_status(GetStatusRequest { filter: Some(filter) })
+            .get_status(GetStatusRequest { filter: Some(filter), ..Default::default() })
             .await;
         responses = stream.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
     }

@@ -10,10 +10,10 @@ use super::{
     task::{self, DeploymentTask},
 };
 use crate::{
-    approval::{Stdin, Terminal},
+    approval::{Hold, Stdin, Terminal},
     args::Format,
     commands::{deploy::Subcommand, session::Session},
-    deployment::origin::{Approved, Origin},
+    deployment::origin::Origin,
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
@@ -154,15 +154,24 @@ impl<'a> ProjectContext<'a> {
         preview: Option<&RecordedRun>,
     ) -> Result<Exit, Error> {
         let seen = preview.map(RecordedRun::run).unwrap_or_default();
-        let approved = match preview {
-            Some(_) => origin.approved(&seen).await?,
-            None => Approved { plan, withholds_prune: false },
+        let plan = if preview.is_some() { origin.plan_again().await? } else { plan };
+        // The deployments before this one may have changed objects for which its preview has no
+        // token, so only a preview that was just repeated has a digest that holds.
+        let was_repeated = plan.header.operation() == Operation::Undeploy
+            || (plan.deletes() && seen.deletions().next().is_some());
+        let hold = match preview {
+            None => Hold::Nothing,
+            Some(_) if was_repeated && !origin.takes_over() => Hold::to(&seen),
+            Some(_) => Hold::to_tokens(&seen),
         };
+        if was_repeated && preview.is_some() {
+            session.check_hold(&plan, &hold).await?;
+        }
 
-        let ran = session.run(&origin, &approved.plan, &seen).await;
-        let recorded = RecordedRun { steps: approved.plan.steps.clone(), events: ran.events };
+        let ran = session.run(&origin, &plan, hold).await;
+        let recorded = RecordedRun { steps: plan.steps.clone(), events: ran.events };
         let exit = match ran.followed {
-            Ok(()) => Ok(session.end(&origin, &approved, &recorded.run()).await),
+            Ok(()) => Ok(session.end(&origin, &plan, &recorded.run()).await),
             Err(error) => Err(error),
         };
 

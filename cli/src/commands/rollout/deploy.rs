@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
 
 use super::follow::{Approvals, RolloutFollower};
 use crate::{
-    approval::{Stdin, Terminal},
+    approval::{Hold, Stdin, Terminal},
     args::Format,
     commands::{
         runs::ReportFile,
@@ -20,8 +20,11 @@ use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
     model::rollout::{View, on_failure, subject},
+    model::run::Run,
+    plan::Plan,
     reconnect::{is_lost, is_passing},
     render, rollout,
+    run::Method,
 };
 
 /// Number of clusters that are contacted at the same time.
@@ -140,7 +143,7 @@ impl Staged {
         asks: bool,
     ) -> Result<RolledOut, Error> {
         let &Session { executor, format, screen, stop, .. } = session;
-        let started = self.start(session, origin, &Mode::Run).await?;
+        let (started, _) = self.start(session, origin, &Mode::Run).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
         let mut follower =
             RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
@@ -167,11 +170,13 @@ impl Staged {
         stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let started = self.start(session, origin, &mode).await?;
+        let hold = session.hold_of_flag(&origin).await?;
+        let (started, plan) = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
         let mut follower =
             RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
+        let is_dry_run = matches!(mode, Mode::DryRun);
         let approvals = match mode {
             Mode::Ask(terminal) if started.joined => {
                 join(&mut follower, Some(terminal)).await?;
@@ -182,8 +187,14 @@ impl Staged {
                 Approvals::LeftToOthers
             }
             Mode::Ask(terminal) => {
-                confirm(&mut follower, terminal).await?;
+                let answer = ask(&mut follower, terminal).await;
+                confirm(&mut follower, answer).await?;
                 Approvals::Ask(stdin)
+            }
+            Mode::Run if session.digest.is_some() => {
+                let checked = check_digest(&mut follower, session, &plan, hold.clone()).await;
+                confirm(&mut follower, checked).await?;
+                Approvals::LeftToOthers
             }
             Mode::DryRun => {
                 if let Err(error) = interruptible(stop, follower.watch(View::is_at_rest)).await {
@@ -203,26 +214,30 @@ impl Staged {
         }
         follower.conclude().await;
         follower.say_what_to_keep();
+        if is_dry_run && exit == Exit::Done {
+            show_digest(session, &plan, hold).await?;
+        }
         if let Some(file) = report {
             super::report::write(executor, screen, &follower.id(), file).await?;
         }
         Ok(exit)
     }
 
-    /// Plans, and starts the rollout unless it is open already. If the user is to be asked, the
-    /// rollout pauses after its dry runs.
+    /// Plans, and starts the rollout unless it is open already. If the user is to be asked, or has
+    /// given a digest, the rollout pauses after its dry runs.
     async fn start(
         self,
         session: &Session<'_>,
         mut origin: Origin<'_>,
         mode: &Mode,
-    ) -> Result<v1::StartRolloutResponse, Error> {
+    ) -> Result<(v1::StartRolloutResponse, Plan), Error> {
         let &Session { executor, shows_diff, stop, .. } = session;
         let start = v1::Start {
             request_id: String::new(),
             labels: session.labels.iter().cloned().collect(),
         };
-        let is_paused = matches!(mode, Mode::Ask(_));
+        let is_paused =
+            matches!(mode, Mode::Ask(_)) || (session.digest.is_some() && !mode.only_shows());
         let mut parts =
             vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
@@ -252,7 +267,7 @@ impl Staged {
         let requests =
             stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {
-            Ok(response) => Ok(response.into_inner()),
+            Ok(response) => Ok((response.into_inner(), plan)),
             Err(status) if is_lost(&status) || is_passing(&status) => {
                 let advice = "`switchyard rollout list --active` shows whether the rollout has \
                               started"
@@ -314,9 +329,37 @@ async fn join(follower: &mut RolloutFollower<'_>, terminal: Option<Terminal>) ->
     follower.resume_if_interrupted().await
 }
 
-/// Asks the user about a rollout that has started paused, and resumes or aborts it.
-async fn confirm(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(), Error> {
-    if let Err(error) = ask(follower, terminal).await {
+/// Prints the digest for a dry run of a rollout. It is that of a comparison of all clusters, as
+/// `diff` prints it. A rollout tolerates clusters that are down, and then has none.
+async fn show_digest(session: &Session<'_>, plan: &Plan, hold: Hold) -> Result<(), Error> {
+    let events = match session.held_preview(plan, Method::Compare, Format::Text, hold).await {
+        Err(Error::Refused(_)) if session.digest.is_none() => return Ok(()),
+        events => events?,
+    };
+    if let Some(digest) = Run::read(&[], &events).digest() {
+        render::conclude_with_digest(session.screen, session.format, digest);
+    }
+    Ok(())
+}
+
+/// Waits for the dry runs of a rollout, and then has the executor compare the clusters with the
+/// digest. The rollout holds its runs to these dry runs, and so to what the digest stands for.
+async fn check_digest(
+    follower: &mut RolloutFollower<'_>,
+    session: &Session<'_>,
+    plan: &Plan,
+    hold: Hold,
+) -> Result<(), Error> {
+    interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
+    session.held_preview(plan, Method::Compare, Format::Text, hold).await.map(drop)
+}
+
+/// Resumes a rollout that has started paused, or aborts it if the `answer` is an error.
+async fn confirm(
+    follower: &mut RolloutFollower<'_>,
+    answer: Result<(), Error>,
+) -> Result<(), Error> {
+    if let Err(error) = answer {
         withdraw(follower, error).await?;
     }
     let view = &follower.view;

@@ -25,7 +25,7 @@ use crate::{
             classify::{Subject, Verdict},
             failure::{Failure, Reason},
         },
-        resume::Checkpoint,
+        resume::{Checkpoint, checkpoint::ClusterRecord},
     },
 };
 
@@ -74,11 +74,14 @@ impl<'a> HookRunner<'a> {
         let read = async || {
             let stored = self.read().await?;
             let cx = &self.direct.cx;
+            let json = || json!(stored.record()).to_string();
             if cx.earlier.is_of_rollout && self.plan.rolls_back() {
-                cx.recorder
-                    .commit(|| Checkpoint::FormerHooks(json!(stored.record()).to_string()))
-                    .await
-                    .map_err(Verdict::Refused)?;
+                let committed = cx.recorder.commit(|| Checkpoint::FormerHooks(json())).await;
+                committed.map_err(Verdict::Refused)?;
+            } else if self.plan.options.revertible {
+                let record = ClusterRecord { cluster: self.at.0.into(), json: json() };
+                let committed = cx.recorder.commit(|| Checkpoint::HooksBefore(record)).await;
+                committed.map_err(Verdict::Refused)?;
             }
             Ok(stored)
         };
@@ -153,8 +156,8 @@ impl<'a> HookRunner<'a> {
     }
 
     pub(super) async fn remove(self) -> Result<(), Verdict> {
-        // Its rollout may have to restore it.
-        if self.direct.cx.earlier.is_of_rollout {
+        // A rollout or a follow-up may have to restore it.
+        if self.direct.cx.earlier.is_of_rollout || self.plan.options.revertible {
             self.stored().await?;
         }
         let cluster = self.direct.cx.cluster(self.at);

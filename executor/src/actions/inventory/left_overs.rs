@@ -68,6 +68,10 @@ pub(in crate::actions) struct Dropped {
     pub(in crate::actions) reported: Mutex<HashSet<String>>,
     /// What the Lease should record from now on.
     pub(in crate::actions) inventory: Option<lease::KindInventory>,
+    /// The token for those that the run may delete, once a preview has needed it.
+    pub(in crate::actions) token: OnceCell<String>,
+    /// Whether the design may have more objects, as far as the Lease and the lists can tell.
+    pub(in crate::actions) is_unproven: bool,
     /// The kinds that may have more, by cause.
     gaps: BTreeMap<String, Vec<String>>,
 }
@@ -206,6 +210,15 @@ impl LeftOverSearch<'_> {
         self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
 
         let mut dropped = self.dropped;
+        // A Lease that was never lost names all kinds, so another kind that cannot be listed, as
+        // when an aggregated API is down, hides nothing.
+        let knows_kinds = recorded.is_complete != Some(false)
+            && !is_lost
+            && matches!(design_history, Some(DesignHistory::Kinds(_) | DesignHistory::Nothing));
+        dropped.is_unproven = dropped.gaps.values().flatten().any(|kind| {
+            !knows_kinds || lists.kinds.keys().any(|(_, recorded_kind)| recorded_kind == kind)
+        });
+
         let mut uids = HashSet::new();
         dropped.objects.retain(|object| {
             is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone())

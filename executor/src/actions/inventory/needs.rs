@@ -12,7 +12,7 @@ use crate::{
     policy::{
         deletion::{DeletionDecision, ExistingObject, Live},
         ownership::tracking::Tracking,
-        resume::{Checkpoint, checkpoint},
+        resume::Checkpoint,
     },
 };
 
@@ -25,16 +25,11 @@ pub(super) async fn record(
     deadline: Instant,
 ) {
     let plan = &cx.plan;
-    // Deleting the plan's objects destroys what the lists have shown of them.
-    if !plan.dry_run && plan.undeploys() {
-        let listed = || checkpoint::InventoryCheckpoint {
-            cluster: at.0.into(),
-            origins: lists.origins.iter().cloned().collect(),
-            uids: lists.seen.iter().map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
-            is_complete: lists.kinds.values().all(Result::is_ok),
-        };
+    if plan.undeploys()
+        && let Some(listed) = lists.checkpoint(plan, at)
+    {
         // If this fails the run has lost its locks too, and writes nothing more.
-        cx.recorder.commit(|| Checkpoint::Listed(listed())).boxed().await.ok();
+        cx.recorder.commit(|| Checkpoint::Listed(listed)).boxed().await.ok();
     }
     cx.state.listed(at, lists.origins.clone(), left_overs.iter().map(Labelled::live));
     if plan.undeploys() || !left_overs.is_empty() {

@@ -1,6 +1,10 @@
 //! The gRPC service for what clusters record of their deployments.
 
+use crate::kubernetes::client::access::AccessSource;
+use prost::Message as _;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use switchyard_proto::v1::cluster_access::Source;
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use switchyard_proto::v1::{
@@ -20,6 +24,8 @@ use crate::engine::{Engine, permits::ClusterPermit};
 
 /// Maximum number of clusters of a request.
 const MOST_CLUSTERS: usize = 10_000;
+/// Maximum size of the access to a cluster, in bytes.
+const MOST_ACCESS_BYTES: usize = 1024 * 1024;
 /// Number of clusters that one call reads at the same time, and that all calls together do.
 const AT_ONCE: usize = 64;
 const ALL_AT_ONCE: usize = 256;
@@ -60,10 +66,12 @@ impl Deployments {
         &self,
         caller: Option<Arc<Identity>>,
         filter: v1::DeploymentFilter,
+        access: Vec<v1::ClusterAccess>,
         read: ClusterReadFn<T>,
     ) -> Result<Response<ResponseStream<T>>, Status> {
         check(&filter)?;
-        let clusters = self.engine.may_read_clusters(caller.as_deref(), &filter.clusters).await?;
+        let named = with_access(&filter.clusters, access)?;
+        let clusters = self.engine.may_read_clusters(caller.as_deref(), named).await?;
         let call = Arc::new((self.clone(), caller, filter));
         let span = Span::current();
         let of_cluster = move |cluster: ClusterPermit| {
@@ -84,6 +92,42 @@ impl Deployments {
         });
         Ok(Response::new(Box::pin(messages)))
     }
+}
+
+/// Returns the clusters that a request names, each with the way to reach it. Without `names`, they
+/// are those of `access`.
+pub(super) fn with_access(
+    names: &[String],
+    access: Vec<v1::ClusterAccess>,
+) -> Result<Vec<(String, AccessSource)>, Status> {
+    if access.len() > MOST_CLUSTERS {
+        return Err(refuse::request("access", "must have at most 10,000 entries"));
+    }
+    let of_access: Vec<_> = access.iter().map(|access| access.name.clone()).collect();
+    let names = if names.is_empty() { &of_access } else { names };
+    let known: HashSet<_> = names.iter().collect();
+
+    let mut sources = HashMap::new();
+    for (position, access) in access.into_iter().enumerate() {
+        let field = format!("access[{position}]");
+        if !(1..=253).contains(&access.name.len()) || !known.contains(&access.name) {
+            return Err(refuse::request(&field, "must name one of the request's clusters"));
+        }
+        if access.encoded_len() > MOST_ACCESS_BYTES {
+            return Err(refuse::request(&field, "must have at most 1 MiB"));
+        }
+        let source = match access.source {
+            Some(Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
+            Some(Source::Context(context)) => AccessSource::Context(context),
+            None => return Err(refuse::request(&field, "needs a kubeconfig or a context")),
+        };
+        if sources.insert(access.name, source).is_some() {
+            return Err(refuse::request(&field, "an earlier entry is for the same cluster"));
+        }
+    }
+
+    let source_of = |name: &String| sources.get(name).cloned().unwrap_or(AccessSource::Name);
+    Ok(names.iter().map(|name| (name.clone(), source_of(name))).collect())
 }
 
 fn check(
@@ -129,15 +173,25 @@ impl DeploymentService for Deployments {
         Ok(Response::new(responses))
     }
 
+    async fn get_cluster(
+        &self,
+        _request: Request<v1::GetClusterRequest>,
+    ) -> Result<Response<v1::GetClusterResponse>, Status> {
+        Err(Status::unimplemented("GetCluster"))
+    }
+
     async fn list_deployments(
         &self,
         request: Request<v1::ListDeploymentsRequest>,
     ) -> Result<Response<Self::ListDeploymentsStream>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let filter = request.into_inner().filter.unwrap_or_default();
-        self.respond(caller, filter, |engine, caller, cluster, filter| {
-            engine.deployments(caller, cluster, filter).boxed()
-        })
+        let v1::ListDeploymentsRequest { filter, access } = request.into_inner();
+        self.respond(
+            caller,
+            filter.unwrap_or_default(),
+            access,
+            |engine, caller, cluster, filter| engine.deployments(caller, cluster, filter).boxed(),
+        )
         .await
     }
 
@@ -146,14 +200,15 @@ impl DeploymentService for Deployments {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<Self::GetStatusStream>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let filter = request.into_inner().filter.unwrap_or_default();
+        let v1::GetStatusRequest { filter, access } = request.into_inner();
+        let filter = filter.unwrap_or_default();
         if filter.name.is_empty() {
             return Err(refuse::request(
                 "filter.name",
                 "name the deployment, or give the id of its design",
             ));
         }
-        self.respond(caller, filter, |engine, caller, cluster, filter| {
+        self.respond(caller, filter, access, |engine, caller, cluster, filter| {
             engine.status(caller, cluster, filter).boxed()
         })
         .await

@@ -141,6 +141,12 @@ impl Incoming {
             {
                 return self.load_run(caller, stored, intake).await;
             }
+            if let Some(Part::FollowUp(follow_up)) = &message.part {
+                let loaded = Box::pin(self.engine.follow_up(caller, follow_up, intake)).await?;
+                let (accepted, clusters) =
+                    loaded.ok_or_else(|| refuse::unknown_run(&follow_up.run_id))?;
+                return with_known_servers(accepted, clusters, "follow_up.run_id");
+            }
             match intake.take(message.part) {
                 Ok(None) => {
                     if let Some(outlook) = intake.outlook() {
@@ -186,16 +192,7 @@ impl Incoming {
         let accepted = intake
             .take_stored(stored, &loaded.plan.head, &loaded.plan.steps)
             .map_err(|error| refuse::intake(&error))?;
-        let recorded = loaded.clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
-        if accepted.plan.clusters.len() > recorded {
-            let what =
-                "the API servers of that run are not recorded; plan its design again".to_owned();
-            return Err(refuse::intake(&intake::Error::Invalid {
-                field: "stored.run_id".into(),
-                what,
-            }));
-        }
-        Ok((accepted, loaded.clusters))
+        with_known_servers(accepted, loaded.clusters, "stored.run_id")
     }
 
     /// Completes a request with a revision that a cluster keeps.
@@ -290,6 +287,21 @@ impl Incoming {
             return Err(refuse::intake(&intake::Error::Incomplete(late)));
         }
     }
+}
+
+/// Refuses the plan of an earlier run if not all API servers of that run are known, since the plan
+/// could then be sent to others.
+fn with_known_servers(
+    accepted: Accepted,
+    clusters: Vec<v1::ClusterInfo>,
+    field: &str,
+) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+    let recorded = clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
+    if accepted.plan.clusters.len() > recorded {
+        let what = "the API servers of that run are not recorded; plan its design again".into();
+        return Err(refuse::intake(&intake::Error::Invalid { field: field.into(), what }));
+    }
+    Ok((accepted, clusters))
 }
 
 /// Gives the clusters that go back to a revision its source too. Returns the digest and the content

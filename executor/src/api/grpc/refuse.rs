@@ -47,39 +47,7 @@ pub(crate) fn late(what: &str) -> Status {
 }
 
 pub(crate) fn intake(error: &intake::Error) -> Status {
-    let text = error.to_string();
-    match error {
-        intake::Error::Invalid { field, what } => {
-            refusal(Reason::PlanInvalid, text).violation(field, what).into_status()
-        }
-        intake::Error::Incomplete(what) => {
-            refusal(Reason::PlanIncomplete, text).violation("trailer", what).into_status()
-        }
-        intake::Error::Digest { .. } => refusal(Reason::PlanDigestMismatch, &text)
-            .violation("header.plan_id", &text)
-            .into_status(),
-        intake::Error::TooNew(unknown) => {
-            let add = |refusal: switchyard_service::status::Refusal, what: &String| {
-                refusal.precondition(
-                    "PLAN",
-                    what,
-                    "upgrade the executor, or use a planner of the same version",
-                )
-            };
-            unknown.iter().fold(refusal(Reason::PlanTooNew, text), add).into_status()
-        }
-        intake::Error::TooLarge(what) => {
-            // Without a retry time: the same plan will never fit.
-            refusal(Reason::MessageTooLarge, text).quota("plan", what).into_status()
-        }
-        intake::Error::NoRoom(_) => status::too_busy("max-held-bytes", text).into_status(),
-        intake::Error::Address { component, address } => {
-            refusal(Reason::RegistrantAddressInvalid, &text)
-                .precondition("REGISTRANT_ADDRESS", component, format!("{address}: {text}"))
-                .into_status()
-        }
-        intake::Error::Cancelled => plain(Reason::RunCancelled, text),
-    }
+    error.refusal().into_status()
 }
 
 pub(crate) fn too_many_plans(most: usize) -> Status {

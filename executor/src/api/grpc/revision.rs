@@ -10,7 +10,7 @@ use switchyard_proto::{
 use switchyard_service::{auth::Identity, budget::Share, status::internal};
 use tonic::Status;
 
-use super::{refuse, service::ResponseStream};
+use super::{deployments::with_access, refuse, service::ResponseStream};
 use crate::{
     engine::{
         Engine,
@@ -24,13 +24,12 @@ use crate::{
 pub(super) async fn get(
     engine: &Engine,
     caller: Option<&Identity>,
-    GetRevisionRequest { revision, show_secrets, without_objects }: GetRevisionRequest,
+    GetRevisionRequest { revision, show_secrets, without_objects, access }: GetRevisionRequest,
     share: Share,
 ) -> Result<ResponseStream<GetRevisionResponse>, Status> {
     let revision = revision.unwrap_or_default();
     let mut intake = Intake::new(share);
-    let Ok((cluster, access)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision)
-    else {
+    let Ok((cluster, _)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision) else {
         return Err(refuse::request(
             "revision",
             "set design_id, namespace, number and clusters, as ListDeployments returns them",
@@ -39,6 +38,8 @@ pub(super) async fn get(
     if revision.clusters.len() > 1 {
         return Err(refuse::request("revision.clusters", "name one cluster"));
     }
+    let (_, access) = with_access(&revision.clusters, Vec::from_iter(access))?.remove(0);
+
     // Only the objects show which of the values and the notes are secret.
     let extent = if show_secrets && without_objects { Extent::Source } else { Extent::All };
     let loaded = engine.revision(caller, (cluster, &access), &revision, extent).await?;

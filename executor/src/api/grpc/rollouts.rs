@@ -182,6 +182,15 @@ impl RolloutService for RolloutsApi {
         }))
     }
 
+    type GetStageDiffStream = ResponseStream<v1::GetStageDiffResponse>;
+
+    async fn get_stage_diff(
+        &self,
+        _request: Request<v1::GetStageDiffRequest>,
+    ) -> Result<Response<Self::GetStageDiffStream>, Status> {
+        Err(Status::unimplemented("GetStageDiff"))
+    }
+
     async fn list_rollouts(
         &self,
         request: Request<v1::ListRolloutsRequest>,

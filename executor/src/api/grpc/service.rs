@@ -39,7 +39,7 @@ const MAX_QUEUED_BATCHES: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 31] = [
+const FEATURES: [&str; 37] = [
     "encoded",
     "start",
     "existing",
@@ -71,10 +71,17 @@ const FEATURES: [&str; 31] = [
     "get_revision",
     "repair",
     "keep_objects",
+    "has_stages",
+    "approval",
+    "by_name",
+    "read_access",
+    "get_cluster",
+    "list_filters",
 ];
 
 /// Further features, with a store.
-const WITH_STORE: [&str; 5] = ["store", "stored_plan", "rollouts", "checks", "join"];
+const WITH_STORE: [&str; 8] =
+    ["store", "stored_plan", "rollouts", "checks", "join", "follow_up", "outline", "stage_diff"];
 
 /// Serves `switchyard.v1.ExecutorService`.
 #[derive(Clone)]
@@ -230,7 +237,7 @@ impl ExecutorService for Executor {
         request: Request<v1::GetRunRequest>,
     ) -> Result<Response<v1::GetRunResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let v1::GetRunRequest { run_id } = request.into_inner();
+        let v1::GetRunRequest { run_id, .. } = request.into_inner();
         let unknown = || refuse::unknown_run(&run_id);
         let permit = self.engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
         self.engine.get(&permit).await?.map(Response::new).ok_or_else(unknown)

@@ -29,6 +29,7 @@ use crate::engine::{
     intake::{self, Accepted, Outlook},
     preflight::Preflight,
 };
+use crate::{plan::Plan, run::journal::fit::listed};
 
 /// Sender of the responses, in batches. Closed when the client has disconnected.
 pub(crate) type ResponseSender = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status>>;
@@ -109,9 +110,10 @@ impl ExecuteSession {
             deadline,
             ..
         } = self;
+        let clusters = received.as_ref().map(|accepted| named_clusters(&accepted.plan));
+        let clusters = clusters.unwrap_or_default();
         let started = async {
-            let received = received
-                .and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
+            let received = received.and_then(if compares { comparison } else { without_stages });
             let accepted =
                 received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
             // A plan may take minutes to arrive.
@@ -136,8 +138,9 @@ impl ExecuteSession {
         };
         let ended = match started {
             Ok(caller) => {
+                let stream = (requests, waiting);
                 let followed =
-                    follow(caller, (requests, waiting), &responses, deadline, &engine).await;
+                    follow(caller, stream, &responses, deadline, &engine, &clusters).await;
                 followed.inspect_err(|status| {
                     tracing::info!(
                         code = ?status.code(),
@@ -170,8 +173,25 @@ fn record_refusal(status: &Status, caller: Option<&Identity>) {
     engine::record_refusal(status.code(), &reason, &why, callers::name(caller), &Span::none());
 }
 
+/// Returns the names of a plan's first clusters, for a message.
+fn named_clusters(plan: &Plan) -> String {
+    listed(&plan.clusters.raw, 10).join(", ")
+}
+
+/// Refuses a plan that would reach all its clusters at once, although its fleet has stages.
+fn without_stages(accepted: Accepted) -> Result<Accepted, Status> {
+    if accepted.header.has_stages && !accepted.plan.dry_run {
+        return Err(refuse::intake(&intake::Error::HasStages));
+    }
+    Ok(accepted)
+}
+
 /// Turns an accepted plan into one that is only compared with the clusters.
 fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
+    if accepted.is_follow_up() {
+        let what = "a follow-up cannot be compared; send it to Execute".into();
+        return Err(refuse::intake(&intake::Error::Invalid { field: "follow_up".into(), what }));
+    }
     if accepted.plan.operation != Operation::Deploy {
         let what = "the plan undeploys or tests its design; Compare needs a plan that deploys it"
             .to_owned();

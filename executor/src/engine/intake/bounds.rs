@@ -51,8 +51,9 @@ pub(super) fn held_for(part: &Part) -> usize {
         | Part::Cluster(_)
         | Part::Cancel(_)
         | Part::Trailer(_)
+        | Part::Approval(_)
         | Part::Start(_) => OF_A_STEP,
-        Part::Expect(_) | Part::Stored(_) => OF_A_UNIT,
+        Part::Expect(_) | Part::Stored(_) | Part::FollowUp(_) => OF_A_UNIT,
         // It is kept for the store too, and each value is masked in several spellings.
         Part::Source(source) => {
             OF_A_STEP + 4 * source.encoded_len() + source.secret_values.len() * OF_A_UNIT

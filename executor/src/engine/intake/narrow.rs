@@ -54,6 +54,11 @@ impl Whole {
             );
         }
 
+        // These two are about one call. Earlier releases would refuse a revision or the plan of a
+        // rollout that had them.
+        header.has_stages = false;
+        header.options.iter_mut().for_each(|options| options.revertible = false);
+
         let clusters_differ = std::mem::take(&mut header.clusters_differ);
         Some(Self { header, clusters_differ, messages, by_cluster, versions })
     }

@@ -18,6 +18,8 @@ use switchyard_proto::{
 };
 use switchyard_service::budget::Share;
 
+use switchyard_proto::v1::follow_up::Action;
+
 use super::{Accepted, Error, Intake, decode, invalid, known, restore};
 
 /// The field that refusals of a stored plan name.
@@ -173,6 +175,44 @@ impl Intake {
         self.take_again(stored, head, header, &steps)
     }
 
+    /// Takes the plan of an earlier run for a run that follows it up.
+    pub(in crate::engine) fn take_follow_up(
+        &mut self,
+        action: &Action,
+        head: &[u8],
+        steps: &Bytes,
+    ) -> Result<Accepted, Error> {
+        if self.header.is_some() || self.approval.is_some() || !self.expectations.is_empty() {
+            return invalid("follow_up", "only `start` and `cluster` may come before a follow-up");
+        }
+
+        let (head, mut header, steps) = read(head, steps)?;
+        let options = header.options.get_or_insert_default();
+        options.revertible = false;
+        match action {
+            Action::Prune(_) if header.partial => {
+                let what = "that run deployed only some components, so nothing can be pruned";
+                return invalid("follow_up", what);
+            }
+            Action::Prune(prune) => {
+                options.set_prune(v1::Prune::Delete);
+                options.prune_at_most = prune.prune_at_most.unwrap_or(options.prune_at_most);
+                options.allow_prune_all = prune.allow_prune_all.unwrap_or(options.allow_prune_all);
+                // An object that is no longer ready stops the prune, and must not revert the run.
+                options.set_on_failure(v1::OnFailure::Stop);
+            }
+            // A rollback that is cut short leaves neither version.
+            Action::Revert(_) => {
+                options.set_prune(v1::Prune::Report);
+                options.roll_back_on_cancel = true;
+                options.set_on_disconnect(v1::OnDisconnect::Continue);
+            }
+        }
+
+        header.traceparent.clear();
+        self.take_with_new_id(head, header, &steps)
+    }
+
     /// Takes an earlier plan with the options of `stored`.
     pub(super) fn take_again(
         &mut self,
@@ -279,6 +319,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
     options.is_repair = stored.is_repair;
+    options.revertible = false;
     if stored.is_repair {
         // What the first run has taken over, somebody else may have taken since.
         if options.existing() == v1::Existing::TakeOver {

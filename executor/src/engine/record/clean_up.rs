@@ -26,7 +26,14 @@ pub(super) async fn delete_unnamed(
     end: &DeploymentResult,
     deadline: Instant,
 ) -> Vec<String> {
-    let Some(former) = &record.former else { return Vec::new() };
+    // A first run that has changed nothing leaves no record, but has stored its revision.
+    let of_run = Deployment { revisions: end.written_revisions(), ..Deployment::default() };
+    let former = match &record.former {
+        Some(former) if !former.is_removed || of_run.revisions.is_empty() => former,
+        _ if after.is_none() && !of_run.revisions.is_empty() => &of_run,
+        Some(former) => former,
+        None => return Vec::new(),
+    };
     let cluster = &record.cluster;
     let deployments = record.others.iter().chain(after);
     let named: Vec<_> = deployments

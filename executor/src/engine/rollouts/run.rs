@@ -17,13 +17,8 @@ use super::{
 };
 use crate::{
     engine::{
-        child::FOLLOWED_BY,
-        error::Error,
-        feed::{Feed, FeedEnd},
-        permissions::request_key,
-        permits::CancelPermit,
-        preflight::Preflight,
-        runs::RunFollower,
+        child::FOLLOWED_BY, error::Error, feed::Feed, permissions::request_key,
+        permits::CancelPermit, preflight::Preflight, runs::RunFollower,
     },
     plan::{self, ExpectedTokens, Plan},
     policy::{deployment::Deployment, resume::inherited},
@@ -33,7 +28,6 @@ use crate::{
         notes::Notes,
         outcome::{ClusterChangeState, STOPPED, TaskOutcome},
     },
-    store,
 };
 
 /// Time after which a run is listed although it has not ended. That costs a commit.
@@ -61,10 +55,9 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
     let run_id = follower.run_id();
     let awaited = watch::Sender::new(WaitReasons::default());
     let events = tokio::select! {
-        events = read(
-            engine.follow(&follower),
-            |event| awaited.send_modify(|awaited| awaited.take(event)),
-        ) => {
+        events = engine
+            .follow(&follower)
+            .read_all(|event| awaited.send_modify(|awaited| awaited.take(event))) => {
             events?
         }
         never = attend(work, CancelPermit::of(&follower), awaited.subscribe()) => match never {},
@@ -170,29 +163,7 @@ async fn inheritance(work: &RolloutWork<'_>) -> Result<Vec<Bytes>, Error> {
 }
 
 async fn ended(work: &RolloutWork<'_>, run_id: &str) -> Result<Vec<Event>, Error> {
-    read(Feed::of(work.engine.clone(), run_id.into(), None), |_| {}).await
-}
-
-/// Returns all events of a run, once it has ended. `each` sees them as they arrive.
-async fn read(mut feed: Feed, each: impl Fn(&Event)) -> Result<Vec<Event>, Error> {
-    let mut all = Vec::new();
-    loop {
-        match feed.next().await {
-            Ok(events) => all.extend(
-                events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each),
-            ),
-            Err(FeedEnd::Complete | FeedEnd::Broken) => return Ok(all),
-            Err(FeedEnd::Elsewhere) => return Err(Error::ShuttingDown),
-            Err(FeedEnd::Store(error)) => return Err(error.into()),
-            Err(FeedEnd::UnknownRun | FeedEnd::UnknownSequence { .. }) => {
-                return Err(store::Error::Unreadable(format!(
-                    "run {} is no longer in the store",
-                    feed.run_id
-                ))
-                .into());
-            }
-        }
-    }
+    Feed::of(work.engine.clone(), run_id.into(), None).read_all(|_| {}).await
 }
 
 /// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no

@@ -12,6 +12,15 @@ impl Connection {
         &self.cluster_config
     }
 
+    /// Returns what identifies the cluster for all its users: its CA certificates or, if the
+    /// system's are used, its URL.
+    pub(crate) fn authority(&self) -> Vec<u8> {
+        match &self.cluster_config.config.root_cert {
+            Some(certificates) => certificates.concat(),
+            None => self.server.clone().into_bytes(),
+        }
+    }
+
     /// Reports whether `other`, which has the same URL, is the same API server. A gateway such as
     /// Teleport selects the cluster by the client certificate or the TLS server name. If either
     /// differs, the UID of `kube-system` decides. If the UID cannot be read, the two count as

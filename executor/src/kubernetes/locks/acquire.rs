@@ -4,12 +4,12 @@
 //! namespace of the objects, where those have rights who have none in the lock namespace. A run
 //! takes each one that it may, so any two runs on the same objects meet in at least one of them.
 //!
-//! Teams may choose the same name. The run of an authenticated caller that stays in one namespace
+//! Teams may choose the same name. A run that stays in one namespace
 //! therefore makes do with the Lease there while a run in other namespaces has the first one.
 
 use std::sync::Arc;
 
-use futures::future::{OptionFuture, join_all};
+use futures::future::{BoxFuture, OptionFuture, Shared, join_all};
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -37,8 +37,8 @@ pub(super) struct LockRequest<'a> {
     /// Whether the plan has all objects, and so shows their namespace. Otherwise the record does.
     pub(super) is_whole: bool,
     pub(super) removes: bool,
-    /// Whether it has an authenticated caller, and all its objects are in its default namespace.
-    pub(super) is_confined: bool,
+    /// Whether all its objects are in its default namespace.
+    pub(super) is_confined: &'a Shared<BoxFuture<'static, bool>>,
     /// Ends the wait for the Lease of an earlier owner.
     pub(super) stop: &'a CancellationToken,
 }
@@ -145,10 +145,11 @@ impl LeasePair {
         loop {
             let first =
                 Acquired::after_earlier_owner(cluster.clone(), claim.clone(), lock_request).await;
-            let (Err(Error::Held { holder, .. }), true) = (&first.taken, lock_request.is_confined)
-            else {
+            let Err(Error::Held { holder, .. }) = &first.taken else { return (first, None) };
+            if !lock_request.is_confined.clone().await {
                 return (first, None);
-            };
+            }
+
             let read = claim.read(cluster, &mut lease::deadline()).await.ok().flatten();
             let last = read.as_ref().and_then(|lease| lease.before.as_ref());
             let is_still_held = last

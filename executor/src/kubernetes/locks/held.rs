@@ -203,10 +203,16 @@ impl Held {
             (ReleaseReason::Ended(_), Some(true)) if self.is_second => ReleaseReason::AllGone,
             _ => end,
         };
+        let records_nothing = deployments.is_some_and(Vec::is_empty)
+            && claim.record.as_ref().is_some_and(|record| !record.run.undeploys());
         fence.shut();
         // Waits for a renewal in flight.
         let released = match tokio::time::timeout_at(deadline.at(), state.lock()).await {
             Ok(mut state) => match std::mem::replace(&mut *state, LeaseState::Over) {
+                // A first deployment has changed nothing, and leaves no Lease either.
+                LeaseState::Ours(taken) if records_nothing && taken.before.is_none() => {
+                    claim.release(cluster, Some(taken), ReleaseReason::AllGone, &mut deadline).await
+                }
                 LeaseState::Ours(taken) => {
                     claim.release(cluster, Some(taken), end, &mut deadline).await
                 }

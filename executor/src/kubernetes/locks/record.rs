@@ -68,7 +68,7 @@ pub(super) fn read<'a>(
     cluster
         .copies
         .get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
-    if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, .. }) = &former {
+    if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, run, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
         cluster.record.get_or_init(|| DeploymentRecord {
             namespaces: namespaces.clone(),
@@ -76,6 +76,7 @@ pub(super) fn read<'a>(
             has_copies,
             fleet_name: fleet_name.clone(),
             partial: *partial,
+            run: run.clone(),
         });
     }
     (former, others)

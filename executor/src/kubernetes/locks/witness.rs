@@ -49,7 +49,7 @@ pub(super) fn closed(
 
     let open_beside = if last_beside.is_some() { beside } else { None };
     let is_open = last.is_some_and(|last_run| last_run.run == run.run)
-        || (!run.caller.is_empty() && has_only_other_copies(run, shared, open_beside));
+        || has_only_other_copies(run, shared, open_beside);
     (!is_open).then(|| last.map_or(Closed::Deleted, |other| Closed::Overtaken(other.run.clone())))
 }
 

@@ -71,6 +71,15 @@ impl DeletionJudge<'_> {
         object.keep(self.trigger()).is_some() || object.is_paused()
     }
 
+    /// Reports whether the object was deployed with another default namespace, and is not this
+    /// run's to delete.
+    pub(crate) fn is_of_another_copy(&self, object: Live<'_>) -> bool {
+        matches!(
+            self.decide(object, None),
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::OtherInstance, .. })
+        )
+    }
+
     pub(crate) fn decide(&self, object: Live<'_>, contents: Option<&Contents>) -> DeletionDecision {
         let DeletionState { plan, instance, .. } = self.state;
         let clusters = self.state.lock();
@@ -99,6 +108,7 @@ impl DeletionJudge<'_> {
                     Plausible::Yes
                 },
                 hold: state.hold.as_ref(),
+                is_spared: !state.spared.is_empty() && state.spared.contains(&object.address()),
             },
         };
 
@@ -117,7 +127,11 @@ impl DeletionJudge<'_> {
         let need =
             self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
 
+        // Without a prune, a left-over is only reported, and needs no approval for that.
+        let needs_approval = if self.step.is_some() { plan.undeploys() } else { plan.prunes() };
+
         let facts = DeletionFacts {
+            is_approved: !needs_approval || state.approves(&metadata.uid),
             instance,
             same: &state.same,
             trigger: self.trigger(),
@@ -241,7 +255,10 @@ impl DeletionJudge<'_> {
 
         match (DeletionJudge { step, ..*self }).decide(object, None) {
             DeletionDecision::Delete(_) | DeletionDecision::ListContents
-                if !self.removes_all() || had_its_turn || object.is_terminating() =>
+                if !self.removes_all()
+                    || had_its_turn
+                    || object.is_terminating()
+                    || !self.state.lock()[self.at].approves(&object.metadata.uid) =>
             {
                 ContentClass::Remaining
             }
@@ -288,6 +305,9 @@ impl DeletionJudge<'_> {
             }
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
+            }
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Spared, .. }) => {
+                self.stays(object, Stay::Kept, "which is spared")
             }
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::HelmRelease, .. }) => {
                 self.stays(object, Stay::Kept, "which a Helm release has too")

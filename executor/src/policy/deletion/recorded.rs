@@ -1,6 +1,10 @@
 //! Records the facts that a later list would not show, and restores them for the run's next owner.
 //! The numbers in this module are stored in checkpoints.
 
+use std::collections::HashSet;
+
+use crate::policy::ownership::tracking::address;
+use switchyard_proto::v1::SparedObject;
 use switchyard_proto::{references::Kind, v1::KeepReason};
 
 use super::{
@@ -15,7 +19,7 @@ use crate::{
     },
     policy::resume::{
         Checkpoint, Recorder, ResumeState,
-        checkpoint::{self, Fact},
+        checkpoint::{self, Approved, Fact},
     },
 };
 
@@ -26,6 +30,17 @@ impl DeletionState {
     /// Restores what earlier owners of the run have found, removed and kept. From now on,
     /// `recorder` records what the present owner does.
     pub(crate) fn resume(&self, earlier: &ResumeState, recorder: Recorder) {
+        for (at, state) in self.lock().iter_mut_enumerated() {
+            if let Some(uids) = &state.approved {
+                let uids = uids.iter().cloned().collect();
+                recorder.note(|| Checkpoint::Approved(Approved { cluster: at.0.into(), uids }));
+            }
+            if let Some(uids) = earlier.approved.get(&at) {
+                state.approved = Some(uids.iter().cloned().collect());
+            }
+            state.spared = spared_on(&self.plan.clusters[at], &earlier.spared);
+        }
+
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
             state.gone.extend(fact.gone.iter().filter_map(DeletionKey::restored));
@@ -92,6 +107,18 @@ impl DeletionState {
             recorder.note(|| Checkpoint::Fact(Fact { cluster: at.0.into(), ..fact() }));
         }
     }
+}
+
+/// Returns the addresses of the spared objects on a cluster. Only the cluster knows whether a kind
+/// is namespaced, so each object has an address with its namespace and one without.
+fn spared_on(cluster: &str, spared: &[SparedObject]) -> HashSet<String> {
+    let here =
+        spared.iter().filter(|object| object.cluster.is_empty() || object.cluster == cluster);
+    here.flat_map(|object| {
+        [object.namespace.as_str(), ""]
+            .map(|namespace| address(&object.api_version, &object.kind, namespace, &object.name))
+    })
+    .collect()
 }
 
 impl DeletionKey {

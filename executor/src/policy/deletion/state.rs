@@ -77,6 +77,11 @@ pub(super) struct ClusterDeletionState {
     /// annotation.
     pub(super) tracked_deployment: Option<String>,
     pub(super) hold: Option<KeepDecision>,
+    /// Uids of the objects whose deletion a preview has shown; `None` unless the run is held to
+    /// one.
+    pub(super) approved: Option<HashSet<String>>,
+    /// Addresses of the left-overs that the caller spares.
+    pub(super) spared: HashSet<String>,
 }
 
 /// A way to refer to an object.
@@ -307,6 +312,19 @@ impl DeletionState {
         });
     }
 
+    /// Lets the run delete only the objects with these uids, apart from those that it has created.
+    pub(crate) fn approve(&self, uids: Clusters<HashSet<String>>) {
+        for (state, uids) in self.lock().iter_mut().zip(uids) {
+            state.approved = Some(uids);
+        }
+    }
+
+    /// Reports whether the run has deleted an object, by itself or with its Namespace or CRD.
+    pub(crate) fn has_removed(&self, at: ClusterIx, object: Live<'_>) -> bool {
+        let is_gone = self.lock()[at].gone.contains(&DeletionKey::Uid(object.metadata.uid.clone()));
+        is_gone || self.went_with_another(at, object)
+    }
+
     /// Returns the number of objects that are needed on a cluster. The number only grows.
     pub(crate) fn needed(&self, at: ClusterIx) -> usize {
         self.lock()[at].needs.len()
@@ -381,6 +399,10 @@ impl DeletionState {
 }
 
 impl ClusterDeletionState {
+    pub(super) fn approves(&self, uid: &str) -> bool {
+        self.approved.as_ref().is_none_or(|approved| approved.contains(uid))
+    }
+
     pub(super) fn need(
         &mut self,
         keys: impl IntoIterator<Item = DeletionKey>,

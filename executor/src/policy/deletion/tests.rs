@@ -21,9 +21,11 @@ enum KeepCondition {
     Held,
     EmptyPlan,
     OtherOrigin,
+    Spared,
+    NotApproved,
 }
 
-const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 17] = [
+const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 19] = [
     (KeepCondition::Paused, KeepReason::Paused),
     (KeepCondition::OtherLabel, KeepReason::NotOurs),
     (KeepCondition::Renamed, KeepReason::Copy),
@@ -38,6 +40,8 @@ const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 17] = [
     (KeepCondition::Needed(Stay::Kept), KeepReason::StillNeeded),
     (KeepCondition::Needed(Stay::Planned), KeepReason::StillNeeded),
     (KeepCondition::Current, KeepReason::InPlan),
+    (KeepCondition::Spared, KeepReason::Spared),
+    (KeepCondition::NotApproved, KeepReason::NotApproved),
     (KeepCondition::Held, KeepReason::PruneLimit),
     (KeepCondition::EmptyPlan, KeepReason::ImplausiblePlan),
     (KeepCondition::OtherOrigin, KeepReason::ImplausiblePlan),
@@ -106,6 +110,7 @@ fn decided_with(
             Plausible::Of(&origins)
         },
         hold: has(KeepCondition::Held).then_some(&hold),
+        is_spared: has(KeepCondition::Spared),
     };
     let need = conditions.iter().find_map(|concern| {
         if let KeepCondition::Needed(stay) = *concern {
@@ -124,6 +129,7 @@ fn decided_with(
         unrecorded_user: None,
         need,
         contents,
+        is_approved: !has(KeepCondition::NotApproved),
     };
     decide(Live { api_version: "v1", kind, plural: "", metadata: &metadata }, &facts)
 }
@@ -177,6 +183,7 @@ proptest! {
                 concern,
                 KeepCondition::Shared
                     | KeepCondition::SecondDefaultNamespace
+                    | KeepCondition::NotApproved
                     | KeepCondition::Needed(_),
             )
         });

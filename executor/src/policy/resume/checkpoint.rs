@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Envelope {
     #[prost(
         oneof = "Checkpoint",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub(super) checkpoint: Option<Checkpoint>,
 }
@@ -88,6 +88,42 @@ pub(crate) enum Checkpoint {
     /// continue the run, and so deletes no claim.
     #[prost(message, tag = "21")]
     KeepsClaims(()),
+    /// Committed with the first event, for each cluster, if the run may delete and is held to a
+    /// preview.
+    #[prost(message, tag = "22")]
+    Approved(Approved),
+    /// A left-over that the run must not delete. Its namespace is filled in.
+    #[prost(message, tag = "23")]
+    Spared(v1::SparedObject),
+    /// A cluster's record of the deployment when a revertible run began.
+    #[prost(message, tag = "24")]
+    RecordBefore(ClusterRecord),
+    /// A cluster's record of the hooks, committed before a revertible run changes it. May hold
+    /// secrets.
+    #[prost(message, tag = "25")]
+    HooksBefore(ClusterRecord),
+    /// The run follows up an earlier one for a caller.
+    #[prost(message, tag = "26")]
+    FollowsUp(()),
+}
+
+/// The objects on a cluster whose deletion a preview has shown.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Approved {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) uids: Vec<String>,
+}
+
+/// Something that a cluster has recorded.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ClusterRecord {
+    #[prost(uint32, tag = "1")]
+    pub(crate) cluster: u32,
+    /// The record as JSON, or `null`.
+    #[prost(string, tag = "2")]
+    pub(crate) json: String,
 }
 
 /// Which hooks run on a cluster. [`hooks`](crate::policy::hooks) defines the numbers in it.

@@ -1,6 +1,6 @@
-//! The checkpoints that the runs of a rollout begin with.
+//! The checkpoints that follow-ups and the runs of a rollout begin with.
 //!
-//! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits
+//! Both prune, or roll back, long after the run that has deployed. A new run then inherits
 //! the record of the deploying run up to its last step, and goes on as that run would have. So
 //! there is one way to prune and one to roll back, and no step is carried out twice.
 
@@ -10,12 +10,47 @@ use bytes::Bytes;
 use prost::Message as _;
 use switchyard_proto::v1::{self, execute_response::Event};
 
-use super::checkpoint::{Checkpoint, decoded, encoded};
+use super::checkpoint::{Checkpoint, ClusterRecord, decoded, encoded};
 use crate::{plan::target::StepIx, policy::deployment::Deployment};
+
+/// Encoded checkpoints, which may hold secrets.
+pub(crate) struct InheritedCheckpoints(pub(crate) Vec<Bytes>);
+
+impl std::fmt::Debug for InheritedCheckpoints {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("InheritedCheckpoints").finish_non_exhaustive()
+    }
+}
 
 /// Returns the checkpoint for what a cluster records when a run begins.
 pub(crate) fn of_record(record: Option<&Deployment>) -> Bytes {
     encoded(Checkpoint::OfRollout(serde_json::json!(record).to_string()))
+}
+
+/// Does the same for the cluster at this position of a revertible run.
+pub(crate) fn of_record_on(cluster: u32, record: Option<&Deployment>) -> Bytes {
+    let json = serde_json::json!(record).to_string();
+    encoded(Checkpoint::RecordBefore(ClusterRecord { cluster, json }))
+}
+
+/// Returns the checkpoints of a follow-up that prunes after the run with these events. The
+/// checkpoints of that run may have been erased, and the new search replaces them.
+pub(crate) fn to_prune(events: Vec<Event>, spared: Vec<v1::SparedObject>) -> InheritedCheckpoints {
+    let mut checkpoints = after(events, Vec::new(), None);
+    checkpoints.extend(spared.into_iter().map(Checkpoint::Spared).map(encoded));
+    checkpoints.push(encoded(Checkpoint::FollowsUp(())));
+    InheritedCheckpoints(checkpoints)
+}
+
+/// Returns the checkpoints of a follow-up that reverts the run with these events and checkpoints.
+pub(crate) fn to_revert(
+    events: Vec<Event>,
+    checkpoints: Vec<Bytes>,
+    reason: String,
+) -> InheritedCheckpoints {
+    let mut checkpoints = after(events, checkpoints, Some(reason));
+    checkpoints.extend([keeping_claims(), encoded(Checkpoint::FollowsUp(()))]);
+    InheritedCheckpoints(checkpoints)
 }
 
 /// Returns what the cluster has recorded when the run with these checkpoints began.

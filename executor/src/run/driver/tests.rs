@@ -177,6 +177,7 @@ fn plan(text: &str) -> Arc<Plan> {
             is_rollback: false,
             is_repair: false,
             keep_objects: false,
+            revertible: false,
         },
         steps: steps.into(),
         traceparent: String::new(),

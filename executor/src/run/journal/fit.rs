@@ -44,6 +44,7 @@ pub(crate) fn fit(event: Event) -> Event {
         Event::RunStarted(started) => {
             keep_within(&mut started.clusters, MAX_EVENT / 2);
             started.warnings = listed(&started.warnings, MAX_LISTED);
+            keep_within(&mut started.plan_warnings, MAX_EVENT / 8);
         }
         Event::StepResult(result) => {
             result.targets.sort_by_key(|target| target.outcome() == v1::Outcome::Succeeded);

@@ -596,7 +596,7 @@ impl RunReport {
             step,
             changed,
             self.rollback.results(step),
-            self.earlier.is_of_rollout,
+            self.earlier.tolerates_kept_objects(),
         );
         if let Some(result) =
             self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row))
@@ -701,28 +701,35 @@ impl RunReport {
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run`
     /// means that the design had no Lease on any cluster.
     pub(crate) fn run_ended(
-        self,
-        verdict: v1::Verdict,
+        mut self,
+        mut verdict: v1::Verdict,
         is_first_run: bool,
         more_warnings: Vec<String>,
     ) -> Finished {
-        let VerdictFacts { steps: counts, stopped_by, .. } = self.facts();
+        let VerdictFacts { steps: counts, mut stopped_by, .. } = self.facts();
         let elapsed = self.elapsed();
         let (work_results, run) = self.work_results(verdict);
+        let (state, clusters) =
+            ClusterStateCollector::decide(&self.plan, &work_results, run, &self.rollback.not_ready);
+
+        // The revert was carried out as the rollback of a cancelled run, but it is all that its
+        // caller has asked for.
+        if self.earlier.is_follow_up && self.earlier.reverts.is_some() {
+            verdict = crate::run::verdict::of_revert(state, self.rollback.not_ready.is_empty());
+            stopped_by = None;
+            self.causes.stop = None;
+        }
+
         self.spans.run_ended(
             verdict,
             self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())),
         );
-        let Self {
-            plan, journal, earlier, ids, ended, left_overs, hooks, causes, rollback, ..
-        } = self;
+        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
-        let LeftOverSummary { total, kept, is_searched, mut warnings, .. } = left_overs;
+        let LeftOverSummary { total, kept, is_searched, mut warnings, digest, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         warnings.extend(more_warnings);
         warnings.extend(plan.warning_about_waves());
-        let (state, clusters) =
-            ClusterStateCollector::decide(&plan, &work_results, run, &rollback.not_ready);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs =
             !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
@@ -750,6 +757,7 @@ impl RunReport {
             warnings,
             clusters,
             cancel_reason,
+            digest: digest.filter(|_| stopped_by.is_none()).unwrap_or_default(),
             ..finished.summary(ids)
         };
         let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();

@@ -14,7 +14,11 @@ use crate::{
         deletion::KeepDecision, deployment::RemainingObjects, responses::failure::Failure,
         resume::ResumeState,
     },
-    run::{journal::Journal, state::WorkResult, verdict::PruneStatus},
+    run::{
+        journal::Journal,
+        state::{ClusterEffect, WorkResult},
+        verdict::PruneStatus,
+    },
 };
 
 /// The left-overs of a run so far.
@@ -30,8 +34,11 @@ pub(crate) struct LeftOverSummary {
     /// them count in `left`.
     of_copies: usize,
     left_of_copies: usize,
-    /// Those that should have been removed, but were not.
-    failed: usize,
+    /// Whether one should have been removed and was not, or an undeploy by name has not shown that
+    /// nothing is left.
+    has_failed: bool,
+    /// The digest of a preview.
+    pub(super) digest: Option<String>,
     pub(super) is_searched: bool,
     /// What the search may have missed.
     pub(super) warnings: Vec<String>,
@@ -59,6 +66,18 @@ impl LeftOverSummary {
         self.is_searched = search.is_done;
         self.warnings = search.warnings;
         self.inventories = search.inventories;
+        self.digest = search.digest;
+        self.of_copies += search.of_copies;
+        self.left_of_copies += search.of_copies;
+        self.left += search.of_copies;
+
+        for at in search.unproven.into_iter().filter(|_| plan.removes_by_name()) {
+            self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::Unknown);
+        }
+        for at in search.elsewhere {
+            self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::None);
+        }
+
         for LeftOver { cluster, object: left, component, fate, kept } in search.found {
             let mut message = v1::LeftOver {
                 object: Some(object(left)),
@@ -68,6 +87,9 @@ impl LeftOverSummary {
                 ..Default::default()
             };
             match fate {
+                LeftOverResult::Left if plan.undeploys() && kept.is_none() => {
+                    self.not_undeployed(plan, &message.cluster, ClusterEffect::None);
+                }
                 LeftOverResult::Left => {}
                 LeftOverResult::Gone(change) => {
                     message.outcome = v1::Outcome::Succeeded.into();
@@ -131,11 +153,27 @@ impl LeftOverSummary {
     }
 
     pub(super) fn prune(&self, plan: &Plan) -> PruneStatus {
-        match self.failed {
-            0 if plan.prunes() && !self.is_searched => PruneStatus::Pending,
-            0 => PruneStatus::AsPlanned,
-            _ => PruneStatus::Failed,
+        let never_searches = plan.options.prune == v1::Prune::Never;
+        if self.has_failed || (plan.removes_by_name() && never_searches) {
+            PruneStatus::Failed
+        } else if plan.prunes() && !self.is_searched {
+            PruneStatus::Pending
+        } else {
+            PruneStatus::AsPlanned
         }
+    }
+
+    /// Keeps a cluster from counting as undeployed. Without steps, that is all that the run is for.
+    fn not_undeployed(&mut self, plan: &Plan, cluster: &str, effect: ClusterEffect) {
+        self.has_failed |= plan.removes_by_name();
+        self.add_work(cluster, WorkResult { is_reached: false, effect });
+    }
+
+    fn add_work(&mut self, cluster: &str, work_result: WorkResult) {
+        self.work_results
+            .entry(cluster.to_owned())
+            .and_modify(|known| *known = known.and(work_result))
+            .or_insert(work_result);
     }
 
     fn report(&mut self, left_over: v1::LeftOver, is_of_others: bool, journal: &Journal) {
@@ -157,11 +195,8 @@ impl LeftOverSummary {
         self.total += 1;
         let work_result =
             WorkResult::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
-        self.work_results
-            .entry(left_over.cluster.clone())
-            .and_modify(|known| *known = known.and(work_result))
-            .or_insert(work_result);
-        self.failed += usize::from(left_over.error.is_some());
+        self.add_work(&left_over.cluster, work_result);
+        self.has_failed |= left_over.error.is_some();
         match &left_over.kept {
             Some(kept) => self.count_kept(kept, is_of_others),
             None => self.left += usize::from(left_over.outcome() != v1::Outcome::Succeeded),

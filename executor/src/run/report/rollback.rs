@@ -115,7 +115,7 @@ impl Rollback {
         );
         let mut result = self.not_reverted(step, target, &why);
         let mut first_results = self.first.get(&step).into_iter().flat_map(|first| &first.targets);
-        if self.earlier.is_of_rollout
+        if self.earlier.tolerates_kept_objects()
             && first_results.any(|first| first.change() == v1::Change::Created)
         {
             let message = format!(

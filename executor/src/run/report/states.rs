@@ -119,7 +119,7 @@ impl ClusterStateCollector {
         ix: StepIx,
         changed: &[Target],
         results: Option<&BTreeMap<Target, v1::TargetResult>>,
-        is_of_rollout: bool,
+        tolerates_kept_objects: bool,
     ) {
         let step = &plan.steps[ix];
         for (&at, work_result) in
@@ -131,7 +131,7 @@ impl ClusterStateCollector {
             let is_of_hook = step.is_hook() && work_result.effect == ClusterEffect::Changed;
             // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to
             // go.
-            if is_of_rollout && result.is_some_and(|result| result.kept.is_some()) {
+            if tolerates_kept_objects && result.is_some_and(|result| result.kept.is_some()) {
                 *work_result = WorkResult { is_reached: false, effect: ClusterEffect::Reverted };
             } else if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
                 *work_result = work_result.reverted(result);

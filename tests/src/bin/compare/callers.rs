@@ -100,7 +100,7 @@ impl Bench {
         ensure!(!runs.is_empty(), "the other caller sees no run");
         let get = async || {
             Ok(b.executor()
-                .get_run(GetRunRequest { run_id: runs[0].run_id.clone() })
+                .get_run(GetRunRequest { run_id: runs[0].run_id.clone(), ..Default::default() })
                 .await
                 .map(drop)?)
         };

@@ -175,7 +175,11 @@ pub(super) async fn run(client: &Client, parts: Vec<Part>) -> Result<Outcome, St
 }
 
 pub(super) async fn get(client: &Client, run_id: &str) -> Result<GetRunResponse, Status> {
-    Ok(client.executor().get_run(GetRunRequest { run_id: run_id.to_owned() }).await?.into_inner())
+    Ok(client
+        .executor()
+        .get_run(GetRunRequest { run_id: run_id.to_owned(), ..Default::default() })
+        .await?
+        .into_inner())
 }
 
 /// Waits until a run has ended.

@@ -310,10 +310,11 @@ impl Ask {
                     name: "none".into(),
                     ..Default::default()
                 };
-                ListDeploymentsRequest { filter: Some(filter) }.encode_to_vec()
+                ListDeploymentsRequest { filter: Some(filter), ..Default::default() }
+                    .encode_to_vec()
             }
             Self::Watch => WatchRunRequest { run_id, after_sequence: 0 }.encode_to_vec(),
-            Self::Get => GetRunRequest { run_id }.encode_to_vec(),
+            Self::Get => GetRunRequest { run_id, ..Default::default() }.encode_to_vec(),
             Self::List => ListRunsRequest { page_size: 100, ..Default::default() }.encode_to_vec(),
             Self::Cancel => CancelRunRequest { run_id, reason: String::new() }.encode_to_vec(),
             Self::Plan => {

@@ -357,7 +357,7 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
     refused(&wrong, Reason::RequestInvalid);
 
     let get = async |at: usize| {
-        let request = GetRunRequest { run_id: ids[at].clone() };
+        let request = GetRunRequest { run_id: ids[at].clone(), ..Default::default() };
         stage.client.executor().get_run(request).await.unwrap().into_inner()
     };
     let run = get(0).await;
@@ -380,8 +380,12 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
         (run.summary, run.run.unwrap().verdict()),
         (Some(outcome.summary), Verdict::Succeeded)
     );
-    let unknown =
-        stage.client.executor().get_run(GetRunRequest { run_id: "none".into() }).await.unwrap_err();
+    let unknown = stage
+        .client
+        .executor()
+        .get_run(GetRunRequest { run_id: "none".into(), ..Default::default() })
+        .await
+        .unwrap_err();
     refused(&unknown, Reason::RunUnknown);
 }
 

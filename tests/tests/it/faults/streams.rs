@@ -321,7 +321,8 @@ async fn a_large_summary_comes_in_several_messages() {
     );
 
     // A single response has no room for the whole summary, and says so.
-    let request = v1::GetRunRequest { run_id: outcome.summary.run_id.clone() };
+    let request =
+        v1::GetRunRequest { run_id: outcome.summary.run_id.clone(), ..Default::default() };
     let summary =
         stage.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
     assert!(

@@ -408,7 +408,7 @@ pub(super) async fn begin(url: &str, parts: Vec<Part>) -> (String, Execution) {
 }
 
 pub(super) async fn get(url: &str, run_id: &str) -> Result<GetRunResponse, Status> {
-    let request = GetRunRequest { run_id: run_id.to_owned() };
+    let request = GetRunRequest { run_id: run_id.to_owned(), ..Default::default() };
     Ok(connect(url).await.executor().get_run(request).await?.into_inner())
 }
 

@@ -1,6 +1,11 @@
 //! Streams the events of a run to its client, and passes the client's cancel on to the run.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+use switchyard_proto::v1::PlanPartKind;
 
 use switchyard_proto::v1::{CancelledBy, ExecuteRequest, execute_request::Part};
 use switchyard_service::received::Received;
@@ -21,13 +26,15 @@ const READER_TIMEOUT: Duration = Duration::from_secs(600);
 /// their results. The run continues to its end, and WatchRun can read it.
 const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Streams the run's events to their end, and listens for a cancel from the client.
+/// Streams the run's events to their end, and listens for a cancel from the client. `clusters`
+/// names those of the run.
 pub(super) async fn follow(
     caller: RunFollower,
     (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
     responses: &ResponseSender,
     deadline: Option<Instant>,
     engine: &Arc<Engine>,
+    clusters: &str,
 ) -> Result<(), Status> {
     let run_id = caller.run_id().to_owned();
     let run = caller.run.clone();
@@ -35,13 +42,18 @@ pub(super) async fn follow(
     let mut late = false;
     let mut due = deadline;
     let mut outgoing = std::pin::pin!(hand_on(feed, responses));
-    let mut incoming = std::pin::pin!(listen(engine, CancelPermit::of(&caller), requests, waiting));
+    let has_second_plan = AtomicBool::new(false);
+    let permit = CancelPermit::of(&caller);
+    let mut incoming = std::pin::pin!(listen(engine, permit, requests, waiting, &has_second_plan));
     loop {
         tokio::select! {
             end = &mut outgoing => {
                 caller.detach();
                 return match end {
                     Some(Ok(())) if late => Err(refuse::late("the run was stopped")),
+                    Some(Ok(())) if has_second_plan.load(Ordering::Relaxed) => {
+                        Err(second_plan(&run_id, clusters))
+                    }
                     Some(end) => end,
                     None => {
                         tracing::warn!(
@@ -92,6 +104,23 @@ pub(super) async fn follow(
     }
 }
 
+/// Returns the end of a stream that had one plan for each group of a fleet's clusters.
+fn second_plan(run_id: &str, clusters: &str) -> Status {
+    let what = format!(
+        "a stream carries one plan, and this one had a second. Only the first was carried out, on \
+         {clusters}, as run {run_id}. Set `one_plan` (`onePlan` in JSON) in the request to Plan to \
+         get one plan for all clusters of a fleet"
+    );
+    refuse::intake(&intake::Error::Invalid { field: "part".into(), what })
+}
+
+fn begins_a_plan(part: &Part) -> bool {
+    match part {
+        Part::Encoded(encoded) => encoded.kind() == PlanPartKind::Header,
+        other => matches!(other, Part::Header(_)),
+    }
+}
+
 async fn at(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -118,12 +147,14 @@ pub(crate) async fn hand_on(
 }
 
 /// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops
-/// sending, the run continues.
+/// sending, the run continues. A second plan is only noted, since its sender has to see what the
+/// first one has done.
 async fn listen(
     engine: &Engine,
     permit: CancelPermit,
     mut requests: Streaming<ExecuteRequest>,
     waiting: Option<Received>,
+    has_second_plan: &AtomicBool,
 ) -> Status {
     let mut cancelled = false;
     while let Ok(Some(message)) = requests.message().await {
@@ -145,6 +176,8 @@ async fn listen(
                     return error.into();
                 }
             }
+            Some(part) if begins_a_plan(&part) => has_second_plan.store(true, Ordering::Relaxed),
+            _ if has_second_plan.load(Ordering::Relaxed) => {}
             _ => {
                 let after = if cancelled { "a cancel" } else { "the trailer" };
                 return refuse::intake(&intake::Error::Invalid {
