@@ -35,6 +35,9 @@ outputs:
   changed:
     description: "`true` if something would change, `false` if not, and empty if the diff has failed."
     value: ${{ steps.diff.outputs.changed }}
+  digest:
+    description: Value for `switchyard deploy --digest`, which then does exactly what the diff has shown, or nothing. Empty if there is none.
+    value: ${{ steps.diff.outputs.digest }}
   exit-code:
     description: Exit code of `switchyard diff`. All but 0 and 1 fail the step.
     value: ${{ steps.diff.outputs.exit-code }}

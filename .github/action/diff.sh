@@ -23,6 +23,11 @@ cat "$folder/diff.md"
 printf '\n::%s::\n' "$resume"
 
 printf 'file=%s\nexit-code=%s\n' "$folder/diff.md" "$exit_code" >>"$GITHUB_OUTPUT"
+# shellcheck disable=SC2016
+digest=$(sed -n '/^To do exactly this or nothing, add `--digest \([0-9a-f.-]*\)`\.$/{s//\1/p;q;}' "$folder/diff.md")
+if [ "$exit_code" -le 1 ]; then
+  echo "digest=$digest" >>"$GITHUB_OUTPUT"
+fi
 case $exit_code in
   0) echo changed=false >>"$GITHUB_OUTPUT" ;;
   1) echo changed=true >>"$GITHUB_OUTPUT" ;;

@@ -103,6 +103,13 @@ class Diff(ActionCase):
         self.assertEqual(beginnings, [[f"<!-- switchyard diff {key} -->", "second"] for key in keys])
         self.assert_ends(self.diff("third", inputs={"diff": "-e prod"}), 1, "set the input key")
 
+    def test_digest_is_the_first_one_of_a_diff_that_has_not_failed(self) -> None:
+        line = "To do exactly this or nothing, add `--digest {}`.\n"
+        page = f"### Diff\n{line.format('0a1b-2.3')}```diff\n{line.format('ffff')}```\n"
+        self.assertEqual(self.diff(page).outputs["digest"], "0a1b-2.3")
+        self.assertEqual(self.diff(page, 4).outputs["digest"], "")
+        self.assertEqual(self.diff("no digest\n").outputs["digest"], "")
+
     def test_own_comment_is_found_behind_pages_of_others(self) -> None:
         marker = "<!-- switchyard diff web -->"
         others = [("somebody", f"{marker}\ncopied"), (BOT, f"quoted: {marker}")] * 100
