@@ -86,8 +86,9 @@ impl LeftOverSummary {
                 cluster: plan.clusters[cluster].clone(),
                 ..Default::default()
             };
+            let is_meant_to_stay = kept.as_ref().is_some_and(|kept| kept.failure.is_none());
             match fate {
-                LeftOverResult::Left if plan.undeploys() && kept.is_none() => {
+                LeftOverResult::Left if plan.undeploys() && !is_meant_to_stay => {
                     self.not_undeployed(plan, &message.cluster, ClusterEffect::None);
                 }
                 LeftOverResult::Left => {}
