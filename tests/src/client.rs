@@ -9,9 +9,9 @@ use anyhow::Context as _;
 use futures::{StreamExt as _, future, stream};
 use switchyard_proto::v1::{
     self, Cancel, ClusterAccess, ExecuteRequest, ExecuteResponse, Expectation, PlanRequest,
-    cluster_access, execute_request::Part, executor_service_client::ExecutorServiceClient,
-    plan_response, planner_service_client::PlannerServiceClient,
-    rollout_service_client::RolloutServiceClient,
+    cluster_access, deployment_service_client::DeploymentServiceClient, execute_request::Part,
+    executor_service_client::ExecutorServiceClient, plan_response,
+    planner_service_client::PlannerServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use tokio::sync::mpsc;
 use tonic::{
@@ -256,6 +256,11 @@ impl Client {
     /// Returns the generated client for rollouts.
     pub fn rollouts(&self) -> RolloutServiceClient<InterceptedService<Channel, Bearer>> {
         RolloutServiceClient::with_interceptor(self.executor.clone(), self.bearer.clone())
+    }
+
+    /// Returns a client of the executor's service for deployments.
+    pub fn deployments(&self) -> DeploymentServiceClient<InterceptedService<Channel, Bearer>> {
+        DeploymentServiceClient::with_interceptor(self.executor.clone(), self.bearer.clone())
     }
 
     /// Returns the generated client of the planner.

@@ -1,5 +1,7 @@
 //! Services that know their callers: real ServiceAccount tokens, and real RBAC on the auth cluster.
 
+mod follow_up;
+mod guarantees;
 mod identity;
 mod impersonate;
 mod permissions;

@@ -3,7 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 
 mod adapter;
+mod approval;
 mod architecture;
+mod by_name;
 mod callers;
 mod carrier;
 mod charts;
@@ -23,6 +25,7 @@ mod embedded;
 mod faults;
 mod fields;
 mod fleets;
+mod follow_up;
 mod grpcurl;
 mod high_availability;
 mod instructions;

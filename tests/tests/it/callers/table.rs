@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRevisionRequest,
-    GetRunRequest, ListDeploymentsRequest, ListRunsRequest, StartRolloutRequest, StoredPlan,
-    StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
+    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetClusterRequest,
+    GetRevisionRequest, GetRunRequest, GetStageDiffRequest, ListDeploymentsRequest,
+    ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest,
+    execute_request::Part,
 };
 use switchyard_tests::{
     client,
@@ -174,6 +175,20 @@ const ROWS: &[Row] = &[
         others: Denied,
     },
     Row {
+        methods: &["switchyard.v1.DeploymentService/GetCluster"],
+        ask: Ask::Cluster,
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(AUDITOR, Allowed)],
+        others: Denied,
+    },
+    Row {
+        methods: &["switchyard.v1.RolloutService/GetStageDiff"],
+        ask: Ask::StageDiff,
+        east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
+        west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
+        others: NotFound,
+    },
+    Row {
         methods: &["switchyard.v1.RolloutService/StartRollout"],
         ask: Ask::Rollout,
         east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed)],
@@ -262,6 +277,8 @@ enum Ask {
     Content,
     Rollout,
     Deployments,
+    Cluster,
+    StageDiff,
     Watch,
     Get,
     List,
@@ -312,6 +329,12 @@ impl Ask {
                 };
                 ListDeploymentsRequest { filter: Some(filter), ..Default::default() }
                     .encode_to_vec()
+            }
+            Self::Cluster => {
+                GetClusterRequest { cluster: cluster.into(), access: None }.encode_to_vec()
+            }
+            Self::StageDiff => {
+                GetStageDiffRequest { rollout_id: run_id, stage: "all".into() }.encode_to_vec()
             }
             Self::Watch => WatchRunRequest { run_id, after_sequence: 0 }.encode_to_vec(),
             Self::Get => GetRunRequest { run_id, ..Default::default() }.encode_to_vec(),

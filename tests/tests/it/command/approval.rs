@@ -69,10 +69,10 @@ async fn only_the_deletions_that_were_shown_are_approved() {
     user.write("a.yaml", &(config_map("one", "a") + &config_map("new", "a")));
     let prune = "switchyard deploy -f a.yaml --name prune --prune";
 
-    approve(prune, &["one", "two"]).await.ends(0, &["1 left over"]);
+    approve(prune, &["one", "two"]).await.ends(3, &["now they are configmaps shop/two"]);
     approve(prune, &["one", "new", "two", "three"])
         .await
-        .ends(3, &["- DELETE", "changed since the preview"]);
+        .ends(3, &["- DELETE", "shop/three"]);
     assert!(
         cluster.config_map("shop", "two").await.is_some()
             && cluster.config_map("shop", "three").await.is_some()

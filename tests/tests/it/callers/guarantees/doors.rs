@@ -1,0 +1,363 @@
+//! The four ways to reach the engine, each of which takes the same orders.
+
+use std::{collections::BTreeSet, process::Stdio, sync::Mutex};
+
+use futures::{TryStreamExt as _, stream};
+use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
+use switchyard_proto::v1::{
+    self, ExecuteRequest, ExecuteResponse, PlanRequest, PlanResponse, StartRolloutRequest,
+    execute_request::Part, execute_response::Event,
+};
+use switchyard_tests::{
+    programs::Running,
+    sandbox::{Tool, Toolbox},
+};
+use tokio::{io::AsyncWriteExt as _, process::Command};
+use tonic::transport::Channel;
+
+use crate::user::User;
+
+/// The contract that the older client was generated from.
+const RELEASED: &[u8] = include_bytes!("../../../../releases/406ff50/contract.binpb");
+pub(super) const CLUSTERS: [&str; 2] = ["east", "west"];
+/// East is the canary, and west needs an approval.
+const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary"}}, {"name": "west"}],
+    "stages": [{"name": "canary", "select": "ring=canary"}, {"name": "prod", "approval": true}]}"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Door {
+    Command,
+    CommandWithExecutor,
+    Grpcurl,
+    /// A client that drops all fields which its release did not have.
+    OlderClient,
+}
+
+/// Somebody at a door.
+pub(super) struct Visitor<'a> {
+    pub(super) door: Door,
+    pub(super) planner: &'a Running,
+    pub(super) executor: &'a Running,
+    /// For the services.
+    pub(super) token: &'a str,
+    /// For the command without `--executor`.
+    pub(super) kubeconfig: &'a str,
+    pub(super) namespace: &'a str,
+    /// The RPCs that were called, and the parts that were sent in their streams.
+    pub(super) used: &'a Mutex<BTreeSet<String>>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Order {
+    pub(super) name: String,
+    /// `None` undeploys by name.
+    pub(super) manifests: Option<String>,
+    pub(super) is_preview: bool,
+    pub(super) prunes: bool,
+    pub(super) prune_at_most: u32,
+    pub(super) has_stages: bool,
+    /// The preview that somebody has approved.
+    pub(super) approved: Option<Answer>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Answer {
+    pub(super) has_succeeded: bool,
+    /// All that the visitor was told.
+    pub(super) text: String,
+    digest: String,
+    tokens: Vec<v1::Expectation>,
+    run_id: String,
+}
+
+impl Visitor<'_> {
+    pub(super) fn is_command(&self) -> bool {
+        matches!(self.door, Door::Command | Door::CommandWithExecutor)
+    }
+
+    /// A client of the API passes on whatever parts of the plan it understands.
+    pub(super) async fn send(&self, order: &Order) -> Answer {
+        if self.is_command() {
+            return self.command_for(order).await;
+        }
+
+        let mut parts: Vec<ExecuteRequest> = self.plan(order).await;
+        // The stages are the first message, and no part of the plan.
+        parts.drain(..usize::from(order.has_stages));
+        let hold = match (&order.approved, self.door) {
+            (None, _) => Vec::new(),
+            (Some(preview), Door::OlderClient) => {
+                preview.tokens.iter().cloned().map(Part::Expect).collect()
+            }
+            (Some(preview), _) => {
+                vec![Part::Approval(v1::Approval { digest: preview.digest.clone() })]
+            }
+        };
+        parts.splice(1..1, hold.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
+
+        let method =
+            if order.is_preview && self.door == Door::Grpcurl { "Compare" } else { "Execute" };
+        self.run(method, parts).await
+    }
+
+    /// Starts the rollout of an order with stages, and waits until it waits for its approval.
+    pub(super) async fn roll_out(&self, order: &Order) {
+        let parts: Vec<StartRolloutRequest> = self.plan(order).await;
+        let started: Vec<v1::StartRolloutResponse> =
+            self.call("RolloutService/StartRollout", parts).await.unwrap();
+        let rollout_id = started[0].rollout.clone().unwrap().rollout_id;
+
+        crate::world::eventually("the rollout to wait for its approval", async || {
+            let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
+            let found: Vec<v1::GetRolloutResponse> =
+                self.call("RolloutService/GetRollout", vec![request]).await.unwrap();
+            found[0].rollout.as_ref().unwrap().state() == v1::RolloutState::AwaitingApproval
+        })
+        .await;
+    }
+
+    /// Goes back from the second of two runs to the first, as far as the door can say that.
+    pub(super) async fn go_back(&self, name: &str, first: &Answer, second: &Answer) -> Answer {
+        let part = match self.door {
+            Door::Command | Door::CommandWithExecutor => {
+                return self.command(&format!("rollback {name} --yes"), "").await;
+            }
+            Door::Grpcurl => Part::FollowUp(v1::FollowUp {
+                run_id: second.run_id.clone(),
+                action: Some(v1::follow_up::Action::Revert(v1::FollowUpRevert::default())),
+            }),
+            Door::OlderClient => {
+                Part::Stored(v1::StoredPlan { run_id: first.run_id.clone(), ..Default::default() })
+            }
+        };
+        self.run("Execute", vec![ExecuteRequest { part: Some(part) }]).await
+    }
+
+    async fn command_for(&self, order: &Order) -> Answer {
+        let verb = match &order.manifests {
+            None => "undeploy",
+            Some(_) if order.is_preview => "diff -f app.yaml",
+            Some(_) => "deploy -f app.yaml",
+        };
+        let mut line = format!("{verb} {}", order.name);
+        match &order.approved {
+            Some(preview) => line += &format!(" --digest {}", preview.digest),
+            None if order.is_preview => {}
+            None => line += " --yes",
+        }
+        if order.prunes {
+            line += " --prune";
+        }
+        if order.prune_at_most > 0 {
+            line += &format!(" --prune-at-most {}", order.prune_at_most);
+        }
+        if order.has_stages {
+            line += " --fleet fleet.yaml";
+        }
+        self.command(&line, order.manifests.as_deref().unwrap_or_default()).await
+    }
+
+    async fn command(&self, line: &str, manifests: &str) -> Answer {
+        let user = User::new(self.kubeconfig);
+        user.write("app.yaml", manifests);
+        user.write("fleet.yaml", FLEET);
+        user.write("token", self.token);
+        let server = match self.door {
+            Door::Command => String::new(),
+            _ => format!("--executor {} --token-file token", self.executor.url()),
+        };
+
+        let place = format!("--context {} -n {}", CLUSTERS.join(","), self.namespace);
+        let ran = user.run(&format!("switchyard {line} {place} {server}")).await;
+        assert_ne!(ran.code, 2, "the command line is wrong: {ran:?}");
+        let after_flag = ran.out.split_once("--digest ").map_or("", |(_, rest)| rest);
+        Answer {
+            has_succeeded: ran.code == 0,
+            digest: after_flag.split_whitespace().take(1).collect(),
+            text: ran.out + &ran.err,
+            ..Answer::default()
+        }
+    }
+
+    /// Returns the responses of the planner as requests of the executor, whose fields have the same
+    /// numbers.
+    async fn plan<Request: Message + Default>(&self, order: &Order) -> Vec<Request> {
+        let design = match &order.manifests {
+            Some(text) => v1::design::Source::Document(text.clone()),
+            None => v1::design::Source::Files(v1::Files::default()),
+        };
+        let fleet = v1::File { name: "fleet".into(), content: FLEET.into(), ..Default::default() };
+        let operation =
+            if order.manifests.is_some() { v1::Operation::Deploy } else { v1::Operation::Undeploy };
+        let request = PlanRequest {
+            name: order.name.clone(),
+            design: Some(v1::Design { source: Some(design) }),
+            operation: operation.into(),
+            dry_run: order.is_preview,
+            clusters: CLUSTERS.map(String::from).into(),
+            // The older client has to pass on decoded stages too, as it may have always done.
+            encoded: self.door == Door::Grpcurl || !order.has_stages,
+            one_plan: true,
+            fleet: order.has_stages.then(|| v1::FleetInput {
+                source: Some(v1::fleet_input::Source::File(fleet)),
+                ..Default::default()
+            }),
+            options: Some(v1::RunOptions {
+                default_namespace: self.namespace.into(),
+                prune: if order.prunes { v1::Prune::Delete.into() } else { 0 },
+                prune_at_most: order.prune_at_most,
+                revertible: order.manifests.is_some() && !order.prunes,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+
+        let responses: Vec<PlanResponse> =
+            self.call("PlannerService/Plan", vec![request]).await.unwrap();
+        responses
+            .iter()
+            .map(|part| Request::decode(&*part.encode_to_vec()).unwrap_or_default())
+            .collect()
+    }
+
+    async fn run(&self, method: &str, parts: Vec<ExecuteRequest>) -> Answer {
+        let events: Vec<ExecuteResponse> =
+            match self.call(&format!("ExecutorService/{method}"), parts).await {
+                Ok(events) => events,
+                Err(text) => return Answer { text, ..Answer::default() },
+            };
+
+        let mut answer = Answer { text: format!("{events:?}"), ..Answer::default() };
+        for event in events.into_iter().filter_map(|response| response.event) {
+            match event {
+                Event::TargetResult(result) if !result.observed.is_empty() => {
+                    let Some(v1::target_result::Target::Cluster(cluster)) = result.target else {
+                        continue;
+                    };
+                    let v1::TargetResult { step_id, observed, .. } = result;
+                    answer.tokens.push(v1::Expectation { step_id, cluster, observed });
+                }
+                Event::Summary(summary) => {
+                    answer.has_succeeded = summary.verdict() == v1::Verdict::Succeeded;
+                    answer.digest = summary.digest;
+                    answer.run_id = summary.run_id;
+                }
+                _ => {}
+            }
+        }
+        answer
+    }
+
+    /// Calls a method such as `PlannerService/Plan`. The error is what the visitor was told.
+    async fn call<Request: Message + Default + 'static, Response: Message + Default + 'static>(
+        &self,
+        method: &str,
+        requests: Vec<Request>,
+    ) -> Result<Vec<Response>, String> {
+        let is_older = self.door == Door::OlderClient;
+        let contract = if is_older { RELEASED } else { switchyard_proto::FILE_DESCRIPTOR_SET };
+        let pool = DescriptorPool::decode(contract).unwrap();
+        let (service, name) = method.split_once('/').unwrap();
+        let service = pool.get_service_by_name(&format!("switchyard.v1.{service}")).unwrap();
+        let descriptor = service.methods().find(|method| method.name() == name).unwrap();
+
+        let requests: Vec<_> =
+            requests.iter().map(|request| known_part(descriptor.input(), request)).collect();
+        self.note_use(method, &requests);
+
+        let server = if method.starts_with("Planner") { self.planner } else { self.executor };
+        let responses = if is_older {
+            let requests = requests.iter().map(|request| request.transcode_to().unwrap()).collect();
+            let responses = self.by_tonic::<Request, Response>(server, method, requests).await;
+            let responses = responses.map_err(|status| format!("{status:?}"))?;
+            responses.iter().map(|response| known_part(descriptor.output(), response)).collect()
+        } else {
+            self.by_grpcurl(server, method, &requests, descriptor.output()).await?
+        };
+        Ok(responses.iter().map(|response| response.transcode_to().unwrap()).collect())
+    }
+
+    fn note_use(&self, method: &str, requests: &[DynamicMessage]) {
+        let mut used = self.used.lock().unwrap();
+        used.insert(method.to_owned());
+        for (field, _) in requests.iter().flat_map(DynamicMessage::fields) {
+            used.insert(format!("{}.{}", field.parent_message().name(), field.name()));
+        }
+    }
+
+    async fn by_tonic<Request: Message + 'static, Response: Message + Default + 'static>(
+        &self,
+        server: &Running,
+        method: &str,
+        requests: Vec<Request>,
+    ) -> Result<Vec<Response>, tonic::Status> {
+        let channel = Channel::from_shared(server.url()).unwrap().connect().await.unwrap();
+        let mut client = tonic::client::Grpc::new(channel);
+        client.ready().await.unwrap();
+
+        let mut request = tonic::Request::new(stream::iter(requests));
+        let header = format!("Bearer {}", self.token).parse().unwrap();
+        request.metadata_mut().insert("authorization", header);
+        let path = format!("/switchyard.v1.{method}").parse().unwrap();
+        let codec = tonic_prost::ProstCodec::default();
+        client.streaming(request, path, codec).await?.into_inner().try_collect().await
+    }
+
+    async fn by_grpcurl(
+        &self,
+        server: &Running,
+        method: &str,
+        requests: &[DynamicMessage],
+        response: MessageDescriptor,
+    ) -> Result<Vec<DynamicMessage>, String> {
+        let tools = Toolbox::get(&[Tool::Grpcurl]).await.unwrap();
+        let mut child = Command::new(tools.path(Tool::Grpcurl).unwrap())
+            .args([
+                "-plaintext",
+                "-expand-headers",
+                "-H",
+                "authorization: Bearer ${TOKEN}",
+                "-d",
+                "@",
+            ])
+            .args([server.address().to_string(), format!("switchyard.v1.{method}")])
+            .env("TOKEN", self.token)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let input: String =
+            requests.iter().map(|request| serde_json::to_string(request).unwrap()).collect();
+        child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
+
+        let output = child.wait_with_output().await.unwrap();
+        if !output.status.success() {
+            return Err(String::from_utf8([output.stdout, output.stderr].concat()).unwrap());
+        }
+        let values =
+            serde_json::Deserializer::from_slice(&output.stdout).into_iter::<serde_json::Value>();
+        Ok(values
+            .map(|value| DynamicMessage::deserialize(response.clone(), value.unwrap()).unwrap())
+            .collect())
+    }
+}
+
+/// Returns what a program with this descriptor keeps of a message.
+fn known_part(descriptor: MessageDescriptor, message: &impl Message) -> DynamicMessage {
+    let mut known = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).unwrap();
+    drop_unknown_fields(&mut known);
+    known
+}
+
+fn drop_unknown_fields(message: &mut DynamicMessage) {
+    message.take_unknown_fields().for_each(drop);
+    for (_, value) in message.fields_mut() {
+        let values = match value {
+            Value::List(values) => &mut values[..],
+            single => std::slice::from_mut(single),
+        };
+        values.iter_mut().filter_map(Value::as_message_mut).for_each(drop_unknown_fields);
+    }
+}
