@@ -477,7 +477,6 @@ pub(crate) struct ExecutorArgs {
             "kubeconfig",
             "lock_namespace",
             "run_lock",
-            "helm",
             "adapter_allow",
             "adapter_ca",
             "health_rules",

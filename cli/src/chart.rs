@@ -9,6 +9,7 @@
 //! run of `helm install` or `helm upgrade` has the notes, the merged values and any revision.
 
 mod dependencies;
+mod described;
 mod fetch;
 mod files;
 mod helm;
@@ -16,6 +17,7 @@ pub(crate) mod output;
 mod proxy;
 pub(crate) mod release;
 pub(crate) mod values;
+mod words;
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +29,7 @@ use serde_json::{Value, json};
 use switchyard_proto::{presentable, v1::File};
 use tokio::{process::Command, sync::OnceCell};
 
-pub(crate) use self::helm::Helm;
+pub(crate) use self::{described::DescribedCluster, helm::Helm, proxy::ChartCluster};
 use self::{
     fetch::Fetched,
     files::Contents,
@@ -289,20 +291,22 @@ impl Chart {
         Ok(Rendering { templates, values: stored.values(), notes: stored.info.notes })
     }
 
-    /// Returns a view of the cluster with the chart's CRDs; `None` if no template asks for them.
+    /// Returns a view of the cluster with the chart's CRDs; `None` if no template asks for them,
+    /// and helm can reach the cluster itself.
     /// `crds` are the files that are deployed; until they are known, those of all subcharts count.
     pub(crate) async fn with_crds(
         &self,
-        client: &kube::Client,
+        cluster: &ChartCluster,
         release: &Release,
         crds: Option<&[File]>,
     ) -> Result<Option<WithCrds>, Error> {
         let apis = self.own_apis(crds).await;
-        if apis.is_empty() && release.provided_apis.is_empty() {
+        let is_direct = matches!(cluster, ChartCluster::Direct(_));
+        if is_direct && apis.is_empty() && release.provided_apis.is_empty() {
             return Ok(None);
         }
 
-        let proxy = Proxy::start(client.clone(), &apis | &release.provided_apis)
+        let proxy = Proxy::start(cluster.clone(), &apis | &release.provided_apis)
             .await
             .map_err(Error::System)?;
         Ok(Some(WithCrds { proxy, apis, cache: fetch::private_folder()? }))
@@ -439,6 +443,11 @@ impl Chart {
     }
 }
 
+/// Reports whether helm has stopped within a template, and not at its syntax or at a schema.
+pub(crate) fn is_failure_of_a_template(error: &Error) -> bool {
+    matches!(error, Error::Program { said, .. } if words::read(said).is_within_a_template)
+}
+
 /// Reports whether one of the arguments contains `word`.
 fn mention<'a>(mut arguments: impl Iterator<Item = &'a Argument>, word: &[u8]) -> bool {
     arguments.any(|argument| memchr::memmem::find(argument.content(), word).is_some())
@@ -451,10 +460,11 @@ fn template_flags(is_three: bool) -> [String; 2] {
 }
 
 impl WithCrds {
-    /// Reports whether these files define exactly the APIs that this view adds for the chart's
-    /// CRDs.
+    /// Reports whether this view adds no APIs for the chart's CRDs, or exactly those that these
+    /// files define.
     pub(crate) fn has_only(&self, crds: &[File]) -> bool {
-        self.apis == output::defined_apis(crds.iter().map(|file| &file.content[..]))
+        self.apis.is_empty()
+            || self.apis == output::defined_apis(crds.iter().map(|file| &file.content[..]))
     }
 }
 

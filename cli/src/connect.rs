@@ -13,8 +13,8 @@ use std::{
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
-    ExecutorServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesRequest,
-    deployment_service_client::DeploymentServiceClient,
+    ExecutorServiceGetCapabilitiesRequest, GetClusterRequest, GetClusterResponse,
+    PlannerServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
@@ -55,8 +55,10 @@ pub(crate) struct Executor {
     /// store.
     pub(crate) what_to_keep: Option<String>,
     embedded: Option<Embedded>,
-    /// The clients that [`Executor::cluster`] has made, by their contexts.
+    /// The clients that the command has made, by their contexts.
     clients: Mutex<HashMap<String, Arc<OnceCell<kube::Client>>>>,
+    /// See [`Executor::of_own_contexts`].
+    own: OnceCell<Box<Executor>>,
 }
 
 pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
@@ -206,6 +208,7 @@ impl Executor {
             what_to_keep: None,
             embedded,
             clients: Mutex::default(),
+            own: OnceCell::new(),
         }
     }
 
@@ -335,14 +338,27 @@ impl Executor {
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
         let embedded = self.embedded.as_ref().ok_or("only the server of --executor reaches it")?;
-        let client = self
-            .clients
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(context.into())
-            .or_default()
-            .clone();
-        client.get_or_try_init(|| embedded.client(context)).await.cloned()
+        self.client_cell(context).get_or_try_init(|| embedded.client(context)).await.cloned()
+    }
+
+    /// Returns the place of the client for a context, so that the command makes it once.
+    pub(crate) fn client_cell(&self, context: &str) -> Arc<OnceCell<kube::Client>> {
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        clients.entry(context.into()).or_default().clone()
+    }
+
+    /// Returns an executor in this process with the user's kubeconfig, for what a server does not
+    /// tell of its clusters. The kubeconfig is not read before the first call.
+    pub(crate) async fn of_own_contexts(&self) -> Result<&Self, Error> {
+        let starting = async || Box::pin(Self::connecting(None)).await.map(Box::new);
+        Ok(self.own.get_or_try_init(starting).await?)
+    }
+
+    /// Returns the version and the APIs of a cluster.
+    pub(crate) async fn describe(&self, context: &str) -> Result<GetClusterResponse, Error> {
+        let request = GetClusterRequest { cluster: context.into(), access: None };
+        let response = self.deployments.clone().get_cluster(request).await;
+        response.map(tonic::Response::into_inner).map_err(Error::Refused)
     }
 
     /// Lets an executor in this process send what its webhooks have not had, and warns of what

@@ -11,6 +11,7 @@ pub(crate) mod fleet;
 mod from_helm;
 mod history;
 pub(crate) mod origin;
+mod own_context;
 pub(crate) mod patches;
 mod problems;
 mod rendering;
@@ -115,6 +116,8 @@ pub(crate) struct ChartSource {
     pub(crate) helm: Option<PathBuf>,
     pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) from_helm: FromHelm,
+    /// Whether the user is asked to approve a preview.
+    pub(crate) asks: bool,
     /// Whether the chart's version becomes that of the deployment.
     pub(crate) gives_version: bool,
     /// By cluster, the APIs that other deployments will have added when this one runs.

@@ -12,6 +12,7 @@ use tokio::{
     sync::{OnceCell, Semaphore},
 };
 
+use super::words;
 use crate::{
     connect::IN_CLUSTER,
     download,
@@ -110,22 +111,10 @@ impl Helm {
                     self.program.to_string_lossy()
                 }
             )),
-            ProgramFailure::Said(said) => {
-                // The warnings before an error quote whole maps of values.
-                let error = said
-                    .match_indices("Error: ")
-                    .find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
-                let error = error.map_or(&*said, |(at, prefix)| &said[at + prefix.len()..]);
-                let error = error.split("\n\nUse --debug flag").next().unwrap_or_default();
-                // Nothing is installed or upgraded, since these are dry runs.
-                let error = error
-                    .trim_start_matches("INSTALLATION FAILED: ")
-                    .trim_start_matches("UPGRADE FAILED: ");
-                Error::Program {
-                    what: format!("helm cannot {purpose}"),
-                    said: download::without_credentials(error),
-                }
-            }
+            ProgramFailure::Said(said) => Error::Program {
+                what: format!("helm cannot {purpose}"),
+                said: download::without_credentials(words::read(&said).cause),
+            },
         })
     }
 }

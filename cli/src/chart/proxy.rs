@@ -1,6 +1,6 @@
-//! Lets helm see a cluster as if the CRDs of a chart were installed.
+//! Lets helm see a cluster as if the CRDs of a chart were installed, or a cluster of `--executor`.
 //!
-//! Helm installs them before it renders, so a template may ask for them or require them. No version
+//! Helm installs CRDs before it renders, so a template may ask for them or require them. No version
 //! of helm takes further APIs together with a cluster, and without a cluster it cannot look
 //! anything up. So helm reads the cluster through a server on loopback, which adds those APIs to
 //! discovery. That server passes on only GET, and only below a path that other users of the machine
@@ -17,7 +17,15 @@ use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinSet};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::output::Api;
+use super::{described::DescribedCluster, output::Api};
+
+/// How the command reads the cluster for which it renders a chart.
+#[derive(Clone)]
+pub(crate) enum ChartCluster {
+    /// With a context of the user, which helm can use too.
+    Direct(kube::Client),
+    Described(Arc<DescribedCluster>),
+}
 
 /// Serves until it is dropped.
 pub(super) struct Proxy {
@@ -26,17 +34,25 @@ pub(super) struct Proxy {
 }
 
 struct ProxiedCluster {
-    client: kube::Client,
+    source: ChartCluster,
     apis: BTreeSet<Api>,
     prefix: String,
 }
 
+impl ChartCluster {
+    /// Reports whether the chart has tried a `lookup` that could not be answered. No rendering
+    /// counts then.
+    pub(crate) fn has_missed_a_lookup(&self) -> bool {
+        matches!(self, Self::Described(described) if described.was_asked_for_more())
+    }
+}
+
 impl Proxy {
-    pub(super) async fn start(client: kube::Client, apis: BTreeSet<Api>) -> io::Result<Self> {
+    pub(super) async fn start(source: ChartCluster, apis: BTreeSet<Api>) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let prefix = format!("/{}", uuid::Uuid::new_v4().simple());
         let url = format!("http://{}{prefix}", listener.local_addr()?);
-        let cluster = Arc::new(ProxiedCluster { client, apis, prefix });
+        let cluster = Arc::new(ProxiedCluster { source, apis, prefix });
 
         let server = tokio::spawn(async move {
             let mut connections = JoinSet::new();
@@ -89,20 +105,36 @@ impl ProxiedCluster {
     }
 
     async fn get(&self, target: &str) -> Result<(StatusCode, Bytes), kube::Error> {
-        // With plain JSON, discovery has one document for each version of a group.
-        let request = Request::get(target)
-            .header(header::ACCEPT, "application/json")
-            .body(kube::client::Body::empty());
-        let response = self.client.send(request.map_err(kube::Error::HttpError)?).await?;
-        let status = response.status();
-        let body = response.into_body().collect_bytes().await?;
-
         let path = target.split('?').next().unwrap_or_default();
-        Ok(match with_apis(&self.apis, path, || discovery_document(path, status, &body)) {
-            Some(document) => (StatusCode::OK, document.to_string().into()),
-            None => (status, body),
+        let (status, body) = match &self.source {
+            ChartCluster::Direct(client) => forward(client, target).await?,
+            ChartCluster::Described(described) => match described.document(path) {
+                Some(document) => (StatusCode::OK, document),
+                None => (StatusCode::NOT_FOUND, Bytes::new()),
+            },
+        };
+
+        let extended = with_apis(&self.apis, path, || discovery_document(path, status, &body));
+        Ok(match (extended, &self.source) {
+            (Some(document), _) => (StatusCode::OK, document.to_string().into()),
+            // helm would take a 404 for an object that does not exist.
+            (None, ChartCluster::Described(described)) if status != StatusCode::OK => {
+                described.note_other_request();
+                (StatusCode::FORBIDDEN, Bytes::new())
+            }
+            (None, _) => (status, body),
         })
     }
+}
+
+async fn forward(client: &kube::Client, target: &str) -> Result<(StatusCode, Bytes), kube::Error> {
+    // With plain JSON, discovery has one document for each version of a group.
+    let request = Request::get(target)
+        .header(header::ACCEPT, "application/json")
+        .body(kube::client::Body::empty());
+    let response = client.send(request.map_err(kube::Error::HttpError)?).await?;
+    let status = response.status();
+    Ok((status, response.into_body().collect_bytes().await?))
 }
 
 /// Returns the discovery document in a response. An API version that the cluster does not serve

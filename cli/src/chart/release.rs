@@ -9,7 +9,7 @@ use futures::future::{join_all, try_join_all};
 use http::{Method, Request, header::ACCEPT};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use switchyard_proto::v1::File;
 
 use super::output;
@@ -36,6 +36,13 @@ pub(crate) struct ReleaseRecord {
     collection: String,
     /// The oldest first.
     revisions: Vec<Revision>,
+}
+
+/// A Deployment, StatefulSet or DaemonSet of a chart.
+pub(crate) struct ChartWorkload {
+    kind: String,
+    namespace: String,
+    name: String,
 }
 
 /// One revision of a release, as Helm stores it and as it prints a dry run.
@@ -231,11 +238,7 @@ pub(crate) async fn has_unowned_workload(
     namespace: &str,
     files: &[File],
 ) -> bool {
-    let paths = files
-        .iter()
-        .filter(|file| memchr::memmem::find(&file.content, b"apps/v1").is_some())
-        .flat_map(|file| yaml::documents(&file.content))
-        .filter_map(|object| workload_path(&object, namespace));
+    let paths = workloads(files, namespace).into_iter().map(|workload| workload.path());
     join_all(paths.map(|path| send(client, Method::GET, METADATA, path)))
         .await
         .into_iter()
@@ -243,23 +246,45 @@ pub(crate) async fn has_unowned_workload(
         .any(|object| is_unowned(&object))
 }
 
-/// Returns the API path of a workload. Returns `None` for hooks and for other kinds.
-fn workload_path(object: &Value, default_namespace: &str) -> Option<String> {
-    let metadata = &object["metadata"];
-    let plural = match object["kind"].as_str()? {
-        _ if metadata["annotations"]["helm.sh/hook"].is_string() => return None,
-        "Deployment" => "deployments",
-        "StatefulSet" => "statefulsets",
-        "DaemonSet" => "daemonsets",
-        _ => return None,
-    };
+/// Returns the workloads in some files, except hooks.
+pub(crate) fn workloads(files: &[File], default_namespace: &str) -> Vec<ChartWorkload> {
+    files
+        .iter()
+        .filter(|file| memchr::memmem::find(&file.content, b"apps/v1").is_some())
+        .flat_map(|file| yaml::documents(&file.content))
+        .filter_map(|object| ChartWorkload::of(&object, default_namespace))
+        .collect()
+}
 
-    let namespace = utf8_percent_encode(
-        metadata["namespace"].as_str().unwrap_or(default_namespace),
-        NON_ALPHANUMERIC,
-    );
-    let name = utf8_percent_encode(metadata["name"].as_str()?, NON_ALPHANUMERIC);
-    Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
+impl ChartWorkload {
+    fn of(object: &Value, default_namespace: &str) -> Option<Self> {
+        let metadata = &object["metadata"];
+        let kind = object["kind"].as_str()?;
+        if metadata["annotations"]["helm.sh/hook"].is_string()
+            || !matches!(kind, "Deployment" | "StatefulSet" | "DaemonSet")
+        {
+            return None;
+        }
+
+        Some(Self {
+            kind: kind.to_owned(),
+            namespace: metadata["namespace"].as_str().unwrap_or(default_namespace).to_owned(),
+            name: metadata["name"].as_str()?.to_owned(),
+        })
+    }
+
+    fn path(&self) -> String {
+        let namespace = utf8_percent_encode(&self.namespace, NON_ALPHANUMERIC);
+        let name = utf8_percent_encode(&self.name, NON_ALPHANUMERIC);
+        format!("/apis/apps/v1/namespaces/{namespace}/{}s/{name}", self.kind.to_lowercase())
+    }
+
+    /// Returns a manifest that names the workload, and declares nothing else.
+    pub(crate) fn bare_manifest(&self) -> Value {
+        let Self { kind, namespace, name } = self;
+        let metadata = json!({"name": name, "namespace": namespace});
+        json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata})
+    }
 }
 
 fn is_unowned(object: &Value) -> bool {

@@ -3,8 +3,7 @@
 
 use std::path::PathBuf;
 
-use switchyard_proto::v1::Operation;
-use switchyard_proto::v1::PlanRequest;
+use switchyard_proto::v1::{Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -28,10 +27,11 @@ use crate::{
     store::Need,
 };
 
-pub(super) const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a \
-                                            chart would generate its passwords anew; leave out \
-                                            --executor, or pipe `helm template` to `-f -` if the \
-                                            chart needs nothing from a cluster";
+pub(super) const SERVER_IS_TOO_OLD: &str = "helm cannot see the clusters of this --executor, so \
+                                            a chart would generate its passwords anew; upgrade \
+                                            that server, leave out --executor, or pipe `helm \
+                                            template` to `-f -` if the chart needs nothing from \
+                                            a cluster";
 
 /// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
 pub(super) const HISTORY_MAX: u32 = 10;
@@ -83,6 +83,11 @@ impl Subcommand {
         let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
         let executor = interruptible(stop, starting).await?;
         let working = async {
+            if matches!(source, DeploymentSource::Chart(_))
+                && !interruptible(stop, takes_charts(&executor)).await?
+            {
+                return usage(SERVER_IS_TOO_OLD);
+            }
             let mut deployment =
                 self.deployment((source, sops), fleet, &planner, &executor, stop).await?;
             interruptible(
@@ -180,6 +185,11 @@ impl Subcommand {
         matches!(self.verb, DeployVerb::Deploy(..))
     }
 
+    /// Reports whether a deployment waits for the user to approve its preview.
+    pub(super) fn asks(&self) -> bool {
+        self.deploys() && matches!(self.mode(), Ok(Mode::Ask(_)))
+    }
+
     pub(super) fn operation(&self) -> Operation {
         match self.verb {
             DeployVerb::Diff | DeployVerb::Deploy(..) => Operation::Deploy,
@@ -205,21 +215,17 @@ impl Subcommand {
     async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource, Error> {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
-        if crate::chart::named(input)?.is_some() {
-            if !input.has_name() {
-                return usage(
-                    "name the deployment, as an argument or with --name; the chart sees it as the \
-                     name of its release",
-                );
-            }
-            if flags.executor.url.is_some() {
-                return usage(NOT_WITH_A_SERVER);
-            }
+        if crate::chart::named(input)?.is_some() && !input.has_name() {
+            return usage(
+                "name the deployment, as an argument or with --name; the chart sees it as the \
+                 name of its release",
+            );
         }
         if let Some(mut chart) = ChartSource::named(input, sops).await? {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::Required } else { FromHelm::No };
+            chart.asks = self.asks();
             chart.gives_version = self.deploys() && apply.app_version.is_none();
             return Ok(DeploymentSource::Chart(chart));
         }
@@ -267,7 +273,7 @@ impl Subcommand {
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
         if matches!(source, DeploymentSource::Name) {
             // A takeover that has failed leaves objects that both the release and the deployment
-            // have.
+            // have. A server looks for the release itself.
             if self.operation() == Operation::Undeploy && !executor.is_server() {
                 let checking = async {
                     let Some((name, clusters)) = records::deployed_chart(executor, &request).await
@@ -293,6 +299,11 @@ impl Subcommand {
         }
         Ok(Deployment { source, fleet, request, sops })
     }
+}
+
+/// Reports whether the executor tells the command what helm has to know of its clusters.
+pub(super) async fn takes_charts(executor: &Executor) -> Result<bool, Error> {
+    Ok(!executor.is_server() || executor.has_feature("get_cluster").await?)
 }
 
 fn usage<T>(text: &str) -> Result<T, Error> {

@@ -15,12 +15,13 @@ use super::{
     files::{self, OfClusters},
     from_helm::{self, Takeover},
     history::{self, DeploymentHistory, InstallStage, Last},
+    own_context::{self, OwnContextNeed},
     rendering::{ClusterRenderer, Earlier, on_cluster},
     request::PlannerRequest,
 };
 use crate::{
     args::Format,
-    chart::{Chart, Manifests, Release},
+    chart::{Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds},
     error::{Error, Exit},
     model::{names::target_name, run::Run},
     plan::{default_namespace, only_report_left_overs},
@@ -123,6 +124,9 @@ pub(super) async fn request<'a>(
     }
     if message.operation() == Operation::Deploy {
         rendered_chart.guard_omitted_values(message.options.get_or_insert_default());
+        if source.asks {
+            rendered_chart.guard_dropped(message.options.get_or_insert_default());
+        }
     }
 
     request.sources = rendered_chart.sources();
@@ -146,15 +150,21 @@ impl Renderer<'_> {
             overrides: group.overrides.clone(),
             provided_apis: source.apis_provided_on(context),
         };
-        let (client, template) = tokio::try_join!(self.connect(context), async {
-            Ok(self.render_ahead(&release, context).await)
-        })?;
+        let (mut cluster, mut template) = if calls.executor.is_server() {
+            Box::pin(self.begin_with_server(&release, context)).await?
+        } else {
+            tokio::try_join!(self.connect(context), async {
+                Ok(self.render_ahead(&release, context, None).await)
+            })?
+        };
 
         let mut history = self.history(context).await.clone();
         let mut takeover = None;
-        if source.from_helm != FromHelm::No {
+        if source.from_helm != FromHelm::No
+            && let ChartCluster::Direct(client) = &cluster
+        {
             takeover =
-                Takeover::begin(&client, &release, &mut history, flags, source.from_helm).await?;
+                Takeover::begin(client, &release, &mut history, flags, source.from_helm).await?;
         }
 
         release.is_upgrade = history.stage == InstallStage::Installed;
@@ -173,15 +183,27 @@ impl Renderer<'_> {
         let secret_values = secret_values(group, &history, &earlier);
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
 
-        let renderer = ClusterRenderer {
-            calls,
-            chart,
-            request,
-            client: &client,
-            history: &history,
-            changes: group.changes,
+        let (files, mut record) = loop {
+            if cluster.has_missed_a_lookup() {
+                let client = own_context::client(calls.executor, context, OwnContextNeed::Lookup);
+                cluster = ChartCluster::Direct(client.await?);
+                release.is_upgrade = history.stage == InstallStage::Installed;
+                template = Box::pin(self.render_ahead(&release, context, None)).await;
+            }
+
+            let renderer = ClusterRenderer {
+                calls,
+                chart,
+                request,
+                cluster: &cluster,
+                history: &history,
+                changes: group.changes,
+            };
+            let rendered = renderer.render(&mut release, template.take()).await;
+            if !cluster.has_missed_a_lookup() {
+                break rendered?;
+            }
         };
-        let (files, mut record) = renderer.render(&mut release, template).await?;
         record.omitted_values =
             if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
 
@@ -209,19 +231,50 @@ impl Renderer<'_> {
     }
 
     /// Returns a client for the cluster, unless a release of Helm is in the way there.
-    async fn connect(&self, context: &str) -> Result<kube::Client, Error> {
+    async fn connect(&self, context: &str) -> Result<ChartCluster, Error> {
         // If the cluster cannot be used, reading the history gives the better error.
         self.histories.wait().await;
         let client = from_helm::client(self.calls.executor, context).await?;
         if self.source.from_helm == FromHelm::No && self.request.operation() != Operation::Test {
             from_helm::refuse_release(&client, self.request, context).await?;
         }
-        Ok(client)
+        Ok(ChartCluster::Direct(client))
+    }
+
+    /// Returns a cluster of `--executor`, and what [`Self::render_ahead`] does. The server itself
+    /// refuses a run if a release of Helm is in the way.
+    async fn begin_with_server(
+        &self,
+        release: &Release,
+        context: &str,
+    ) -> Result<(ChartCluster, Option<Manifests>), Error> {
+        let Calls { executor, screen, .. } = self.calls;
+        if self.source.from_helm != FromHelm::No {
+            // If the cluster cannot be used, reading the history gives the better error.
+            self.histories.wait().await;
+            let client = own_context::client(executor, context, OwnContextNeed::Takeover).await?;
+            return Ok((ChartCluster::Direct(client), None));
+        }
+
+        let described = executor.describe(context).await?;
+        for warning in &described.warnings {
+            screen.note(&render::caution(&format!("cluster {context}: {warning}")));
+        }
+
+        let cluster = ChartCluster::Described(Arc::new(DescribedCluster::new(&described)));
+        let view = self.chart.with_crds(&cluster, release, Some(&[])).await?;
+        let template = self.render_ahead(release, context, view.as_ref()).await;
+        Ok((cluster, template))
     }
 
     /// Renders an upgrade while the history is read, since most runs are upgrades. Stops if the
     /// cluster has no deployment.
-    async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
+    async fn render_ahead(
+        &self,
+        release: &Release,
+        context: &str,
+        view: Option<&WithCrds>,
+    ) -> Option<Manifests> {
         // The values of the last deployment are not known yet.
         if self.source.from_helm != FromHelm::No || self.source.flags.reuse_values {
             return None;
@@ -243,7 +296,7 @@ impl Renderer<'_> {
         let template = tokio::select! {
             // Rendering the revision reports the same error, unless the chart only lacks its own
             // CRDs.
-            template = self.chart.template(release, None) => template.ok(),
+            template = self.chart.template(release, view) => template.ok(),
             false = self.is_upgrade(context) => None,
         };
         if self.is_upgrade(context).await { template } else { None }
@@ -315,6 +368,19 @@ impl Rendered<'_> {
         )));
 
         if prunes {
+            only_report_left_overs(options);
+        }
+    }
+
+    /// Turns pruning off if a takeover adopts objects that the new version lacks. They become
+    /// left-overs only after the question, so its preview cannot show their deletion.
+    fn guard_dropped(&self, options: &mut v1::RunOptions) {
+        let mut takeovers = self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref());
+        if options.prune() == v1::Prune::Delete && takeovers.any(Takeover::has_dropped) {
+            self.calls.screen.note(&render::caution(
+                "this run prunes nothing, because its preview cannot show the deletion of these \
+                 objects; the next run with --prune does",
+            ));
             only_report_left_overs(options);
         }
     }

@@ -353,6 +353,10 @@ impl Takeover {
         Ok((dropped, common))
     }
 
+    pub(super) fn has_dropped(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
     /// Reports whether there was anything to adopt.
     pub(super) async fn adopt_dropped(&self, calls: Calls<'_>) -> Result<bool, Error> {
         for request in &self.dropped {
@@ -370,7 +374,7 @@ impl Takeover {
                 ));
             }
         }
-        Ok(!self.dropped.is_empty())
+        Ok(self.has_dropped())
     }
 
     /// Takes the adoption back, after a run that has left the cluster as Helm had it.

@@ -6,15 +6,18 @@ use switchyard_proto::v1::{self, File, Operation, PlanRequest};
 
 use super::{
     calls::Calls,
-    history::{DeploymentHistory, InstallStage, Last},
+    history::{self, DeploymentHistory, InstallStage, Last},
 };
 use crate::{
     args,
-    chart::{Chart, Manifests, Release, Rendering, WithCrds, output, release, values::Argument},
+    chart::{
+        Chart, ChartCluster, Manifests, Release, Rendering, WithCrds, output, release,
+        values::Argument,
+    },
     digest::{self, Digest},
     error::{Error, Exit},
     model::{changes::MergedChanges, run::Run},
-    plan::with_files,
+    plan::{self, with_files},
     run::Method,
 };
 
@@ -23,7 +26,7 @@ pub(super) struct ClusterRenderer<'a> {
     pub(super) calls: Calls<'a>,
     pub(super) chart: &'a Chart,
     pub(super) request: &'a PlanRequest,
-    pub(super) client: &'a kube::Client,
+    pub(super) cluster: &'a ChartCluster,
     pub(super) history: &'a DeploymentHistory,
     /// The digest of the patches and images of a project.
     pub(super) changes: Option<Digest>,
@@ -98,6 +101,13 @@ pub(super) fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> Pl
     )
 }
 
+/// Reports whether a comparison has found an object that belongs to no deployment and no release.
+fn is_unowned(result: &v1::TargetResult) -> bool {
+    matches!(result.standing(), v1::Standing::AsAsked | v1::Standing::Differs)
+        && result.shared_with.is_empty()
+        && result.would_fail.as_ref().is_none_or(|failure| failure.reason != "NOT_OURS")
+}
+
 impl ClusterRenderer<'_> {
     /// Returns the files, and what a revision keeps of them. `template` is the release rendered as
     /// revision 1, if that has been done already.
@@ -117,8 +127,7 @@ impl ClusterRenderer<'_> {
         let (crds, mut revision, mut rendering) =
             self.with_crds(release, template.map(|template| template.crds)).await?;
         if self.history.stage == InstallStage::Nothing
-            && release::has_unowned_workload(self.client, &release.namespace, &rendering.templates)
-                .await
+            && self.has_unowned_workload(release, &rendering.templates).await?
         {
             release.is_upgrade = true;
             (_, revision, rendering) = self.with_crds(release, Some(crds.clone())).await?;
@@ -137,6 +146,38 @@ impl ClusterRenderer<'_> {
             output_digest: self.output_digest(&templates),
         };
         Ok((Manifests { crds, templates }.into_files(), record))
+    }
+
+    /// Reports whether a workload of the chart exists and has no owner, as after
+    /// `helm template | kubectl apply`.
+    async fn has_unowned_workload(
+        &self,
+        Release { namespace, context, .. }: &Release,
+        templates: &[File],
+    ) -> Result<bool, Error> {
+        if let ChartCluster::Direct(client) = self.cluster {
+            return Ok(release::has_unowned_workload(client, namespace, templates).await);
+        }
+
+        let workloads = release::workloads(templates, namespace);
+        let files = workloads.iter().enumerate().map(|(position, workload)| File {
+            name: format!("workload-{position}.json"),
+            content: workload.bare_manifest().to_string().into(),
+            ..File::default()
+        });
+        let mut request = PlanRequest {
+            clusters: Vec::from_iter(context.clone()),
+            strict: false,
+            ..with_files(&history::search_of(self.request), files.collect())
+        };
+        request.options.get_or_insert_default().set_prune(v1::Prune::Never);
+        // The plan of the chart reports any problem, with the name of its template.
+        if workloads.is_empty() || plan::plan(self.calls.planner, request.clone()).await.is_err() {
+            return Ok(false);
+        }
+
+        let events = self.calls.events(&request, Vec::new(), Method::Compare).await?;
+        Ok(Run::read(&[], &events).results().any(is_unowned))
     }
 
     /// Returns the chart of the last revision, unless a run has failed since. After a failure, the
@@ -173,8 +214,8 @@ impl ClusterRenderer<'_> {
         release: &Release,
         known_crds: Option<Vec<File>>,
     ) -> Result<(Vec<File>, u32, Rendering), Error> {
-        let Self { chart, client, .. } = self;
-        let mut cluster = chart.with_crds(client, release, known_crds.as_deref()).await?;
+        let chart = self.chart;
+        let mut cluster = chart.with_crds(self.cluster, release, known_crds.as_deref()).await?;
         let crds = match known_crds {
             Some(crds) => crds,
             None if !chart.has_crds().await => Vec::new(),
@@ -188,7 +229,7 @@ impl ClusterRenderer<'_> {
                 if cluster.as_ref().is_none_or(|cluster| cluster.has_only(&crds)) {
                     return rendered.map(|(revision, rendering)| (crds, revision, rendering));
                 }
-                cluster = chart.with_crds(client, release, Some(&crds)).await?;
+                cluster = chart.with_crds(self.cluster, release, Some(&crds)).await?;
                 crds
             }
         };

@@ -1,6 +1,7 @@
 //! The gRPC front end: streams and messages in and out. No other module handles streams or returns
 //! a `tonic::Status`.
 
+mod access;
 mod deployments;
 mod incoming;
 mod refuse;

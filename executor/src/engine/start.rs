@@ -18,6 +18,7 @@ use super::{
     callers::{self, StoredCaller},
     claims::{self, HeldClaim},
     error::Error,
+    helm_release,
     history::History,
     intake::{self, Accepted, stored::Parts},
     locks, log,
@@ -220,6 +221,14 @@ impl StartingRun {
         }
 
         let plan = self.accepted.plan.clone();
+        // A run that goes on from an earlier one must be able to finish it or take it back.
+        let goes_on = self.accepted.follows.is_some()
+            || self.preflight.child.as_ref().is_some_and(|child| !child.inherited.is_empty());
+        if !goes_on {
+            let refusing = helm_release::refuse(&self.engine, &plan, &checked.sites);
+            Box::pin(refusing).instrument(self.span.clone()).await?;
+        }
+
         let reserved = reserved?;
         if !reserved.is_empty() {
             let runs = plan.by_design(|at| Deployment::of(&plan, at));

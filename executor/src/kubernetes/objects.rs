@@ -9,6 +9,7 @@ pub(crate) mod contents;
 pub(crate) mod crd;
 mod deletions;
 pub(crate) mod diagnosis;
+pub(crate) mod helm_record;
 pub(crate) mod holdings;
 pub(crate) mod lease;
 pub(crate) mod listing;

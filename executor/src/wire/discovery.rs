@@ -148,6 +148,8 @@ pub(crate) struct ResponseKind {
 #[derive(Deserialize)]
 pub(crate) struct Subresource {
     pub(crate) subresource: String,
+    #[serde(default, rename = "responseKind", deserialize_with = "null_as_default")]
+    pub(crate) response_kind: ResponseKind,
 }
 
 impl GroupVersion {

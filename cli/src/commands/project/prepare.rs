@@ -14,7 +14,7 @@ use tokio::sync::SetOnce;
 use super::task::{DeploymentTask, count_problems};
 use crate::{
     args::Offline,
-    chart::{Questions, output::Api},
+    chart::{Questions, is_failure_of_a_template, output::Api},
     commands::{
         rollout::Staged,
         session::{Recording, refuse_old_executor},
@@ -400,12 +400,6 @@ async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
         .await)
 }
 
-/// Reports whether helm has stopped within a template, and not at its syntax or at a schema.
-fn is_failure_of_a_template(error: &Error) -> bool {
-    let signs = ["execution error", "nil pointer", "executing \""];
-    matches!(error, Error::Program { said, .. } if signs.iter().any(|sign| said.contains(sign)))
-}
-
 /// Points a request without files at the recorded deployment, and refuses to undeploy a release of
 /// Helm.
 async fn find_by_name(
@@ -430,6 +424,7 @@ async fn find_by_name(
         records::resolve_for_older_servers(planner, executor, request).await?;
     }
 
+    // A server looks for the release itself.
     if request.operation() != Operation::Undeploy || executor.is_server() {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     args::{self, Format},
     commands::{
-        deploy::{HISTORY_MAX, NOT_WITH_A_SERVER, Subcommand},
+        deploy::{HISTORY_MAX, SERVER_IS_TOO_OLD, Subcommand, takes_charts},
         rollout::Staged,
         runs::ReportFile,
         session::Mode,
@@ -167,11 +167,11 @@ impl ProjectCommand<'_> {
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;
         if let Some(chart) = chosen.iter().find(|selected| selected.declared.has_chart())
-            && executor.is_server()
             && !self.undeploys()
+            && !takes_charts(executor).await?
         {
             return Err(Error::Usage(format!(
-                "{} is a chart, and {NOT_WITH_A_SERVER}",
+                "{} is a chart, and {SERVER_IS_TOO_OLD}",
                 chart.declared.name
             )));
         }
@@ -245,6 +245,7 @@ impl ProjectCommand<'_> {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::IfPresent } else { FromHelm::No };
+            chart.asks = self.subcommand.asks();
             chart.gives_version = self.subcommand.deploys() && options.app_version.is_empty();
         }
     }

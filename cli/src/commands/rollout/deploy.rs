@@ -17,7 +17,7 @@ use crate::{
     connect::{Executor, IN_CLUSTER},
     deployment::{Deployment, DeploymentSource, Inputs, origin::Origin},
     digest::{self, Digest},
-    error::{Error, Exit},
+    error::{Error, Exit, violations},
     interrupt::interruptible,
     model::rollout::{View, on_failure, subject},
     model::run::Run,
@@ -306,10 +306,23 @@ async fn check_exist(clusters: Vec<&String>, executor: &Executor) -> Result<(), 
 
 async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::UnplannedCluster> {
     let checks = stream::iter(clusters).map(async |name| {
-        let cause = executor.cluster(name).await.err()?;
+        let cause = why_unreachable(name, executor).await?;
         Some(v1::UnplannedCluster { name: name.clone(), cause })
     });
     checks.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
+}
+
+async fn why_unreachable(cluster: &str, executor: &Executor) -> Option<String> {
+    if !executor.is_server() {
+        return executor.cluster(cluster).await.err();
+    }
+    match executor.describe(cluster).await {
+        Err(Error::Refused(status)) if status.code() == tonic::Code::FailedPrecondition => {
+            violations(&status).pop().map(|(_, why)| why)
+        }
+        // Any other refusal, as for lack of a permission, ends the command when it renders.
+        _ => None,
+    }
 }
 
 /// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a

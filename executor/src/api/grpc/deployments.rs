@@ -1,31 +1,24 @@
 //! The gRPC service for what clusters record of their deployments.
 
-use crate::kubernetes::client::access::AccessSource;
-use prost::Message as _;
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use switchyard_proto::v1::cluster_access::Source;
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use switchyard_proto::v1::{
     self,
     deployment_service_server::{DeploymentService, DeploymentServiceServer},
 };
-use switchyard_service::auth::Identity;
+use switchyard_service::{auth::Identity, status::internal};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, codec::CompressionEncoding};
 use tracing::{Instrument as _, Span};
 
 use super::{
+    access::{MOST_CLUSTERS, with_access},
     refuse, revision,
     service::{ResponseStream, caller},
 };
 use crate::engine::{Engine, permits::ClusterPermit};
 
-/// Maximum number of clusters of a request.
-const MOST_CLUSTERS: usize = 10_000;
-/// Maximum size of the access to a cluster, in bytes.
-const MOST_ACCESS_BYTES: usize = 1024 * 1024;
 /// Number of clusters that one call reads at the same time, and that all calls together do.
 const AT_ONCE: usize = 64;
 const ALL_AT_ONCE: usize = 256;
@@ -87,47 +80,11 @@ impl Deployments {
         let messages = stream::iter(clusters).map(of_cluster).buffered(AT_ONCE).flat_map(|read| {
             stream::iter(match read {
                 Ok(messages) => messages.into_iter().map(Ok).collect(),
-                Err(_) => vec![Err(switchyard_service::status::internal().into_status())],
+                Err(_) => vec![Err(internal().into_status())],
             })
         });
         Ok(Response::new(Box::pin(messages)))
     }
-}
-
-/// Returns the clusters that a request names, each with the way to reach it. Without `names`, they
-/// are those of `access`.
-pub(super) fn with_access(
-    names: &[String],
-    access: Vec<v1::ClusterAccess>,
-) -> Result<Vec<(String, AccessSource)>, Status> {
-    if access.len() > MOST_CLUSTERS {
-        return Err(refuse::request("access", "must have at most 10,000 entries"));
-    }
-    let of_access: Vec<_> = access.iter().map(|access| access.name.clone()).collect();
-    let names = if names.is_empty() { &of_access } else { names };
-    let known: HashSet<_> = names.iter().collect();
-
-    let mut sources = HashMap::new();
-    for (position, access) in access.into_iter().enumerate() {
-        let field = format!("access[{position}]");
-        if !(1..=253).contains(&access.name.len()) || !known.contains(&access.name) {
-            return Err(refuse::request(&field, "must name one of the request's clusters"));
-        }
-        if access.encoded_len() > MOST_ACCESS_BYTES {
-            return Err(refuse::request(&field, "must have at most 1 MiB"));
-        }
-        let source = match access.source {
-            Some(Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
-            Some(Source::Context(context)) => AccessSource::Context(context),
-            None => return Err(refuse::request(&field, "needs a kubeconfig or a context")),
-        };
-        if sources.insert(access.name, source).is_some() {
-            return Err(refuse::request(&field, "an earlier entry is for the same cluster"));
-        }
-    }
-
-    let source_of = |name: &String| sources.get(name).cloned().unwrap_or(AccessSource::Name);
-    Ok(names.iter().map(|name| (name.clone(), source_of(name))).collect())
 }
 
 fn check(
@@ -175,9 +132,19 @@ impl DeploymentService for Deployments {
 
     async fn get_cluster(
         &self,
-        _request: Request<v1::GetClusterRequest>,
+        request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::GetClusterResponse>, Status> {
-        Err(Status::unimplemented("GetCluster"))
+        let caller = caller(&self.engine, &request)?;
+        let v1::GetClusterRequest { cluster, access } = request.into_inner();
+        if !(1..=253).contains(&cluster.len()) {
+            return Err(refuse::request("cluster", "must be a name of 1 to 253 bytes"));
+        }
+        let named = with_access(&[cluster], Vec::from_iter(access))?;
+        let permits = self.engine.may_read_clusters(caller.as_deref(), named).await?;
+        let permit = permits.first().ok_or_else(|| internal().into_status())?;
+
+        let _place = self.places.acquire().await;
+        Ok(Response::new(self.engine.describe_cluster(caller.as_deref(), permit).await?))
     }
 
     async fn list_deployments(

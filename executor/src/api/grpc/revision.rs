@@ -10,7 +10,7 @@ use switchyard_proto::{
 use switchyard_service::{auth::Identity, budget::Share, status::internal};
 use tonic::Status;
 
-use super::{deployments::with_access, refuse, service::ResponseStream};
+use super::{access::with_access, refuse, service::ResponseStream};
 use crate::{
     engine::{
         Engine,

@@ -7,6 +7,7 @@
 //! they turn out to be wrong.
 
 pub(crate) mod aggregated;
+pub(crate) mod capabilities;
 mod groups;
 mod plain;
 

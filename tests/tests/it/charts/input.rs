@@ -14,7 +14,7 @@ use crate::{
     world::{World, eventually},
 };
 
-const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
+pub(super) const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
 apiVersion: v1
 kind: Secret
 metadata: {name: password}
@@ -260,10 +260,6 @@ async fn wrong_input_says_what_to_type() {
             "cannot be used with",
         ),
         (
-            "switchyard deploy -y --name a --chart chart --executor localhost:1 --context a",
-            "leave out --executor",
-        ),
-        (
             "chmod +x old; switchyard deploy -y --name a --chart chart --helm ./old",
             "./old is too old",
         ),
@@ -377,6 +373,30 @@ async fn release_is_taken_over(helm: Tool) {
     case.run(&format!("deploy -y --chart chart --prune --values {saved}"))
         .await
         .ends(0, &["2 unchanged", "1 deleted"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn takeover_after_a_question_deletes_nothing_that_its_preview_lacks() {
+    // With one object that stays, the adoption leaves the run without any token.
+    for staying in [1, 2] {
+        let case = Case::new("from-helm-asked", Tool::Helm).await;
+        let stays: String =
+            (0..staying).map(|ix| config_map(&format!("stays-{ix}"), "1")).collect();
+        let dropped = config_map("dropped", "1");
+        case.user.chart(&[("templates/stays.yaml", &stays), ("templates/dropped.yaml", &dropped)]);
+        case.given("helm install $ID chart").await;
+        case.user.chart(&[("templates/dropped.yaml", "")]);
+
+        let line = format!("switchyard deploy {} --chart chart --from-helm --prune", case.id);
+        let mut asking = case.user.on_terminal(&line).await;
+        assert!(asking.until("[y/N]").await.contains("this run prunes nothing"));
+        asking.types("y\n").await;
+        asking.end().await.ends(0, &["left over", "is taken over"]);
+
+        assert!(case.mode("dropped").await.is_some());
+        case.run("deploy -y --chart chart --prune").await.ends(0, &["1 deleted"]);
+    }
 }
 
 #[tokio::test]

@@ -320,9 +320,6 @@ async fn member_of_one_namespace_deploys_and_prunes_and_so_does_a_server() {
         team.run(&format!("undeploy -y {flags}")).await.ends(0, &["2 undeployed"]);
         assert_eq!(team.modes(0, "a b c").await, "- - -");
     }
-    team.user.chart(&[]);
-    team.project(&["name: ID-chart, chart: chart"], "");
-    team.run(&format!("diff {remote}")).await.ends(2, &[]).notes(&["ID-chart is a chart"]);
 }
 
 #[tokio::test]

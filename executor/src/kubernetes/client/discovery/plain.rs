@@ -82,9 +82,12 @@ fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
 /// such as `pods/status`.
 fn attach_subresources(entry: ResourceEntry, parts: &[ResourceEntry]) -> Served {
     let ResourceEntry { name: resource, kind, namespaced, verbs } = entry;
-    let names =
-        parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
-    let subresources = names.map(|name| Subresource { subresource: name.to_owned() }).collect();
+    let subresources = parts.iter().filter_map(|part| {
+        let name = part.name.strip_prefix(&resource)?.strip_prefix('/')?;
+        let response_kind = ResponseKind { kind: part.kind.clone() };
+        Some(Subresource { subresource: name.to_owned(), response_kind })
+    });
+    let subresources = subresources.collect();
     let scope = if namespaced { NAMESPACED } else { "Cluster" }.to_owned();
     Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
 }

@@ -1,0 +1,60 @@
+//! Tells a caller the version and the APIs of a cluster. Nothing is written.
+
+use http::header::USER_AGENT;
+use switchyard_proto::v1;
+use switchyard_service::auth::Identity;
+use tokio::time::Instant;
+
+use super::{
+    error::Error,
+    permits::ClusterPermit,
+    preflight::{self, CHECK_TIMEOUT, MAX_INFO},
+    state::Engine,
+};
+use crate::{
+    clients::user_agent,
+    kubernetes::{
+        client::{self, Connection, discovery::capabilities},
+        objects::Cluster,
+    },
+    policy::responses::failure::capped,
+};
+
+impl Engine {
+    pub(crate) async fn describe_cluster(
+        &self,
+        caller: Option<&Identity>,
+        permit: &ClusterPermit,
+    ) -> Result<v1::GetClusterResponse, Error> {
+        let (name, _) = permit.cluster();
+        let unusable = |why: String| Error::Unusable(vec![(name.to_owned(), capped(&why))]);
+        let connected = self.connect_for_reads(caller, permit).await;
+        let connection = connected.map_err(|error| unusable(error.to_string()))?;
+
+        let read = capabilities::read(&connection, Instant::now() + CHECK_TIMEOUT).await;
+        let apis = read.map_err(unusable)?;
+        let warnings = apis.stale.iter().map(|api_version| {
+            let shown: String = api_version.chars().take(MAX_INFO).collect();
+            format!("the kinds of {shown} cannot be read, because its server does not respond")
+        });
+
+        Ok(v1::GetClusterResponse {
+            cluster: Some(preflight::info(&Cluster::new(connection, self.rules.clone()))),
+            warnings: warnings.collect(),
+            api_versions: apis.names.into_iter().collect(),
+        })
+    }
+
+    async fn connect_for_reads(
+        &self,
+        caller: Option<&Identity>,
+        permit: &ClusterPermit,
+    ) -> Result<Connection, client::Error> {
+        let (name, source) = permit.cluster();
+        let (mut cluster_config, known) =
+            preflight::cluster_config(self, (name, source), caller).await?;
+        let agent = user_agent::program().parse().ok();
+        cluster_config.config.headers.extend(agent.map(|agent| (USER_AGENT, agent)));
+        Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+    }
+}

@@ -1,0 +1,51 @@
+//! Lists what a cluster serves, as a chart sees it in Helm's `.Capabilities.APIVersions`.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use super::aggregated::{self, ApiGroupDiscovery, CORE, NAMED};
+use crate::{kubernetes::client::Connection, wire::discovery::STALE};
+
+#[derive(Debug, Default)]
+pub(crate) struct ServedApis {
+    /// Versions such as `apps/v1`, and kinds such as `apps/v1/Deployment`.
+    pub(crate) names: BTreeSet<String>,
+    /// The versions whose kinds are not known. Helm leaves them out too.
+    pub(crate) stale: Vec<String>,
+}
+
+/// Asks the API server, since a cached response may lack a CRD that the caller has just deployed.
+pub(crate) async fn read(cluster: &Connection, deadline: Instant) -> Result<ServedApis, String> {
+    let (core, named) = tokio::try_join!(
+        aggregated::read(cluster, CORE, deadline),
+        aggregated::read(cluster, NAMED, deadline)
+    )?;
+    Ok(served_by(core.into_iter().chain(named)))
+}
+
+fn served_by(groups: impl Iterator<Item = ApiGroupDiscovery>) -> ServedApis {
+    let mut apis = ServedApis::default();
+    for group in groups {
+        for version in &group.versions {
+            let api_version = match group.name() {
+                "" => version.version.clone(),
+                name => format!("{name}/{}", version.version),
+            };
+            if version.freshness == STALE {
+                apis.stale.push(api_version);
+                continue;
+            }
+
+            for resource in &version.resources {
+                // Helm lists the kinds of subresources too, such as `apps/v1/Scale`.
+                let of_parts = resource.subresources.iter().map(|part| &part.response_kind.kind);
+                let kinds = of_parts.chain([&resource.response_kind.kind]);
+                let named = kinds.filter(|kind| !kind.is_empty());
+                apis.names.extend(named.map(|kind| format!("{api_version}/{kind}")));
+            }
+            apis.names.insert(api_version);
+        }
+    }
+    apis
+}

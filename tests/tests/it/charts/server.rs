@@ -1,0 +1,340 @@
+//! Charts with `--executor`.
+
+use futures::stream::Empty;
+use switchyard_proto::v1::{
+    self,
+    deployment_service_client::DeploymentServiceClient,
+    executor_service_server::{ExecutorService, ExecutorServiceServer},
+};
+use switchyard_tests::{
+    chart::widget_crd,
+    fault::{Canned, Fault, Rule},
+    programs::{Program, Running},
+    sandbox::Tool,
+};
+use tonic::{
+    Code, Request, Response, Status, Streaming,
+    transport::{Server, server::TcpIncoming},
+};
+
+use super::{
+    case::{Case, WEB, hook, when},
+    input::PASSWORD,
+};
+use crate::command::{Ran, TestCluster, User, config_map};
+
+const DEPLOY: &str = "deploy -y --chart chart";
+const RELEASE: &str = "{{ .Release.IsInstall }} {{ .Release.Revision }} {{ .Values.mode }}";
+
+/// A user whose kubeconfig has gone to an executor. `KUBECONFIG=theirs` gives it back.
+struct Remote {
+    case: Case,
+    executor: Running,
+    context: String,
+}
+
+/// Starts an executor with a store and with the user's kubeconfig, and takes that from the user.
+async fn serve(user: &User) -> Running {
+    let home = user.folder.path();
+    std::fs::rename(home.join(".kube/config"), home.join("theirs")).unwrap();
+
+    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(home.join("theirs"));
+    let store = format!("--store=sqlite://{}/server.db", home.display());
+    executor.arg(store).start_serving().await.unwrap()
+}
+
+impl Remote {
+    async fn of(case: Case) -> Self {
+        let context = case.user.run("kubectl config current-context").await.out.trim().to_owned();
+        Self { executor: serve(&case.user).await, case, context }
+    }
+
+    async fn run(&self, arguments: &str) -> Ran {
+        self.run_with("none", arguments).await
+    }
+
+    async fn run_with(&self, kubeconfig: &str, arguments: &str) -> Ran {
+        let Self { case: Case { user, id, .. }, executor, context } = self;
+        let address = executor.address();
+        user.run(&format!(
+            "KUBECONFIG={kubeconfig} switchyard {arguments} --name {id} -n {id} --context \
+             {context} --executor {address}"
+        ))
+        .await
+    }
+}
+
+async fn chart_sees_what_it_sees_without_a_server(helm: Tool) {
+    let case = Case::new("served", helm).await;
+    // Other tests add and remove groups on the shared cluster, so only some are compared.
+    let cluster = "{{ with .Capabilities.KubeVersion }}{{ .Version }} {{ .Major }} {{ .Minor }}\
+                   {{ end }}\
+                   {{ range .Capabilities.APIVersions | toStrings | uniq | sortAlpha }}\
+                   {{ if regexMatch `^(v1|apps|batch|policy|networking.k8s.io)(/|$)` . }} {{ . }}\
+                   {{ end }}{{ end }}";
+    case.user.chart(&[
+        ("templates/cluster.yaml", &config_map("cluster", cluster)),
+        ("templates/release.yaml", &config_map("release", RELEASE)),
+        ("templates/test.yaml", &hook("tested", "test")),
+        ("templates/unused.yaml", &when(".Values.password", PASSWORD)),
+    ]);
+    let remote = Remote::of(case).await;
+    let case = &remote.case;
+
+    remote.run(&format!("{DEPLOY} --set mode=a")).await.ends(0, &["2 created"]);
+    assert_eq!(case.mode("release").await.unwrap(), "true 1 a");
+    assert!(case.mode("cluster").await.unwrap().contains(" apps/v1/Scale "));
+    remote.run(&format!("{DEPLOY} --reuse-values")).await.ends(0, &["1 configured, 1 unchanged"]);
+    assert_eq!(case.mode("release").await.unwrap(), "false 2 a");
+
+    case.given("KUBECONFIG=theirs switchyard diff $ID --chart chart --set mode=a").await;
+    remote.run("diff --chart chart --set mode=a").await.ends(0, &["nothing to change"]);
+    remote.run(&format!("{DEPLOY} --set mode=b")).await.ends(0, &["1 configured"]);
+    remote.run("get values").await.ends(0, &["mode: b"]);
+    remote.run("rollback -y").await.ends(0, &["1 configured"]);
+    assert_eq!(case.mode("release").await.unwrap(), "false 2 a");
+    remote.run("test --chart chart").await.ends(0, &["tested"]);
+    remote.run("undeploy -y --chart chart").await.ends(0, &[]);
+    assert_eq!(case.mode("release").await, None);
+}
+
+#[tokio::test]
+async fn chart_sees_what_it_sees_without_a_server_with_helm_4() {
+    chart_sees_what_it_sees_without_a_server(Tool::Helm).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(long), ignore = "long")]
+async fn chart_sees_what_it_sees_without_a_server_with_helm_3() {
+    chart_sees_what_it_sees_without_a_server(Tool::Helm3).await;
+}
+
+async fn lookup_needs_an_own_context_of_the_same_cluster(helm: Tool) {
+    let case = Case::scripted("looked-up", helm).await;
+    // No file of the chart has the name of the function.
+    let hidden = "{{ tpl (.Files.Get `password` | replace `hidden` (print `look` `up`)) . }}";
+    case.user.chart(&[
+        ("charts/db/Chart.yaml", "apiVersion: v2\nname: db\nversion: 1.0.0\n"),
+        ("charts/db/password", &PASSWORD.replace("lookup", "hidden")),
+        ("charts/db/templates/password.yaml", hidden),
+    ]);
+    let other = TestCluster::scripted("east").await;
+    case.user.write("other", &other.proxy().kubeconfig().to_string());
+    let remote = Remote::of(case).await;
+    let case = &remote.case;
+
+    let advice = ["`lookup`", "your own context east"];
+    remote.run(DEPLOY).await.ends(3, &[]).notes(&advice);
+    assert_eq!(case.get("Secret", "password").await, None);
+    remote.run_with("theirs", DEPLOY).await.ends(0, &["1 created"]);
+    let password = case.get("Secret", "password").await;
+
+    let elsewhere = remote.run_with("other", DEPLOY).await;
+    elsewhere.ends(3, &[]).notes(&advice).notes(&["same API server"]);
+    // The proxy has another address, but the record of the deployment proves its cluster.
+    let _proxy = case.proxy().await;
+    remote.run_with(".kube/config", DEPLOY).await.ends(0, &["1 unchanged"]);
+    assert_eq!(case.get("Secret", "password").await, password);
+}
+
+#[tokio::test]
+async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_4() {
+    lookup_needs_an_own_context_of_the_same_cluster(Tool::Helm).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(long), ignore = "long")]
+async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_3() {
+    lookup_needs_an_own_context_of_the_same_cluster(Tool::Helm3).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn release_of_helm_is_refused_unless_an_own_context_takes_it_over() {
+    let case = Case::new("served-release", Tool::Helm).await;
+    let invalid = config_map("invalid", "a") + "  not a key: a";
+    case.user.chart(&[
+        ("templates/data.yaml", &config_map("data", "{{ .Values.mode }}")),
+        ("templates/invalid.yaml", &when(".Values.invalid", &invalid)),
+        ("templates/wipe.yaml", &hook("wipe", "pre-delete")),
+    ]);
+    case.given("helm install $ID chart --set mode=mine").await;
+    let remote = Remote::of(case).await;
+    let case = &remote.case;
+    let fleet =
+        format!("clusters: [{{name: {}}}]\nstages: [{{name: all, select: '*'}}]\n", remote.context);
+    case.user.write("fleet.yaml", &fleet);
+
+    for arguments in [DEPLOY, "diff --chart chart", "undeploy -y --chart chart"] {
+        remote.run(arguments).await.ends(3, &[]).notes(&["is a Helm release"]);
+    }
+    remote.run(&format!("{DEPLOY} --fleet fleet.yaml")).await.ends(3, &["is a Helm release"]);
+    let takeover = format!("{DEPLOY} --from-helm --reuse-values");
+    remote.run(&takeover).await.ends(3, &[]).notes(&["--from-helm needs your own context"]);
+
+    remote.run_with("theirs", &format!("{takeover} --set invalid=true")).await.ends(4, &[]);
+    remote.run("undeploy -y").await.ends(3, &[]).notes(&["helm uninstall"]);
+    assert_eq!((case.mode("data").await.unwrap(), case.mode("wipe").await), ("mine".into(), None));
+
+    remote.run_with("theirs", &takeover).await.ends(0, &[]).notes(&["is taken over"]);
+    remote.run("diff --chart chart --reuse-values").await.ends(0, &["nothing to change"]);
+    remote.run("undeploy -y").await.ends(0, &[]);
+    assert_eq!(case.mode("data").await, None);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn workload_that_kubectl_has_applied_makes_the_first_run_an_upgrade() {
+    let case = Case::new("served-applied", Tool::Helm).await;
+    let release = config_map("release", "{{ .Release.IsUpgrade }}");
+    case.user.chart(&[("templates/web.yaml", WEB), ("templates/release.yaml", &release)]);
+    let remote = Remote::of(case).await;
+    let case = &remote.case;
+
+    remote.run("diff --chart chart").await.ends(1, &["false"]);
+    case.given("helm template chart -s templates/web.yaml | KUBECONFIG=theirs kubectl apply -f -")
+        .await;
+    remote.run(DEPLOY).await.ends(0, &[]);
+
+    assert_eq!(case.mode("release").await.unwrap(), "true");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn charts_are_rolled_out_past_a_cluster_that_is_down_and_deployed_as_a_project() {
+    let (kubeconfig, [east, west]) = TestCluster::east_and_west().await;
+    let user = User::new(&kubeconfig.to_string());
+    user.install(Tool::Helm, "helm").await;
+    let own_crd = "{{ .Capabilities.APIVersions.Has `served.example/v1/Widget` }}";
+    user.chart(&[
+        ("crds/widgets.yaml", &widget_crd("served.example").to_string()),
+        ("templates/a.yaml", &config_map("{{ .Release.Name }}", own_crd)),
+    ]);
+    let executor = serve(&user).await;
+    let server = format!("--executor {}", executor.address());
+    west.proxy().add(Rule::get("/version", Fault::Respond(Canned::status(401))));
+
+    let diff = format!("switchyard diff a --chart chart -n shop --context east {server}");
+    user.run(&diff).await.ends(1, &["mode: \"true\""]);
+
+    user.write(
+        "fleet.yaml",
+        "clusters: [{name: east}, {name: west}]\n\
+         stages: [{name: all, select: '*', maxFailures: 1}]\n",
+    );
+    let deploy = "switchyard deploy a -y --chart chart --skip-crds -n shop --fleet fleet.yaml";
+    user.run(&format!("{deploy} {server}")).await.ends(7, &["does not accept the credentials"]);
+    assert_eq!(east.config_map("shop", "a").await.unwrap()["data"]["mode"], "false");
+
+    user.write(
+        "switchyard.yaml",
+        "name: team\nenvironments: {prod: {clusters: [{name: east}]}}\n\
+         deployments: [{name: b, namespace: shop, chart: chart, skipCrds: true}]\n",
+    );
+    user.run(&format!("switchyard deploy -e prod -y {server}")).await.ends(0, &["1 installed"]);
+    user.run(&format!("switchyard diff -e prod {server}")).await.ends(0, &[]);
+    user.run(&format!("switchyard undeploy -e prod -y {server}")).await.ends(0, &["1 undeployed"]);
+    assert_eq!(east.config_map("shop", "b").await, None);
+}
+
+#[tokio::test]
+async fn cluster_is_described_by_its_name_or_a_kubeconfig() {
+    let (user, cluster) = User::with_scripted_cluster().await;
+    let executor = serve(&user).await;
+    let client = DeploymentServiceClient::connect(executor.url()).await.unwrap();
+    let kubeconfig =
+        v1::cluster_access::Source::Kubeconfig(cluster.proxy().kubeconfig().to_string());
+    let access = v1::ClusterAccess { name: "mine".into(), source: Some(kubeconfig) };
+
+    for (name, access, code) in [
+        ("east", None, Code::Ok),
+        ("mine", Some(access.clone()), Code::Ok),
+        ("mine", None, Code::FailedPrecondition),
+        ("east", Some(access), Code::InvalidArgument),
+        ("", None, Code::InvalidArgument),
+    ] {
+        let request = v1::GetClusterRequest { cluster: name.into(), access };
+        let response = client.clone().get_cluster(request).await.map(Response::into_inner);
+
+        assert_eq!(response.as_ref().map_or_else(Status::code, |_| Code::Ok), code, "{name}");
+        let Ok(v1::GetClusterResponse { cluster: info, api_versions, .. }) = response else {
+            continue;
+        };
+        assert_eq!(info.unwrap().server, cluster.proxy().url());
+        assert!(api_versions.is_sorted() && api_versions.contains(&"v1/ConfigMap".into()));
+    }
+}
+
+/// An executor that has no features and serves nothing else.
+struct OldExecutor;
+
+type Served<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl ExecutorService for OldExecutor {
+    type ExecuteStream = Empty<Result<v1::ExecuteResponse, Status>>;
+    type CompareStream = Self::ExecuteStream;
+    type WatchRunStream = Empty<Result<v1::WatchRunResponse, Status>>;
+
+    async fn get_capabilities(
+        &self,
+        _: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
+    ) -> Served<v1::ExecutorServiceGetCapabilitiesResponse> {
+        let contexts = vec!["east".into()];
+        Ok(Response::new(v1::ExecutorServiceGetCapabilitiesResponse {
+            contexts,
+            ..Default::default()
+        }))
+    }
+
+    async fn execute(
+        &self,
+        _: Request<Streaming<v1::ExecuteRequest>>,
+    ) -> Served<Self::ExecuteStream> {
+        Err(Status::unimplemented("Execute"))
+    }
+
+    async fn compare(
+        &self,
+        _: Request<Streaming<v1::ExecuteRequest>>,
+    ) -> Served<Self::CompareStream> {
+        Err(Status::unimplemented("Compare"))
+    }
+
+    async fn watch_run(&self, _: Request<v1::WatchRunRequest>) -> Served<Self::WatchRunStream> {
+        Err(Status::unimplemented("WatchRun"))
+    }
+
+    async fn list_runs(&self, _: Request<v1::ListRunsRequest>) -> Served<v1::ListRunsResponse> {
+        Err(Status::unimplemented("ListRuns"))
+    }
+
+    async fn get_run(&self, _: Request<v1::GetRunRequest>) -> Served<v1::GetRunResponse> {
+        Err(Status::unimplemented("GetRun"))
+    }
+
+    async fn cancel_run(&self, _: Request<v1::CancelRunRequest>) -> Served<v1::CancelRunResponse> {
+        Err(Status::unimplemented("CancelRun"))
+    }
+}
+
+#[tokio::test]
+async fn executor_that_cannot_describe_its_clusters_gets_no_chart() {
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = incoming.local_addr().unwrap();
+    let service = ExecutorServiceServer::new(OldExecutor);
+    let serving = tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+    let user = User::new("");
+    user.chart(&[]);
+    user.write(
+        "switchyard.yaml",
+        "name: team\nenvironments: {prod: {clusters: [{name: east}]}}\n\
+         deployments: [{name: a, namespace: shop, chart: chart}]\n",
+    );
+
+    for input in ["a --chart chart --context east", "-e prod"] {
+        let ran = user.run(&format!("switchyard deploy -y {input} --executor {address}")).await;
+        ran.ends(2, &[]).notes(&["upgrade that server"]);
+    }
+    serving.abort();
+}
