@@ -2,6 +2,9 @@
 //! the other conditions are looked up for each, so a page costs the same in any history.
 //!
 //! The lookups are scalar subqueries, which no planner turns into joins over the whole history.
+//!
+//! Only `dry_run` has no index, since executors of earlier releases would not maintain it. The runs
+//! that meet all other conditions are read until the page is full.
 
 use std::cmp::Reverse;
 
@@ -65,21 +68,33 @@ impl Store {
                 .await?;
             before = before.min(number.first().copied().unwrap_or(0));
         }
-        let numbers = if let Some(few) = with_rare_prefix(session, &conditions).await? {
-            walk(session, RunListSource::Numbers(&few), &conditions, before, most).await?
-        } else {
-            let rarest = rarest(session, &conditions, before)
-                .await?
-                .map(|position| conditions.remove(position));
-            let source = rarest
-                .as_ref()
-                .and_then(ListCondition::filters)
-                .map_or(RunListSource::All, RunListSource::Filters);
-            walk(session, source, &conditions, before, most).await?
+        let few = with_rare_prefix(session, &conditions).await?;
+        let rarest = match few {
+            Some(_) => None,
+            None => rarest(session, &conditions, before).await?,
         };
-        let (list, values) = SqlParameters::numbers(&numbers);
-        let mut runs = self.infos(session, &format!("number IN {list}"), &values).await?;
+        let rarest = rarest.map(|position| conditions.remove(position));
+        let source = match (&few, rarest.as_ref().and_then(ListCondition::filters)) {
+            (Some(few), _) => RunListSource::Numbers(few),
+            (None, Some(filters)) => RunListSource::Filters(filters),
+            (None, None) => RunListSource::All,
+        };
+
+        let at_once = if request.dry_run.is_some() { most.max(SAMPLE) } else { most };
+        let mut runs = Vec::new();
+        loop {
+            let numbers = walk(session, source, &conditions, before, at_once).await?;
+            let (list, values) = SqlParameters::numbers(&numbers);
+            runs.extend(self.infos(session, &format!("number IN {list}"), &values).await?);
+            runs.retain(|(_, run)| request.dry_run.is_none_or(|dry_run| dry_run == run.dry_run));
+            match numbers.last() {
+                Some(oldest) if numbers.len() == at_once && runs.len() < most => before = *oldest,
+                _ => break,
+            }
+        }
+
         runs.sort_unstable_by_key(|(number, _)| Reverse(*number));
+        runs.truncate(most);
         Ok(runs.into_iter().map(|(number, info)| (number.unsigned_abs(), info)).collect())
     }
 }

@@ -100,6 +100,7 @@ fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
                 .design
                 .as_ref()
                 .is_some_and(|design| design.name == *name || design.id == *name))
+        && request.dry_run.is_none_or(|dry_run| dry_run == info.dry_run)
         && run.id.starts_with(run_id_prefix)
         && (cluster.is_empty() || info.clusters.contains(cluster))
         && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))

@@ -28,6 +28,7 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         let name = format!("d{}", number % 5);
         run.info.design = Some(v1::DesignRef { id, name, ..Default::default() });
         run.info.caller = format!("u{}", number % 7);
+        run.info.dry_run = number % 140 == 5;
         run.contexts =
             [number % 11, number % 13].map(|context_number| format!("c{context_number}")).into();
         if number % 2 == 0 {
@@ -69,6 +70,14 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         assert_eq!(ids(&store, &request, visible, 20).await, wanted, "{choice}");
     }
     assert_eq!(count(&store, "unindexed_runs").await, 0);
+
+    // The oldest dry run lies beyond the runs that are read first.
+    for (dry_run, most) in [(true, 2), (true, 20), (false, 20), (false, 290)] {
+        let request = v1::ListRunsRequest { dry_run: Some(dry_run), ..Default::default() };
+        let wanted = all.iter().filter(|run| run.info.dry_run == dry_run).take(most);
+        let wanted: Vec<_> = wanted.map(|run| run.info.run_id.clone()).collect();
+        assert_eq!(ids(&store, &request, None, most).await, wanted);
+    }
 }
 
 /// Writes the rows that a program of schema 2 has for lists.

@@ -95,16 +95,19 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     let (in_progress, execution) = stage.start_until(&one.chain(1, "2"), "map-0", &gate).await;
     ids.push(in_progress);
 
+    let dry_run = other.on(&["east"]).apply("map", &[], &map).dry_run();
+    ids.push(stage.run_at(&urls[0], Start::default(), &dry_run).await.unwrap().summary.run_id);
+
     let all = ListRunsRequest::default;
     let filters = [
-        (all(), &[4, 3, 2, 1, 0][..]),
+        (all(), &[5, 4, 3, 2, 1, 0][..]),
         (ListRunsRequest { design_id: one.namespace.clone(), ..all() }, &[4, 2, 0]),
         (ListRunsRequest { design_id: "%".into(), ..all() }, &[]),
         (ListRunsRequest { design_id: "a\0b".into(), ..all() }, &[]),
         (ListRunsRequest { cluster: "west".into(), ..all() }, &[3, 1]),
         (
             ListRunsRequest { cluster: "east".into(), design_id: other.namespace.clone(), ..all() },
-            &[3],
+            &[5, 3],
         ),
         (ListRunsRequest { labels: labels(&[("team", "a")]), ..all() }, &[2, 0]),
         (ListRunsRequest { labels: labels(&[("team", "a"), ("ticket", odd)]), ..all() }, &[0]),
@@ -112,7 +115,10 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
         (ListRunsRequest { labels: labels(&[("team", "A")]), ..all() }, &[]),
         (ListRunsRequest { verdict: Verdict::Failed.into(), ..all() }, &[2]),
         (ListRunsRequest { going_on: Some(true), ..all() }, &[4]),
-        (ListRunsRequest { going_on: Some(false), ..all() }, &[3, 2, 1, 0]),
+        (ListRunsRequest { going_on: Some(false), ..all() }, &[5, 3, 2, 1, 0]),
+        (ListRunsRequest { dry_run: Some(true), ..all() }, &[5]),
+        (ListRunsRequest { dry_run: Some(false), ..all() }, &[4, 3, 2, 1, 0]),
+        (ListRunsRequest { dry_run: Some(true), cluster: "west".into(), ..all() }, &[]),
     ];
     for (filter, wanted) in filters {
         let wanted: Vec<_> = wanted.iter().map(|&number: &usize| ids[number].clone()).collect();
