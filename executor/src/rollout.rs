@@ -17,6 +17,7 @@ pub(crate) mod soak;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timeline;
 mod verdict;
 pub(crate) mod version;
 

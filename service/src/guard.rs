@@ -39,6 +39,8 @@ pub(crate) struct GuardState {
     pub(crate) services: Vec<&'static str>,
     /// Paths of methods whose first message may contain the parent of the call's span.
     pub(crate) parent_later: Vec<&'static str>,
+    /// Paths of methods that clients poll, whose calls begin no trace.
+    pub(crate) polled: Vec<&'static str>,
     /// Paths of methods that are served during a drain too, so that operators can watch and cancel
     /// runs that delay it.
     pub(crate) to_the_end: Vec<&'static str>,

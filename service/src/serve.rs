@@ -90,6 +90,7 @@ pub struct Server {
     tasks: TaskTracker,
     services: Vec<&'static str>,
     parent_later: Vec<&'static str>,
+    polled: Vec<&'static str>,
     to_the_end: Vec<&'static str>,
     auth: Option<Auth>,
     ruled: &'static [&'static str],
@@ -106,6 +107,7 @@ impl Server {
             tasks: TaskTracker::new(),
             services: Vec::new(),
             parent_later: Vec::new(),
+            polled: Vec::new(),
             to_the_end: Vec::new(),
             auth: None,
             ruled: &[],
@@ -143,6 +145,14 @@ impl Server {
     /// [`Unparented`](crate::trace::Unparented) in the request's extensions.
     pub fn parent_in_first_message(mut self, path: &'static str) -> Self {
         self.parent_later.push(path);
+        self
+    }
+
+    /// Registers the path of a method that clients poll. A call has a span only if it continues a
+    /// trace.
+    #[doc(hidden)]
+    pub fn polled(mut self, path: &'static str) -> Self {
+        self.polled.push(path);
         self
     }
 
@@ -186,6 +196,7 @@ impl Server {
             tasks,
             services,
             parent_later,
+            polled,
             to_the_end,
             auth,
             ruled,
@@ -210,6 +221,7 @@ impl Server {
         let watch = Arc::new(GuardState {
             services,
             parent_later,
+            polled,
             to_the_end,
             ruled: auth.is_some().then_some(ruled),
             shutdown,

@@ -16,6 +16,8 @@ mod fields;
 mod line;
 pub(crate) mod lines;
 pub(crate) mod lost;
+#[doc(hidden)]
+pub mod past;
 mod quiet;
 mod settings;
 
@@ -134,7 +136,9 @@ fn install(
         Err(trouble) => (None, Some(trouble)),
     };
     let exporting = exporter.is_some();
-    let provider = SdkTracerProvider::builder().with_resource(resource);
+    let provider = SdkTracerProvider::builder()
+        .with_resource(resource)
+        .with_id_generator(past::ChosenIds::default());
     let provider = match exporter {
         Some(exporter) => provider.with_span_processor(lost::batches(exporter)),
         None => provider.with_sampler(Sampler::ParentBased(Box::new(Sampler::AlwaysOff))),
@@ -153,6 +157,7 @@ fn install(
         None => tracing::debug!(exporting, "telemetry is set up"),
     }
     if installed.is_ok() && exporting {
+        past::enable(&provider);
         unusable.iter().for_each(|trouble| tracing::warn!("{trouble}"));
     }
     Guard { provider }

@@ -61,6 +61,9 @@ where
         let span = span_for(&request);
         let has_parent = telemetry::set_parent(&span, request.headers());
         let path = request.uri().path();
+        if !has_parent && self.watch.polled.contains(&path) {
+            telemetry::past::leave_out(&span);
+        }
         let path = match rpc::split_path(path) {
             // A caller can make up any number of such methods, and each would be a label value in
             // the metrics.

@@ -70,6 +70,11 @@ impl Rollout {
         })
     }
 
+    /// Reads all further events through this client.
+    pub fn move_to(&mut self, client: &Client) {
+        self.client = client.clone();
+    }
+
     /// Reads further events up to the first that is `wanted`. Returns `false` if the rollout ends
     /// before that.
     pub async fn until(

@@ -39,6 +39,19 @@ const ABOUT_RUNS: [&str; 9] = [
     "/switchyard.v1.RolloutService/AbortRollout",
 ];
 
+/// Paths of the methods that clients poll. A trace for each call would bury those of the runs and
+/// rollouts.
+const POLLED: [&str; 8] = [
+    "/switchyard.v1.ExecutorService/GetCapabilities",
+    "/switchyard.v1.ExecutorService/GetRun",
+    "/switchyard.v1.ExecutorService/ListRuns",
+    "/switchyard.v1.ExecutorService/WatchRun",
+    "/switchyard.v1.RolloutService/GetRollout",
+    "/switchyard.v1.RolloutService/GetStageDiff",
+    "/switchyard.v1.RolloutService/ListRollouts",
+    "/switchyard.v1.RolloutService/WatchRollout",
+];
+
 /// Paths of the methods that check what their caller may do. With authentication, any other is
 /// denied.
 const WITH_RULE: &[&str] = &[
@@ -55,6 +68,7 @@ const WITH_RULE: &[&str] = &[
     "/switchyard.v1.RolloutService/StartRollout",
     "/switchyard.v1.RolloutService/WatchRollout",
     "/switchyard.v1.RolloutService/GetRollout",
+    "/switchyard.v1.RolloutService/GetStageDiff",
     "/switchyard.v1.RolloutService/ListRollouts",
     "/switchyard.v1.RolloutService/ApproveRollout",
     "/switchyard.v1.RolloutService/PauseRollout",
@@ -223,6 +237,7 @@ async fn serve(
     ));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
+    let server = POLLED.into_iter().fold(server, Server::polled);
     let drained = server
         .add(service)
         .parent_in_first_message(EXECUTE)

@@ -1,13 +1,15 @@
 //! Rollouts at work. [`create`] stores one, unless its request is [`repeated`]. [`calls`] read and
-//! steer it, and its [`log`] commits what [`crate::rollout`] decides.
+//! steer it, [`diffs`] are what its dry runs have shown, and its [`log`] commits what
+//! [`crate::rollout`] decides.
 //!
 //! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one
 //! [`soak`] on a cluster. A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of
-//! its stage. [`webhooks`] are told of what is in the log.
+//! its stage. [`webhooks`] are told of what is in the log, and its [`trace`] follows from that too.
 
 mod calls;
 mod checks;
 mod create;
+mod diffs;
 mod log;
 mod queue;
 mod repeated;
@@ -15,6 +17,7 @@ mod run;
 mod setup;
 mod soak;
 mod task;
+mod trace;
 mod watched;
 mod webhooks;
 
@@ -25,7 +28,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-pub(crate) use self::log::Rollout;
+pub(crate) use self::{diffs::StageDiffs, log::Rollout};
 use super::{
     history::{History, ProgramKind},
     state::Engine,

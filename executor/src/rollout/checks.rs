@@ -17,8 +17,8 @@ pub(crate) struct Checks {
     planned: Vec<PlannedCheck>,
     /// The latest result of each check that has one, in the order of the checks.
     pub(crate) results: Vec<CheckResult>,
-    /// The results that have a new state or a new failure, until somebody takes them.
-    pub(crate) news: Vec<CheckResult>,
+    /// Whether a result has a new state or a new failure, until somebody resets this.
+    pub(crate) has_news: bool,
 }
 
 /// What the results of one evaluation say of a cluster, ordered from best to worst.
@@ -50,7 +50,7 @@ fn time_of(time: Option<prost_types::Timestamp>) -> Option<SystemTime> {
 impl Checks {
     /// `results` are the results that the soak has had before a pause, or in another executor.
     pub(crate) fn new(planned: Vec<PlannedCheck>, results: Vec<CheckResult>) -> Self {
-        Self { planned, results, news: Vec::new() }
+        Self { planned, results, has_news: false }
     }
 
     /// Returns the number of checks.
@@ -89,7 +89,7 @@ impl Checks {
         }
 
         if result.state != former.state || result.failures != former.failures {
-            self.news.push(result.clone());
+            self.has_news = true;
         }
 
         let finding = finding(check, &result);

@@ -17,6 +17,7 @@ use super::{
     notice::{Notice, NoticeReader, may_have_notice},
     outcome::{ClusterChangeState, Preview, TaskOutcome},
     state::{RolloutClusterEntry, RolloutPart, RolloutPhase},
+    timeline::{Period, PeriodKey, PeriodSubject, Timeline},
 };
 
 const INTERRUPT: &str = "the job was cancelled";
@@ -59,6 +60,8 @@ struct World {
     replica: Machine,
     reader: NoticeReader,
     notices: Vec<Notice>,
+    timeline: Timeline,
+    periods: BTreeMap<PeriodKey, Period>,
     truths: Vec<Truth>,
     /// Whether the rollout has had another state since the last notice.
     has_gone_on: bool,
@@ -111,6 +114,8 @@ impl World {
             replica,
             reader: NoticeReader::default(),
             notices: Vec::new(),
+            timeline: Timeline::default(),
+            periods: BTreeMap::new(),
             truths,
             has_gone_on: false,
             has_pruned: false,
@@ -197,6 +202,7 @@ impl World {
         self.check(self.replica == self.machine, "the log has the whole state");
         if !entries.is_empty() {
             self.told(entries);
+            self.traced(entries);
         }
         let machine = &self.machine;
         let info = &self.machine.head.info;
@@ -252,6 +258,34 @@ impl World {
             info.state() != RolloutState::RolledBack || !keeps_failed_version,
             "a version that has failed and stays is not rolled back",
         );
+    }
+
+    /// Checks the periods that end with a row of the log.
+    fn traced(&mut self, entries: &[RolloutLogEntry]) {
+        for period in self.timeline.take(entries, &self.replica) {
+            let is_new = self.periods.insert(period.key, period).is_none();
+            self.check(is_new, "a period ends once");
+        }
+        let has_ended = self.machine.has_ended();
+        self.check(self.periods.contains_key(&PeriodKey::Rollout) == has_ended, "the root is last");
+        if !has_ended {
+            return;
+        }
+
+        let mut failed = BTreeSet::new();
+        for period in self.periods.values() {
+            let has_parent = period.parent.is_none_or(|key| {
+                self.periods.get(&key).is_some_and(|parent| parent.start <= period.start)
+            });
+            self.check(has_parent, "a period begins in its parent");
+            if let PeriodSubject::Task { cluster, failure: Some(_), .. } = period.subject {
+                failed.insert(cluster);
+            }
+        }
+        let is_explained = self.machine.clusters.iter().enumerate().all(|(ix, cluster)| {
+            !cluster.shown.failed || cluster.tasks == 0 || failed.contains(&ix)
+        });
+        self.check(is_explained, "a cluster that has failed has a task that has failed");
     }
 
     /// Checks what webhooks are told of a row of the log.

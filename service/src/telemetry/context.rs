@@ -63,7 +63,7 @@ pub fn traceparent_of(span: &Span) -> Option<String> {
 }
 
 /// Formats a span context as `traceparent` (W3C Trace Context, version 00).
-fn spelled(context: &SpanContext) -> String {
+pub(super) fn spelled(context: &SpanContext) -> String {
     let flags = context.trace_flags().to_u8();
     format!("00-{}-{}-{flags:02x}", context.trace_id(), context.span_id())
 }

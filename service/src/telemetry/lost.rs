@@ -94,7 +94,7 @@ impl SpanProcessor for Bounded {
     }
 
     fn on_end(&self, span: SpanData) {
-        if !span.span_context.is_sampled() {
+        if !span.span_context.is_sampled() || super::past::is_hidden(&span) {
             return;
         }
         if self.queued.fetch_add(1, Ordering::Relaxed) < self.most {

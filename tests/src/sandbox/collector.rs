@@ -1,7 +1,7 @@
 //! Receives spans over OTLP and returns them as traces.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     convert::Infallible,
     io::Read as _,
     net::{Ipv4Addr, SocketAddr, TcpListener},
@@ -100,6 +100,17 @@ impl Collector {
         match &self.0 {
             Kind::Jaeger(jaeger) => jaeger.trace(trace_id).await,
             Kind::InProcess { spans, .. } => Ok(Trace::from_otlp(spans.of(trace_id)?)),
+        }
+    }
+
+    /// Returns the names of the spans of a service, in all traces.
+    pub async fn span_names(&self, service: &str) -> anyhow::Result<BTreeSet<String>> {
+        match &self.0 {
+            Kind::Jaeger(jaeger) => jaeger.span_names(service).await,
+            Kind::InProcess { spans, .. } => {
+                let all = Trace::from_otlp(spans.lock().values().flatten().cloned().collect());
+                Ok(all.of(service).map(|span| span.name.clone()).collect())
+            }
         }
     }
 

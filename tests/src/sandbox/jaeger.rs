@@ -1,6 +1,6 @@
 //! Jaeger v2 with in-memory storage.
 
-use std::{process::Command, time::Instant};
+use std::{collections::BTreeSet, process::Command, time::Instant};
 
 use anyhow::{Context as _, bail};
 use serde_json::json;
@@ -131,6 +131,13 @@ impl Jaeger {
         let body =
             http::get(&url).await.with_context(|| format!("failed to read trace {trace_id}"))?;
         Ok(String::from_utf8(body.into())?)
+    }
+
+    /// Returns the names of the spans of a service, in all traces.
+    pub async fn span_names(&self, service: &str) -> anyhow::Result<BTreeSet<String>> {
+        let url = format!("{}/api/services/{service}/operations", self.query_url());
+        let mut response: serde_json::Value = serde_json::from_slice(&http::get(&url).await?)?;
+        Ok(serde_json::from_value(response["data"].take())?)
     }
 
     /// Returns a trace as far as it has arrived.

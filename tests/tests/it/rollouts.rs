@@ -8,7 +8,9 @@ mod ci;
 mod command;
 mod disturbed;
 mod joined;
+mod reading;
 mod shown;
+mod trace;
 mod verdicts;
 mod webhooks;
 

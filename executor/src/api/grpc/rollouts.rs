@@ -9,11 +9,14 @@ use switchyard_proto::{
     v1::{self, watch_rollout_response::Event},
 };
 use switchyard_service::{
-    auth::Credential,
+    auth::{Credential, Identity},
     received::Received,
-    status::{Reason, capped, refusal},
+    status::{self, Reason, capped, refusal},
 };
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
+use tracing::Instrument as _;
 
 use super::{
     incoming::Incoming,
@@ -68,6 +71,41 @@ impl RolloutsApi {
     }
 }
 
+/// Sends each diff with the events of its dry run, and reads no more than the client takes.
+async fn send_diffs(
+    engine: &Arc<Engine>,
+    caller: Option<&Identity>,
+    found: &rollouts::StageDiffs,
+    sender: &mpsc::Sender<Result<v1::GetStageDiffResponse, Status>>,
+) -> Result<(), Status> {
+    for diff in &found.diffs {
+        let run_id = &diff.run_id;
+        let permit = engine.may_read(caller, run_id).await?;
+        let permit = permit.ok_or_else(|| refuse::unknown_run(run_id))?;
+        let mut feed = engine.watch(&permit, 0).await.map_err(|end| {
+            refuse::ended(run_id, end).err().unwrap_or_else(|| refuse::unknown_run(run_id))
+        })?;
+        sender.send(Ok(diff.first_message.clone())).await.ok();
+
+        let end = loop {
+            let events = match feed.next().await {
+                Ok(events) => events,
+                Err(end) => break end,
+            };
+            for event in events {
+                let response = v1::GetStageDiffResponse {
+                    diff_id: diff.first_message.diff_id.clone(),
+                    event: Some(event.message().map_err(|_| status::internal().into_status())?),
+                    ..Default::default()
+                };
+                sender.send(Ok(response)).await.ok();
+            }
+        };
+        refuse::ended(run_id, end)?;
+    }
+    Ok(())
+}
+
 #[tonic::async_trait]
 impl RolloutService for RolloutsApi {
     type WatchRolloutStream = ResponseStream<v1::WatchRolloutResponse>;
@@ -118,7 +156,7 @@ impl RolloutService for RolloutsApi {
                 .metadata("last_sequence", last.to_string())
                 .into_status());
         }
-        let (sender, batches) = tokio::sync::mpsc::channel(1);
+        let (sender, batches) = mpsc::channel(1);
         // In a task, so that a client which stops reading cannot stop in the middle of a read that
         // others wait for.
         tokio::spawn(async move {
@@ -159,7 +197,7 @@ impl RolloutService for RolloutsApi {
                 sender.send(Err(status)).await.ok();
             }
         });
-        let batches = tokio_stream::wrappers::ReceiverStream::new(batches);
+        let batches = ReceiverStream::new(batches);
         Ok(Response::new(Box::pin(
             batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten(),
         )))
@@ -186,9 +224,35 @@ impl RolloutService for RolloutsApi {
 
     async fn get_stage_diff(
         &self,
-        _request: Request<v1::GetStageDiffRequest>,
+        request: Request<v1::GetStageDiffRequest>,
     ) -> Result<Response<Self::GetStageDiffStream>, Status> {
-        Err(Status::unimplemented("GetStageDiff"))
+        let engine = self.engine.clone();
+        let caller = caller(&self.engine, &request)?;
+        let (_, mut extensions, request) = request.into_parts();
+        let found = self.stored()?.diffs(caller.as_deref(), &request).await?;
+        let found = found.ok_or_else(|| {
+            refuse::request("stage", "the rollout has no such stage; GetRollout lists its stages")
+        })?;
+
+        let (sender, responses) = mpsc::channel(1);
+        let sending = async move {
+            let ended = tokio::select! {
+                ended = send_diffs(&engine, caller.as_deref(), &found, &sender) => ended,
+                () = sender.closed() => Ok(()),
+                status = revoked(
+                    &engine,
+                    caller.as_deref().zip(extensions.remove::<Credential>()),
+                    &found.permissions,
+                ) => {
+                    Err(status)
+                }
+            };
+            if let Err(status) = ended {
+                sender.send(Err(status)).await.ok();
+            }
+        };
+        tokio::spawn(sending.in_current_span());
+        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
     }
 
     async fn list_rollouts(
@@ -197,6 +261,9 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<v1::ListRolloutsResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let request = request.into_inner();
+        if request.states.iter().any(|state| v1::RolloutState::try_from(*state).is_err()) {
+            return Err(refuse::request("states", "unknown state"));
+        }
         let before =
             if request.page_token.is_empty() { Ok(i64::MAX) } else { request.page_token.parse() };
         let before = before.map_err(|_| {

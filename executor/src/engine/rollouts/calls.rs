@@ -17,10 +17,7 @@ use crate::{
     engine::{callers, error::Error, history::ProgramKind, permissions::Origin},
     kubernetes::client::access::AccessSource,
     rollout::{RolloutCommand, state::only},
-    store::{
-        self,
-        rollouts::{By, RolloutKey},
-    },
+    store::{self, rollouts::By},
     telemetry::attributes,
 };
 
@@ -123,16 +120,25 @@ impl Rollouts {
                 page.next_page_token = (key.number + 1).to_string();
                 break;
             }
-            let has_name = request.name.is_empty()
-                || info.design.as_ref().is_some_and(|design| design.name == request.name);
-            if has_name && self.is_visible(caller, key).await? {
+            if !is_wanted(&info, request) {
+                continue;
+            }
+
+            let rollout = self.get(key);
+            if has_cluster(&rollout, &request.cluster).await?
+                && self.is_visible(caller, &rollout).await?
+            {
                 page.rollouts.push(info);
             }
         }
         Ok(page)
     }
 
-    async fn is_visible(&self, caller: Option<&Identity>, key: RolloutKey) -> Result<bool, Error> {
+    async fn is_visible(
+        &self,
+        caller: Option<&Identity>,
+        rollout: &Rollout,
+    ) -> Result<bool, Error> {
         let Some((auth, identity)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
         let may_get = async |origin: Origin| {
             Ok::<_, Error>(
@@ -142,7 +148,6 @@ impl Rollouts {
                     .is_empty(),
             )
         };
-        let rollout = self.get(key);
         let setup = match rollout.setup().await {
             // Without its setup, only a caller who may read all clusters sees the rollout.
             Err(store::Error::Unreadable(_)) => return may_get(Origin::default()).await,
@@ -284,5 +289,25 @@ impl Rollouts {
             self.take_up(&rollout);
         }
         Ok(info)
+    }
+}
+
+/// Reports whether a rollout meets the conditions of a list that need nothing but its `info`.
+fn is_wanted(info: &v1::RolloutInfo, request: &v1::ListRolloutsRequest) -> bool {
+    let v1::ListRolloutsRequest { name, states, labels, .. } = request;
+    (name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == *name))
+        && (states.is_empty() || states.contains(&info.state))
+        && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
+}
+
+/// An empty name stands for any cluster. A rollout that cannot be decrypted has no other.
+async fn has_cluster(rollout: &Rollout, name: &str) -> Result<bool, store::Error> {
+    if name.is_empty() {
+        return Ok(true);
+    }
+
+    match rollout.setup().await {
+        Err(store::Error::Unreadable(_)) => Ok(false),
+        setup => Ok(setup?.targets.iter().any(|target| target.name == name)),
     }
 }

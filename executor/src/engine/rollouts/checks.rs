@@ -1,4 +1,4 @@
-//! Sends the queries of a cluster's checks to its Prometheus, and counts and traces their results.
+//! Sends the queries of a cluster's checks to its Prometheus, and counts their results.
 
 use std::{
     sync::Arc,
@@ -9,13 +9,9 @@ use futures::future::join_all;
 use http::Request;
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use switchyard_proto::v1::{CheckResult, CheckState, PlannedCheck};
-use switchyard_service::{
-    attributes as common,
-    checks::{Address, Query},
-};
+use switchyard_proto::v1::{CheckResult, PlannedCheck};
+use switchyard_service::checks::{Address, Query};
 use tokio::time::Instant;
-use tracing::field::Empty;
 
 use super::task::RolloutWork;
 use crate::{
@@ -27,7 +23,6 @@ use crate::{
         self, QUERY_LIMIT, QUEUE_LIMIT,
         response::{self, Response},
     },
-    telemetry::{attributes, errors, metrics},
 };
 
 /// The checks of one cluster, ready to be sent.
@@ -120,32 +115,6 @@ impl<'a> Queries<'a> {
             }
             Prometheus::Shared(server) => server.get(&path, QUEUE_LIMIT, QUERY_LIMIT).await,
             Prometheus::Unusable(why) => Err(why.clone()),
-        }
-    }
-
-    /// Adds a span for each of these results to that of the task.
-    pub(super) fn trace(&self, results: &[CheckResult]) {
-        for result in results {
-            let query = self
-                .queries
-                .iter()
-                .find(|(check, _)| check.name == result.name)
-                .map(|(_, query)| query);
-            let span = tracing::info_span!(
-                parent: &self.work.span,
-                "check",
-                { common::OTEL_NAME } = format_args!("check {}", result.name),
-                { common::OTEL_STATUS_CODE } = Empty,
-                { common::OTEL_STATUS_DESCRIPTION } = Empty,
-                { attributes::CLUSTER } = self.work.target.name,
-                { attributes::CHECK_QUERY } = query,
-                { attributes::CHECK_STATE } = metrics::state_name(result.state().as_str_name()),
-                { attributes::CHECK_VALUE } = result.value,
-                { attributes::BECAUSE } = attributes::non_empty(&result.message),
-            );
-            if matches!(result.state(), CheckState::Failed | CheckState::Refused) {
-                errors::mark(&span, &result.message);
-            }
         }
     }
 }

@@ -5,14 +5,14 @@ use std::{collections::BTreeSet, time::SystemTime};
 use bytes::Bytes;
 use prost::Message as _;
 use switchyard_proto::v1;
-use switchyard_service::{attributes as common, auth::Identity, checks::Address, telemetry};
+use switchyard_service::{auth::Identity, checks::Address, telemetry};
 use tracing::Span;
 
 use super::{
     Rollouts, log,
     repeated::{self, Likeness},
     setup::{self, RolloutTarget, Setup, StageWithApproval},
-    task::link,
+    trace::RolloutTrace,
 };
 use crate::{
     engine::{
@@ -23,12 +23,15 @@ use crate::{
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
-    rollout::{Machine, state::only},
+    rollout::{
+        Machine,
+        state::only,
+        timeline::{PeriodKey, Timeline},
+    },
     store::{
         self,
         rollouts::{By, NewRollout, SETUP},
     },
-    telemetry::attributes,
 };
 
 /// Number of clusters without a stage that are named.
@@ -59,12 +62,18 @@ impl Rollouts {
             engine.prometheus.get(&url).map_err(Error::Rollout)?;
         }
         let info = info(caller, request);
-        let (stages, traceparents) =
-            request.strategy.stages.iter().map(|stage| traced(&info.rollout_id, stage)).unzip();
+        let stages = request.strategy.stages.iter().map(|stage| v1::RolloutStage {
+            settings: Some(stage.clone()),
+            trace_id: info.trace_id.clone(),
+            ..Default::default()
+        });
+        let stages = stages.collect();
         let (machine, entries) =
             Machine::begin(info, stages, &request.unplanned, request.is_paused, SystemTime::now());
         let info = &machine.head.info;
 
+        let traceparent = telemetry::traceparent_of(&Span::current()).unwrap_or_default();
+        let trace = RolloutTrace::new(&info.rollout_id, &traceparent);
         let plans: Vec<Bytes> = request
             .variants
             .iter()
@@ -74,7 +83,11 @@ impl Rollouts {
             digest: repeated::digest(&request.strategy, &plans, &targets),
             join_digest: repeated::join_digest(request, &targets),
             targets,
-            traceparents,
+            traceparents: vec![
+                trace.position(PeriodKey::Rollout).traceparent();
+                machine.stages.len()
+            ],
+            traceparent,
             is_of_command: history.role == ProgramKind::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine, &prometheus),
@@ -120,6 +133,7 @@ impl Rollouts {
             && let Some(key) = history.written(history.store.create_rollout(&new).await)?
         {
             log::announce(history, &key.id, &Machine::default(), &entries);
+            trace.export(&Timeline::default().take(&entries, &machine), &machine, &setup);
             self.take_up(&self.get(key));
             return Ok(v1::StartRolloutResponse { rollout: Some(info.clone()), joined: false });
         }
@@ -255,23 +269,4 @@ fn info(
         trace_id: telemetry::trace_id_of(&Span::current()).unwrap_or_default(),
         ..Default::default()
     }
-}
-
-/// Begins the trace of a stage. Its root ends at once, since no process lasts as long as a stage
-/// may; its tasks add their spans.
-fn traced(rollout_id: &str, stage: &v1::PlannedStage) -> (v1::RolloutStage, String) {
-    let span = tracing::info_span!(
-        parent: None,
-        "stage",
-        { common::OTEL_NAME } = format_args!("stage {}", stage.name),
-        { attributes::ROLLOUT_ID } = rollout_id,
-        { attributes::STAGE } = stage.name,
-    );
-    link(&Span::current(), &span);
-    let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
-    let traceparent = telemetry::traceparent_of(&span).unwrap_or_default();
-    (
-        v1::RolloutStage { settings: Some(stage.clone()), trace_id, ..Default::default() },
-        traceparent,
-    )
 }

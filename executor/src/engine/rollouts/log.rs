@@ -15,7 +15,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::setup::{self, Setup};
+use super::{
+    setup::{self, Setup},
+    trace::RolloutTrace,
+};
 use crate::{
     engine::{
         callers::StoredCaller,
@@ -28,6 +31,7 @@ use crate::{
         Machine, Purpose, RolloutCommand, RolloutLogEntry,
         notice::may_have_notice,
         state::{ClusterTask, RolloutClusterEntry, RolloutPart, has_checks},
+        timeline::{Period, Timeline},
     },
     store::{
         self, Subscriber,
@@ -64,6 +68,7 @@ pub(super) struct RolloutLog {
     /// leaves nothing behind.
     draft: Option<Machine>,
     events: Vec<v1::WatchRolloutResponse>,
+    timeline: Timeline,
     rows: i64,
     /// When the last request was sent that has read the log to its end.
     read_at: Option<Instant>,
@@ -77,7 +82,8 @@ struct RolloutLogRow {
 }
 
 impl RolloutLog {
-    fn add(&mut self, entries: &[RolloutLogEntry]) {
+    /// Returns the periods that end with this row.
+    fn add(&mut self, entries: &[RolloutLogEntry]) -> Vec<Period> {
         self.rows += 1;
         for entry in entries {
             self.machine.apply(entry);
@@ -86,6 +92,7 @@ impl RolloutLog {
             }
             self.events.push(entry.event(self.events.len() as u64 + 1));
         }
+        self.timeline.take(entries, &self.machine)
     }
 
     /// Returns the time of the last event.
@@ -310,7 +317,8 @@ impl Rollout {
         &self,
         decide: impl FnOnce(&mut Machine, SystemTime) -> Vec<RolloutLogEntry> + Send,
     ) -> Result<v1::RolloutInfo, store::Error> {
-        let is_of_command = self.setup().await?.is_of_command;
+        let setup = self.setup().await?;
+        let is_of_command = setup.is_of_command;
         let mut log = self.log.lock().await;
         let sent = Instant::now();
         let mut decided = None;
@@ -329,7 +337,8 @@ impl Rollout {
         {
             if !entries.is_empty() {
                 announce(&self.history, &self.key.id, &log.machine, &entries);
-                log.add(&entries);
+                let ended = log.add(&entries);
+                RolloutTrace::of(&log.machine.head.info, setup).export(&ended, &log.machine, setup);
                 self.wake.notify_one();
             }
             log.draft = Some(draft);

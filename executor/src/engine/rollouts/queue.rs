@@ -188,22 +188,12 @@ async fn attempt(
             Ok(report) => report,
             Err(error) => work.report_of("", work.judge(error)?),
         };
-        match &report.outcome {
-            TaskOutcome::Waits(_) => {
-                // The texts of errors may differ at each attempt, and must not fill the log.
-                if !work.cluster.has_begun_to_wait() {
-                    work.commit(&report).await?;
-                }
-                return Ok(Attempted::Waits);
+        if matches!(report.outcome, TaskOutcome::Waits(_)) {
+            // The texts of errors may differ at each attempt, and must not fill the log.
+            if !work.cluster.has_begun_to_wait() {
+                work.commit(&report).await?;
             }
-            TaskOutcome::Failed(why, _)
-            | TaskOutcome::Unknown(why, _)
-            | TaskOutcome::Superseded(why)
-            | TaskOutcome::UnknownOwnRun(why)
-            | TaskOutcome::Denied(why) => {
-                crate::telemetry::errors::mark(&work.span, why);
-            }
-            _ => {}
+            return Ok(Attempted::Waits);
         }
         // A second soak might not see the regression that the first has seen, so the outcome waits
         // for a store that is down.

@@ -9,12 +9,8 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
-use tracing::Instrument as _;
 
-use super::{
-    soak,
-    task::{RolloutWork, link},
-};
+use super::{soak, task::RolloutWork};
 use crate::{
     engine::{
         child::FOLLOWED_BY, error::Error, feed::Feed, permissions::request_key,
@@ -43,11 +39,9 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
     let key = request_key(&work.head.info.caller, &work.request_id());
     // An earlier attempt of this executor may still be starting the run.
     drop(engine.runs.lock_request(&key).await);
-    let trace = work.root_span();
-    link(&work.span, &trace);
     let follower = match history.counted(history.store.requested(&key).await)? {
         Some(run) => RunFollower::elsewhere(run.run_id),
-        None if work.may_start => Box::pin(start(work)).instrument(trace.clone()).await?,
+        None if work.may_start => Box::pin(start(work)).await?,
         None => {
             return Ok(work.report_of("", TaskOutcome::Interrupted(ClusterChangeState::Untouched)));
         }

@@ -41,7 +41,8 @@ pub(super) struct Setup {
     /// In the order of the rollout's clusters.
     #[prost(message, repeated, tag = "1")]
     pub(super) targets: Vec<RolloutTarget>,
-    /// The trace of each stage.
+    /// For each stage, the parent of the spans of webhooks: the span of the rollout, or the root of
+    /// the stage's own trace if an earlier release has started it.
     #[prost(string, repeated, tag = "2")]
     pub(super) traceparents: Vec<String>,
     /// Whether a command has started the rollout. No server has the contexts of that command.
@@ -63,6 +64,10 @@ pub(super) struct Setup {
     /// What a request needs to join the rollout; empty if a56267d has started it.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) join_digest: Vec<u8>,
+    /// The span of the call that has started the rollout; empty if that was not traced, or was a
+    /// call to an earlier release.
+    #[prost(string, tag = "10")]
+    pub(super) traceparent: String,
 }
 
 #[derive(Clone, Message)]
@@ -98,10 +103,15 @@ pub(super) struct RolloutTarget {
 
 impl Setup {
     pub(super) fn origin(&self) -> Origin {
+        self.origin_of(0..self.targets.len())
+    }
+
+    /// Returns the origin of the runs on these clusters.
+    pub(super) fn origin_of(&self, clusters: Range<usize>) -> Origin {
         if self.author.is_empty() {
             return Origin::default();
         }
-        let contexts = self.targets.iter().map(|target| target.context.clone()).collect();
+        let contexts = self.targets[clusters].iter().map(|target| target.context.clone()).collect();
         Origin { caller: self.author.clone(), contexts }
     }
 

@@ -66,9 +66,7 @@ pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult
     let cluster = watched.connect().await;
     let cluster = cluster
         .map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
-    let results = watched.queries.evaluate(&cluster, Duration::MAX).await;
-    watched.queries.trace(&results);
-    Ok(results)
+    Ok(watched.queries.evaluate(&cluster, Duration::MAX).await)
 }
 
 /// Records on the cluster that its revision has passed its tests. The error is a warning, since the
@@ -154,9 +152,7 @@ impl<'a> Soaking<'a> {
         {
             *why += &self.watched.wait_for_details().await.unwrap_or_default();
         }
-        let news = std::mem::take(&mut self.soak.checks.news);
-        self.watched.queries.trace(&news);
-        self.has_news |= !news.is_empty();
+        self.has_news |= std::mem::take(&mut self.soak.checks.has_news);
         let cause = |why: String| format!("{when}, {}", self.watched.mask(&why));
         Ok(match judged {
             Ok(()) => None,

@@ -9,18 +9,17 @@ use std::{
 use bytes::Bytes;
 use switchyard_proto::v1;
 use switchyard_service::{
-    attributes as common,
     auth::{self, Identity},
     rollout::{PURPOSE_LABEL, ROLLOUT_LABEL, purpose_name},
-    telemetry,
 };
 use tokio::sync::OnceCell;
-use tracing::{Span, field::Empty};
+use tracing::Span;
 
 use super::{
     Rollouts,
     log::Rollout,
     setup::{self, RolloutTarget},
+    trace::RolloutTrace,
 };
 use crate::{
     engine::{
@@ -37,9 +36,9 @@ use crate::{
         Purpose, TaskReport,
         outcome::{ClusterChangeState, TaskOutcome},
         state::{RolloutClusterEntry, RolloutHead},
+        timeline::PeriodKey,
     },
     store::{self, tasks::StoredTask},
-    telemetry::attributes,
 };
 
 /// Longest time for which a rollback waits for a cluster that cannot be used. The earlier stages
@@ -59,18 +58,8 @@ pub(super) struct RolloutWork<'a> {
     pub(super) settings: v1::PlannedStage,
     pub(super) is_reviewed: bool,
     pub(super) may_start: bool,
-    /// The task's span, in the trace of its stage.
     pub(super) span: Span,
     template: Arc<OnceCell<Template>>,
-}
-
-/// Links two spans of different traces to each other.
-pub(super) fn link(one: &Span, other: &Span) {
-    for (to, from) in [(one, other), (other, one)] {
-        if let Some(place) = telemetry::place_of(to) {
-            place.link(from);
-        }
-    }
 }
 
 impl<'a> RolloutWork<'a> {
@@ -95,46 +84,23 @@ impl<'a> RolloutWork<'a> {
         if purpose == Purpose::Recheck && machine.changes_nothing() {
             settings.checks.clear();
         }
-        let mut work = Self {
+        let key = PeriodKey::Task { cluster: task.cluster, number: task.number };
+        let trace = RolloutTrace::of(&machine.head.info, setup);
+        Ok(Some(Self {
             engine: &rollouts.engine,
             history: &rollouts.history,
             head: machine.head.clone(),
             settings,
             is_reviewed: machine.is_reviewed(stage),
             may_start: machine.may_start(purpose),
-            span: Span::none(),
+            span: trace.task_span(key, purpose, &cluster.shown),
             template: rollout.templates.get(target.variant, OnceCell::new),
             rollout,
             task,
             purpose,
             target,
             cluster: cluster.clone(),
-        };
-        work.span = work.root_span();
-        telemetry::set_parent_from_plan(&work.span, &setup.traceparents[stage]);
-        Ok(Some(work))
-    }
-
-    pub(super) fn root_span(&self) -> Span {
-        let verb = match self.purpose {
-            Purpose::DryRun => "dry run on",
-            Purpose::Deploy => "deploy to",
-            Purpose::Soak => "soak",
-            Purpose::Test => "test",
-            Purpose::Recheck => "check again",
-            Purpose::Prune => "prune",
-            Purpose::RollBack => "roll back",
-        };
-        tracing::info_span!(
-            parent: None,
-            "task",
-            { common::OTEL_NAME } = format_args!("{verb} {}", self.target.name),
-            { common::OTEL_STATUS_CODE } = Empty,
-            { common::OTEL_STATUS_DESCRIPTION } = Empty,
-            { attributes::ROLLOUT_ID } = self.rollout.key.id,
-            { attributes::STAGE } = self.settings.name,
-            { attributes::CLUSTER } = self.target.name,
-        )
+        }))
     }
 
     pub(super) async fn report(

@@ -1,5 +1,7 @@
-//! Who may approve or resume a stage, and with whose rights it runs.
+//! Who may start, approve or resume a rollout, and with whose rights it runs.
 
+use futures::TryStreamExt as _;
+use prost::Message as _;
 use switchyard_proto::v1::{
     self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
 };
@@ -10,7 +12,10 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{DENIED, Stage, connect, get, refused, rollout_of, within};
+use super::{
+    stage::{DENIED, Stage, connect, get, parts, refused, rollout_of, within},
+    wire::{Call, Protocol, WEB},
+};
 use crate::world::eventually;
 
 #[tokio::test]
@@ -94,12 +99,20 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
     within(rollout.rest()).await.unwrap();
 
     let request = v1::GetRolloutRequest { rollout_id: rollout.id.clone() };
+    let diff_of = |stage: &str| v1::GetStageDiffRequest {
+        rollout_id: rollout.id.clone(),
+        stage: stage.into(),
+    };
     for (account, verbs, context) in
         [("reader", &["get"][..], "west"), ("other", &["approve", "get"], "east")]
     {
         let client = connect(&executor, &stage.tenant(account, verbs, &[context]).await).await;
         refused(
             client.rollouts().get_rollout(request.clone()).await,
+            (Code::NotFound, "ROLLOUT_UNKNOWN"),
+        );
+        refused(
+            client.rollouts().get_stage_diff(diff_of(context)).await,
             (Code::NotFound, "ROLLOUT_UNKNOWN"),
         );
     }
@@ -120,6 +133,13 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
             .len(),
         1
     );
+    refused(lead.get_stage_diff(diff_of("east")).await, DENIED);
+    for (mut reader, name) in [(lead.clone(), "west"), (author.rollouts(), "east")] {
+        let diff = reader.get_stage_diff(diff_of(name)).await.unwrap().into_inner();
+        let diff: Vec<_> = within(diff.try_collect()).await.unwrap();
+        assert!(diff[0].clusters == [name] && diff[1].event.is_some(), "{diff:?}");
+    }
+
     let watch = v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 };
     let mut events = lead.watch_rollout(watch).await.unwrap().into_inner();
     for _ in 0..seen.last_sequence {
@@ -156,4 +176,33 @@ async fn tasks_that_wait_for_their_callers_limit_leave_room_for_other_rollouts()
             RolloutState::AwaitingApproval
         );
     }
+}
+
+/// A browser cannot stream a request, but it can send all its messages as one body.
+#[tokio::test]
+async fn page_of_a_named_origin_deploys_and_starts_a_rollout() {
+    let stage = Stage::set().await;
+    let executor = stage.start(stage.storing(Program::Executor.prepare().arg(WEB))).await;
+    let tenant = stage.tenant("page", &["deploy"], &[]).await;
+    let authorization = format!("Bearer {}", tenant.token);
+    let call = |method| Call {
+        address: executor.address(),
+        protocol: Protocol::Web,
+        method,
+        authorization: Some(&authorization),
+    };
+
+    let plan = parts("", &stage.draft(&["east"])).into_iter();
+    let plan = plan.map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
+    let events = call("switchyard.v1.ExecutorService/Execute").send(plan.collect()).await.unwrap();
+    // Of messages in a row, the last event remains.
+    let last = v1::ExecuteResponse::decode(&*events).unwrap().event;
+    let Some(v1::execute_response::Event::Summary(summary)) = last else { panic!("{last:?}") };
+    assert_eq!(summary.state(), v1::DeploymentState::Deployed);
+
+    let plan = stage.rollout("west").into_iter();
+    let plan = plan.map(|part| v1::StartRolloutRequest { part: Some(part) }.encode_to_vec());
+    let started = call("switchyard.v1.RolloutService/StartRollout").send(plan.collect()).await;
+    let started = v1::StartRolloutResponse::decode(&*started.unwrap()).unwrap().rollout.unwrap();
+    assert_eq!((started.state(), started.caller), (RolloutState::Checking, tenant.name));
 }

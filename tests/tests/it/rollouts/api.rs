@@ -182,17 +182,17 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
         ..Default::default()
     };
     let runs = client.executor().list_runs(request).await.unwrap().into_inner().runs;
-    // Each cluster has three tasks, and its soak ends by reading and writing two Leases. The checks
-    // of a soak have no spans.
-    let spans = 1 + 3 * (3 + 4);
+    // The call, the rollout, its dry runs and its stage. Each cluster has three tasks, and its soak
+    // ends by reading and writing two Leases. The looks of a soak have no spans.
+    let spans = 4 + 3 * (3 + 4);
+    assert_eq!(stages[0].trace_id, info.unwrap().trace_id);
     let trace = collector
         .wait_for(&stages[0].trace_id, LIMIT, |trace| trace.spans.len() >= spans)
         .await
         .unwrap();
     let mut linked: Vec<_> =
         trace.spans.iter().flat_map(|span| &span.links).map(|link| link.trace_id.clone()).collect();
-    let mut wanted: Vec<_> =
-        runs.iter().map(|run| run.trace_id.clone()).chain([info.unwrap().trace_id]).collect();
+    let mut wanted: Vec<_> = runs.iter().map(|run| run.trace_id.clone()).collect();
     [&mut linked, &mut wanted].into_iter().for_each(|trace_ids| trace_ids.sort());
     assert_eq!((runs.len(), trace.spans.len(), linked), (6, spans, wanted), "{}", trace.tree());
 }

@@ -8,7 +8,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule},
     programs::Program,
     rollout::Rollout,
-    sandbox::{Collector, Prometheus},
+    sandbox::{Collector, Prometheus, Trace},
 };
 
 use super::{
@@ -173,10 +173,20 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     let counts = metrics::get(&metrics::address(&executor), "/metrics")
         .replace(",otel_scope_name=\"switchyard\"", "");
     assert!(counts.contains("switchyard_rollout_checks_total{state=\"failed\"} 3"), "{counts}");
-    // The dry run and each failure have a span.
-    let trace = collector
-        .wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("check errors").count() == 3);
-    for span in trace.await.unwrap().named("check errors") {
+    // The dry run and each failure have a span, and only the one that stops the rollout is red.
+    let has_verdict = |trace: &Trace| trace.named("check errors on b: failed").count() == 1;
+    let trace = collector.wait_for(&end.stages[1].trace_id, LIMIT, has_verdict).await.unwrap();
+    let spans = Vec::from_iter(
+        trace
+            .spans
+            .iter()
+            .filter_map(|span| Some((span.name.strip_prefix("check errors on b: ")?, span))),
+    );
+    assert_eq!(
+        Vec::from_iter(spans.iter().map(|(verdict, span)| (*verdict, span.error.is_some()))),
+        [("failed before the change", false), ("failure tolerated", false), ("failed", true)]
+    );
+    for (_, span) in spans {
         assert_eq!(span.attribute("switchyard.check.state"), Some("failed"));
         assert_eq!(
             span.attribute("switchyard.check.query"),

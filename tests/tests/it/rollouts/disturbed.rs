@@ -13,7 +13,7 @@ use switchyard_tests::{
     fleet::{self, Fleet, KeyFile},
     programs::Program,
     rollout::Rollout,
-    sandbox::Postgres,
+    sandbox::{Collector, Postgres, Trace},
 };
 
 use super::{FAILS_LAST, FIRST, SECOND, Site, api, fleet, hook, version};
@@ -21,7 +21,7 @@ use crate::{
     command::config_map,
     dice::Dice,
     seeds::seed,
-    world::{eventually, heavy, within},
+    world::{LIMIT, eventually, heavy, within},
 };
 
 /// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.
@@ -144,6 +144,8 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
     let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
+    let collector = Collector::start().await.unwrap();
+    let executor = executor.traced(&collector.otlp_url());
     let mut former = Fleet::start(1, executor.clone()).await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &former.url()).await.unwrap();
@@ -176,6 +178,15 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     assert!(former.drain(0).await.unwrap().success());
     assert_eq!(site.rollout(&format!("{watch} -o json")).await.out, before);
     assert_eq!(site.proxies[0].count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
+
+    // The soak has one span, which covers the work of both executors.
+    let request = v1::GetRolloutRequest { rollout_id: rollout.id.clone() };
+    let client = Client::connect(&planner.url(), &successor.url()).await.unwrap();
+    let info = client.rollouts().get_rollout(request).await.unwrap().into_inner().rollout.unwrap();
+    let has_ended = |trace: &Trace| trace.named("rollout woken: succeeded").count() == 1;
+    let trace = collector.wait_for(&info.trace_id, LIMIT, has_ended).await.unwrap();
+    let soaks: Vec<_> = trace.named("soak a").map(|span| span.duration().as_secs()).collect();
+    assert!(soaks.len() == 1 && soaks[0] > 5, "{}", trace.tree());
 }
 
 #[tokio::test]
