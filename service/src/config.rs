@@ -95,7 +95,8 @@ pub struct ServeArgs {
     pub max_held_bytes: ByteSize,
 
     /// Origins of web pages that may call with gRPC-Web, such as `https://deploy.example.com`,
-    /// comma-separated. Browsers need TLS for HTTP/2. Default: none, and gRPC-Web is refused.
+    /// comma-separated. Such a page can call every method, and so deploy. Browsers need TLS for
+    /// HTTP/2. Default: none, and gRPC-Web is refused.
     #[arg(
         long,
         env = "SWITCHYARD_GRPC_WEB_ORIGINS",
