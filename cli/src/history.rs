@@ -4,7 +4,7 @@
 use std::{future::ready, pin::pin};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, RunInfo};
+use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, PlanStep, RunInfo};
 
 use crate::{args::Filters, connect::Executor, error::Error};
 
@@ -42,6 +42,18 @@ pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String,
 pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunResponse, Error> {
     let request = GetRunRequest { run_id: resolve(executor, prefix).await?, ..Default::default() };
     Ok(executor.client.clone().get_run(request).await.map_err(Error::Refused)?.into_inner())
+}
+
+/// Returns the steps of a run, one for all its variants. There are none unless the executor sends
+/// all: a report can do without its graph, and a part of it would pass for the whole.
+pub(crate) async fn outline(executor: &Executor, run_id: &str) -> Vec<PlanStep> {
+    let request = GetRunRequest { run_id: run_id.to_owned(), with_outline: true };
+    let response = executor.client.clone().get_run(request).await;
+    let run = response.map(tonic::Response::into_inner).unwrap_or_default();
+
+    let mut steps = if run.outline_left_out == 0 { run.outline } else { Vec::new() };
+    steps.dedup_by(|variant, first| variant.id == first.id);
+    steps
 }
 
 /// Returns the newest runs that pass the filters, and whether there are more.

@@ -3,6 +3,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod checks;
+pub(crate) mod contents;
 pub(crate) mod drift;
 pub(crate) mod fields;
 pub(crate) mod lines;

@@ -4,6 +4,10 @@ use switchyard_proto::v1::{self, DeploymentState};
 
 use crate::records;
 
+/// Follows the name of a deployment without any revision.
+const KEEPS_NONE: &str = "keeps no revisions; give its files, or deploy them with \
+                                     --history-max above 0 (`historyMax` in the API)";
+
 /// The revision that one cluster is to get.
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterRevision<'a> {
@@ -23,17 +27,28 @@ impl<'a> ClusterRevision<'a> {
                 Err("has a run in progress; try again when that has ended")
             }
             Some(revision) => Ok(Self { cluster, deployment, revision }),
-            None if deployment.revisions.is_empty() => Err("has no revisions; give its files, \
-                                                            which `switchyard deploy` also \
-                                                            stores as a revision"),
-            None => Err("has no current revision, since its last run was partial, unfinished or \
-                         reverted; give its files"),
+            None if deployment.revisions.is_empty() => Err(KEEPS_NONE),
+            None if is_without_revision(deployment) => Err(
+                "keeps no revisions of its current version, since its last run stored none; give \
+                 its files, or deploy them with --history-max above 0 (`historyMax` in the API)",
+            ),
+            None => Err("has no current revision, since an earlier run was partial, unfinished \
+                         or reverted, or stored none; give its files"),
         }
     }
 
     pub(crate) fn was_deployed_in_full(&self) -> bool {
         self.revision.state() == DeploymentState::Deployed
     }
+}
+
+/// Reports whether the last run has deployed everything and stored no revision, as a run of the API
+/// does by default.
+pub(crate) fn is_without_revision(deployment: &v1::Deployment) -> bool {
+    deployment.revision == 0
+        && deployment.state() == DeploymentState::Deployed
+        && !deployment.partial
+        && !deployment.in_progress
 }
 
 /// Adds the revisions of at least one cluster to `options`. Also returns what is known of the

@@ -9,6 +9,7 @@ mod apply;
 mod approval;
 pub(crate) mod chart;
 mod compare;
+mod contents;
 mod context;
 mod delete;
 mod deploy;
@@ -75,7 +76,7 @@ use crate::{
     },
     policy::{
         deletion::KeepDecision,
-        diff::changes::FieldDiff,
+        diff::{changes::FieldDiff, content::ObjectContent},
         responses::{
             classify::Verdict,
             failure::{Failure, FailureCause},
@@ -229,6 +230,8 @@ pub(crate) struct Observed {
     pub(crate) diff_left_out: u32,
     /// Why deploying the object would fail, in a comparison.
     pub(crate) would_fail: Option<Failure>,
+    /// What the object would contain, if it would be created.
+    pub(crate) content: ObjectContent,
 }
 
 impl AttemptResult {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{
-    Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, ListDeploymentsResponse,
+    Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, GetStatusRequest,
+    ListDeploymentsResponse,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -156,11 +157,13 @@ impl DriftCheck<'_> {
             .map(compare)
             .buffer_unordered((MOST_CLUSTERS / widest).clamp(1, most));
         let mut without_room = Vec::new();
+        let mut without_revision = Vec::new();
         while let Some((chosen, result)) = results.next().await {
             match result {
                 Err(Error::Refused(status)) if status.code() == Code::ResourceExhausted => {
                     without_room.push(chosen)
                 }
+                Err(error) if may_lack_revision(&error) => without_revision.extend(chosen),
                 result => each(chosen, self.found(result)?),
             }
         }
@@ -168,7 +171,51 @@ impl DriftCheck<'_> {
         for chosen in without_room {
             each(chosen, self.found(self.compare(chosen).await)?);
         }
+        // One cluster without its revision must not hide what the others have.
+        for chosen in without_revision {
+            let alone = std::slice::from_ref(chosen);
+            let result = self.compare(alone).await;
+            let lost = match &result {
+                Err(error) if may_lack_revision(error) => self.lost(chosen).await,
+                _ => None,
+            };
+            each(alone, lost.map_or_else(|| self.found(result), Ok)?);
+        }
         Ok(())
+    }
+
+    /// Finds out whether objects have gone together with the revision, as they do with their
+    /// namespace. The record in the lock namespace outlives them, and still names them.
+    async fn lost(
+        &self,
+        ClusterRevision { cluster, deployment, .. }: &ClusterRevision<'_>,
+    ) -> Option<DriftResult> {
+        let Deployment { design_id, name, instance, namespace, .. } = deployment;
+        let filter = DeploymentFilter {
+            clusters: vec![(*cluster).to_owned()],
+            name: design_id.clone(),
+            namespace: namespace.clone(),
+            ..Default::default()
+        };
+        let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
+        let responses = self.executor.deployments.clone().get_status(request).await.ok()?;
+        let responses: Vec<_> = responses.into_inner().try_collect().await.ok()?;
+        let status = responses.iter().find(|status| {
+            status.deployment.as_ref().is_some_and(|found| found.run_id == deployment.run_id)
+        })?;
+
+        let missing = status.objects.iter().filter(|object| object.missing).count();
+        let name = if is_usable_name(name) { name } else { design_id };
+        let instance =
+            if instance.is_empty() { String::new() } else { format!(" --instance {instance}") };
+        (missing > 0).then(|| {
+            DriftResult::Lost(format!(
+                "its revision and {missing} of its objects, as after the deletion of a namespace; \
+                 deploy it from its files, or remove the rest with `switchyard undeploy \
+                 {name}{instance} -n {} --context {cluster}`",
+                deployment.default_namespace
+            ))
+        })
     }
 
     async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
@@ -243,6 +290,17 @@ impl DriftCheck<'_> {
             }
         }
     }
+}
+
+/// Reports whether a comparison was refused as one is whose revision cannot be found.
+fn may_lack_revision(error: &Error) -> bool {
+    matches!(error, Error::Refused(status) if status.code() == Code::InvalidArgument)
+}
+
+/// Reports whether a name can be an argument without quotes. That of a design may be any text.
+fn is_usable_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
 
 /// Returns the revisions for one comparison of each deployment, and the findings that need none.

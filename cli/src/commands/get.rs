@@ -12,6 +12,7 @@ use crate::{
     interrupt::interruptible,
     records,
     render::{Screen, objects},
+    revisions,
 };
 
 pub(super) async fn run(
@@ -88,11 +89,18 @@ fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String
     let listed = kept.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     match asked {
         _ if kept.contains(&number) => Ok(number),
-        _ if kept.is_empty() => Err("has no revisions".into()),
+        _ if kept.is_empty() => Err("keeps no revisions; deploy it with --history-max above 0 \
+                                     (`historyMax` in the API)"
+            .into()),
         Some(_) => Err(format!("has no revision {number}; give --revision one of {listed}")),
+        None if revisions::is_without_revision(deployment) => Err(format!(
+            "keeps no revisions of its current version, since its last run stored none; deploy \
+             it with --history-max above 0 (`historyMax` in the API), or give --revision one of \
+             {listed}"
+        )),
         None => Err(format!(
-            "is not as any of its revisions, since its last run was partial, unfinished or \
-             reverted; give --revision one of {listed}"
+            "is not as any of its revisions, since an earlier run was partial, unfinished or \
+             reverted, or stored none; give --revision one of {listed}"
         )),
     }
 }

@@ -117,6 +117,13 @@ async fn of_revisions(
                 revision.number
             )));
         }
+        if to.is_none() && revisions::is_without_revision(deployment) {
+            screen.note(&render::caution(&format!(
+                "the last run on {cluster} stored no revision, so revision {} may be older than \
+                 the version before the current one",
+                revision.number
+            )));
+        }
         if revision.unverified {
             screen.note(&render::caution(&format!(
                 "revision {} has not passed its soak or tests on {cluster}",
@@ -145,8 +152,9 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
         let kept =
             all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
         match to {
-            _ if all.is_empty() => "has no revisions; `switchyard runs` lists the runs that --to \
-                                    alone can name"
+            _ if all.is_empty() => "keeps no revisions, which takes --history-max above 0 \
+                                    (`historyMax` in the API); `switchyard runs` lists the runs \
+                                    that --to alone can name"
                 .to_owned(),
             Some(_) => format!("has no revision {number}; give --to one of {kept}"),
             None if all

@@ -109,8 +109,9 @@ pub(super) async fn report(
     if run.finished.is_none() {
         screen.note("the run is in progress; waiting for its end");
     }
-    let events = events(executor, run.run_id, screen, stop).await?;
-    file.write(&Run::read(&[], &events), &Run::default())?;
+    let events = events(executor, run.run_id.clone(), screen, stop).await?;
+    let steps = history::outline(executor, &run.run_id).await;
+    file.write(&Run::read(&steps, &events), &Run::default())?;
     screen.result(&render::remark(&path.display().to_string()));
     Ok(Exit::Done)
 }
@@ -154,7 +155,8 @@ pub(super) async fn watch(
     let run = Run::read(&[], &events);
     render::conclude(screen, output.format, &run);
     if let Some(report) = report {
-        report.write(&run, &Run::default())?;
+        let steps = history::outline(executor, &run.started.run_id).await;
+        report.write(&Run::read(&steps, &events), &Run::default())?;
     }
     Ok(if run.started.comparison { MergedChanges::of(&run).exit() } else { run.exit(false) })
 }

@@ -8,7 +8,9 @@ use std::{
 use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, Standing, TargetResult};
 
 use super::{
+    contents::{ContentRoom, NewContent},
     fields::{self, Split},
+    lines::Sign,
     names::{object_label, target_name},
     run::Run,
     states::{hook_event, is_disowned},
@@ -62,6 +64,19 @@ pub(crate) struct ChangeEntry {
     pub(crate) fields_left_out: u32,
     pub(crate) note: String,
     pub(crate) clusters: Vec<String>,
+    /// What a new object would contain, each content with the clusters that would get it.
+    contents: Vec<(NewContent, Vec<String>)>,
+}
+
+/// The contents of a new object that an output has room for.
+pub(crate) struct ShownContents<'a> {
+    pub(crate) shown: Vec<ContentLines<'a>>,
+    pub(crate) is_any_left_out: bool,
+}
+
+pub(crate) struct ContentLines<'a> {
+    pub(crate) clusters: &'a [String],
+    pub(crate) lines: Vec<(Sign, String)>,
 }
 
 /// An object's changes as they are shown. `common` has the fields that change on all of the
@@ -80,6 +95,26 @@ pub(crate) struct MergedChanges {
 }
 
 impl ChangeEntry {
+    pub(crate) fn contents(&self, room: &mut ContentRoom) -> ShownContents<'_> {
+        let shown: Vec<_> = self
+            .contents
+            .iter()
+            .filter_map(|(content, clusters)| {
+                Some(ContentLines { clusters, lines: room.take(content)? })
+            })
+            .collect();
+        ShownContents { is_any_left_out: shown.len() < self.contents.len(), shown }
+    }
+
+    fn add_contents(&mut self, contents: Vec<(NewContent, Vec<String>)>) {
+        for (content, clusters) in contents {
+            match self.contents.iter_mut().find(|(known, _)| *known == content) {
+                Some((_, known)) => known.extend(clusters),
+                None => self.contents.push((content, clusters)),
+            }
+        }
+    }
+
     fn may_write(&self) -> bool {
         !matches!(self.action, Action::Unchanged | Action::LeftOver | Action::Keep)
     }
@@ -183,7 +218,8 @@ impl MergedChanges {
         let mut entries = Vec::new();
         let mut first_by_label = HashMap::new();
         for (group, changes) in groups {
-            for entry in changes.entries {
+            for mut entry in changes.entries {
+                entry.contents.iter_mut().for_each(|(_, clusters)| clusters.clone_from(&group));
                 first_by_label.entry(entry.label.clone()).or_insert(entries.len());
                 entries.push(ChangeEntry { clusters: group.clone(), ..entry });
             }
@@ -306,8 +342,10 @@ fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
         writer.time = None;
     }
 
+    let content = NewContent::of(result).map(|content| (content, vec![target_name(result).into()]));
     ChangeEntry {
         fields,
+        contents: Vec::from_iter(content),
         fields_left_out: result.diff_left_out,
         ..entry(action, label, &note, target_name(result))
     }
@@ -352,7 +390,8 @@ fn entry(action: Action, label: &str, note: &str, cluster: &str) -> ChangeEntry 
     let note =
         if action == Action::Disown { String::new() } else { without_cluster(note, cluster) };
     let clusters = vec![cluster.to_owned()];
-    ChangeEntry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
+    let contents = Vec::new();
+    ChangeEntry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters, contents }
 }
 
 /// Removes the name of the cluster from a message, so that equal messages of several clusters can
@@ -375,6 +414,7 @@ fn merged(entries: Vec<ChangeEntry>) -> Vec<ChangeEntry> {
             Some(&ix) => {
                 entry.clusters.retain(|cluster| !merged[ix].clusters.contains(cluster));
                 merged[ix].clusters.append(&mut entry.clusters);
+                merged[ix].add_contents(entry.contents);
             }
             None => {
                 positions.push(merged.len());

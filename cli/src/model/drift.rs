@@ -21,6 +21,8 @@ pub(crate) enum DriftResult {
     NotCompared(String),
     /// The clusters were named, and do not have the deployment.
     NotDeployed,
+    /// Objects are missing, and so is the revision to compare the rest with. Holds what to say.
+    Lost(String),
 }
 
 /// The verdicts from best to worst. The worst verdict decides the exit code.
@@ -38,7 +40,7 @@ impl DriftResult {
         let events = match self {
             Self::Compared(events) => events,
             Self::NotCompared(_) => return DriftVerdict::Unknown,
-            Self::NotDeployed => return DriftVerdict::Drifted,
+            Self::NotDeployed | Self::Lost(_) => return DriftVerdict::Drifted,
         };
 
         match MergedChanges::of(&Run::read(&[], events)).exit() {

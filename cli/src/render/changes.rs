@@ -10,7 +10,8 @@ use super::{
     text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of},
 };
 use crate::model::{
-    changes::{Action, ChangeEntry, MergedChanges, Shown},
+    changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
+    contents::{self, ContentRoom},
     lines::{self, Sign},
     names::deployment_name,
     run::Run,
@@ -26,7 +27,12 @@ pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 }
 
 pub(crate) fn changes_of(run: &Run<'_>) -> String {
-    listed(&MergedChanges::of(run), warnings(run))
+    changes_within(run, ContentRoom::TEXT)
+}
+
+/// Does the same for one of several runs in an output.
+pub(super) fn changes_within(run: &Run<'_>, room: ContentRoom) -> String {
+    listed(&MergedChanges::of(run), warnings(run), room)
 }
 
 /// The dry runs of a rollout. A rollout has one dry run for each cluster.
@@ -61,15 +67,30 @@ impl RolloutDryRuns {
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
         format!(
             "{heading}\n{}\n\n",
-            listed(&MergedChanges::of_groups(&clusters, self.groups), self.warnings)
+            listed(
+                &MergedChanges::of_groups(&clusters, self.groups),
+                self.warnings,
+                ContentRoom::TEXT
+            )
         )
     }
 }
 
-fn listed(changes: &MergedChanges, warnings: Vec<String>) -> String {
+fn listed(changes: &MergedChanges, warnings: Vec<String>, mut room: ContentRoom) -> String {
     let mut lines = warnings;
+    let mut without_content = 0;
     for Shown { common, parts } in changes.shown() {
         entry(&common, &mut lines);
+
+        let contents = common.contents(&mut room);
+        without_content += usize::from(contents.is_any_left_out);
+        for ContentLines { clusters, lines: content } in contents.shown {
+            if clusters.len() < common.clusters.len() {
+                lines.push(paint(FAINT, &format!("  on {}:", some_of(clusters, CLUSTERS))));
+            }
+            lines.extend(content.iter().map(|(sign, text)| line("    ", *sign, text)));
+        }
+
         for part in parts {
             lines.push(paint(FAINT, &format!("  on {}:", some_of(&part.clusters, CLUSTERS))));
             lines.extend(fields(&part.fields, 0));
@@ -79,6 +100,7 @@ fn listed(changes: &MergedChanges, warnings: Vec<String>) -> String {
     if !lines.is_empty() {
         lines.push(String::new());
     }
+    lines.extend(contents::not_shown(without_content).map(|note| paint(FAINT, &note)));
     lines.push(counts(changes));
     lines.join("\n")
 }
@@ -178,15 +200,17 @@ fn field(field: &FieldDiff, shown: &mut Vec<String>) {
     if lines::is_short(field) {
         return;
     }
-    for (sign, text) in lines::of(field) {
-        let (style, start) = match sign {
-            Sign::Removed => (BAD, "- "),
-            Sign::Added => (GOOD, "+ "),
-            Sign::Same => (FAINT, "  "),
-            Sign::Note => (FAINT, ""),
-        };
-        shown.push(paint(style, &format!("      {start}{}", text.replace('\t', "    "))));
-    }
+    shown.extend(lines::of(field).iter().map(|(sign, text)| line("      ", *sign, text)));
+}
+
+fn line(indent: &str, sign: Sign, text: &str) -> String {
+    let (style, start) = match sign {
+        Sign::Removed => (BAD, "- "),
+        Sign::Added => (GOOD, "+ "),
+        Sign::Same => (FAINT, "  "),
+        Sign::Note => (FAINT, ""),
+    };
+    paint(style, &format!("{indent}{start}{}", text.replace('\t', "    ")))
 }
 
 #[cfg(test)]

@@ -139,6 +139,9 @@ fn status_on_cluster(
         if !facts.is_empty() {
             lines.push(paragraph("", &facts, ""));
         }
+        if !deployment.images.is_empty() {
+            lines.push(paragraph("images: ", &deployment.images.join(", "), ""));
+        }
         lines.extend(objects_and_health(response, is_listed));
     } else if response.error.is_empty() {
         lines.push(format!(

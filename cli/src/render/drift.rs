@@ -35,6 +35,8 @@ pub(crate) struct DriftReport<'a> {
     /// The worst verdict of each deployment, by its design and namespace.
     verdicts: BTreeMap<(String, String), DriftVerdict>,
     unread_clusters: usize,
+    /// Whether a deployment has drifted from a revision that can be deployed again.
+    can_repair: bool,
     worst: DriftVerdict,
 }
 
@@ -48,6 +50,7 @@ impl<'a> DriftReport<'a> {
             sections: BTreeMap::new(),
             verdicts: BTreeMap::new(),
             unread_clusters: 0,
+            can_repair: false,
             worst,
         }
     }
@@ -55,6 +58,8 @@ impl<'a> DriftReport<'a> {
     pub(crate) fn add(&mut self, finding: DriftFinding<'_>) {
         let verdict = finding.found.verdict();
         self.worst = self.worst.max(verdict);
+        self.can_repair |=
+            verdict == DriftVerdict::Drifted && matches!(finding.found, DriftResult::Compared(_));
         match finding.deployment {
             Some(deployment) => {
                 let entry = self
@@ -75,6 +80,7 @@ impl<'a> DriftReport<'a> {
                 paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), "")
             }
             DriftResult::NotDeployed => paint(WARY, "it is not deployed there"),
+            DriftResult::Lost(what) => paragraph(&paint(WARY, "gone: "), &what, ""),
             DriftResult::Compared(mut events) => {
                 events
                     .iter_mut()
@@ -108,7 +114,7 @@ impl<'a> DriftReport<'a> {
             }
             Format::Text => {
                 self.screen.result(&format!("{sections}{}", self.summary()));
-                if self.verdicts.values().any(|verdict| *verdict == DriftVerdict::Drifted) {
+                if self.can_repair {
                     self.screen.say(REPAIR);
                 }
             }
@@ -176,7 +182,9 @@ fn as_json(
     let mut lines = Vec::new();
     match found {
         DriftResult::Compared(events) => lines.extend(events.iter().map(json::object)),
-        DriftResult::NotCompared(why) => fields["message"] = why.as_str().into(),
+        DriftResult::NotCompared(why) | DriftResult::Lost(why) => {
+            fields["message"] = why.as_str().into()
+        }
         DriftResult::NotDeployed => fields["message"] = "it is not deployed there".into(),
     }
     lines.push(json::safe(&json!({"drift": fields}).to_string()));

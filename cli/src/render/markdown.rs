@@ -14,7 +14,8 @@ use super::{
     text::{escape, some_of},
 };
 use crate::model::{
-    changes::{Action, ChangeEntry, MergedChanges},
+    changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
+    contents::{self, ContentRoom},
     lines::{self, Sign},
     names::design_name,
     project::{DeploymentRow, Outcome},
@@ -97,6 +98,8 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         );
         page.block("diff", &fields(entry), MOST / 4);
     }
+
+    page.block("diff", &new_objects(&objects, ContentRoom::TEXT), MOST / 2);
     page.0
 }
 
@@ -114,7 +117,9 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
         MOST / 4,
     );
 
-    let mut sections: Vec<_> = outcome.rows.iter().map(|row| (row, section(row))).collect();
+    let for_contents = project::room_of_each(outcome, ContentRoom::TEXT);
+    let mut sections: Vec<_> =
+        outcome.rows.iter().map(|row| (row, section(row, for_contents))).collect();
     sections.retain(|(_, lines)| !lines.is_empty());
 
     // Find the most room that one section may take. Short sections leave their room to long
@@ -157,7 +162,7 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
 }
 
 /// Returns the findings and the diffs of one deployment of a project.
-fn section(row: &DeploymentRow) -> Vec<String> {
+fn section(row: &DeploymentRow, room: ContentRoom) -> Vec<String> {
     let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
     let mut objects = MergedChanges::of(&run).shown();
     objects.retain(|shown| {
@@ -184,7 +189,38 @@ fn section(row: &DeploymentRow) -> Vec<String> {
         )));
         lines.extend(fields(entry));
     }
+
+    lines.extend(new_objects(&objects, room));
     lines
+}
+
+/// Returns the contents of the objects that would be created, each below a line with its name.
+fn new_objects(objects: &[Shown], mut room: ContentRoom) -> Vec<String> {
+    let mut shown = Vec::new();
+    let mut without_content = 0;
+    for Shown { common, .. } in objects {
+        let contents = common.contents(&mut room);
+        without_content += usize::from(contents.is_any_left_out);
+
+        for ContentLines { clusters, lines } in contents.shown {
+            let clusters = some_of(clusters, CLUSTERS);
+            shown.push(escape(&format!("@@ {} on {clusters} @@", common.label)));
+            shown.extend(lines.into_iter().map(line));
+        }
+    }
+
+    shown.extend(contents::not_shown(without_content).map(|note| format!("# {note}")));
+    shown
+}
+
+fn line((sign, text): (Sign, String)) -> String {
+    let start = match sign {
+        Sign::Removed => '-',
+        Sign::Added => '+',
+        Sign::Same => ' ',
+        Sign::Note => '#',
+    };
+    escape(&format!("{start} {}", text.replace('\t', "    ")))
 }
 
 /// Returns a page with the status and the diffs of a rollout.
@@ -246,15 +282,7 @@ fn fields(entry: &ChangeEntry) -> Vec<String> {
     for field in &entry.fields {
         let by = written_by(field).map(|by| format!(", {by}")).unwrap_or_default();
         shown.push(escape(&format!("# {}{by}", lines::title(field))));
-        shown.extend(lines::of(field).into_iter().map(|(sign, text)| {
-            let start = match sign {
-                Sign::Removed => '-',
-                Sign::Added => '+',
-                Sign::Same => ' ',
-                Sign::Note => '#',
-            };
-            escape(&format!("{start} {}", text.replace('\t', "    ")))
-        }));
+        shown.extend(lines::of(field).into_iter().map(line));
     }
     if entry.fields_left_out > 0 {
         shown.push(format!("# {} more changed fields are not shown", entry.fields_left_out));

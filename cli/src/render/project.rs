@@ -7,7 +7,7 @@ use serde_json::json;
 use switchyard_proto::v1::{DeploymentState, GetStatusResponse, Health};
 
 use super::{
-    changes::{CLUSTERS, changes_of, counts},
+    changes::{CLUSTERS, changes_within, counts},
     findings::{caution, error},
     json::safe,
     summary, tables,
@@ -19,6 +19,7 @@ use super::{
 use crate::error::Exit;
 use crate::model::{
     changes::MergedChanges,
+    contents::ContentRoom,
     project::{DeploymentRow, Ending, Outcome, ProjectVerb},
     rollout,
     states::{StateLabel, Tone},
@@ -66,6 +67,7 @@ fn plain(styled: &str) -> String {
 /// Returns a section for each deployment that has something to show, then a table of all, and the
 /// verdict.
 pub(crate) fn text(outcome: &Outcome) -> String {
+    let room = room_of_each(outcome, ContentRoom::TEXT);
     let mut parts = Vec::new();
     for row in &outcome.rows {
         let lines = match row.shown().map(|recorded| recorded.run()) {
@@ -73,7 +75,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
                 findings(row)
             }
             Some(run) if run.changes_nothing() => {
-                [vec![changes_of(&run)], own_findings(row)].concat()
+                [vec![changes_within(&run, room)], own_findings(row)].concat()
             }
             _ => findings(row),
         };
@@ -85,6 +87,13 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     parts.extend(Some(table(outcome)).filter(|table| !table.is_empty()));
     parts.push(verdict(outcome));
     format!("\n{}", parts.join("\n\n"))
+}
+
+/// Divides the room for new objects among the deployments that have some.
+pub(super) fn room_of_each(outcome: &Outcome, room: ContentRoom) -> ContentRoom {
+    let runs = outcome.rows.iter().filter_map(|row| Some(row.shown()?.run()));
+    let with_new = runs.filter(|run| run.results().any(|result| !result.content.is_empty()));
+    room.divided_by(with_new.count())
 }
 
 fn heading(row: &DeploymentRow) -> String {

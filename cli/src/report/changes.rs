@@ -8,6 +8,7 @@ use std::{
 use switchyard_proto::v1::{Change, FieldDiff, Outcome, Standing, TargetResult};
 
 use crate::model::{
+    contents::{ContentRoom, NewContent},
     fields::{self, Split},
     lines::{self, Sign},
     names::target_name,
@@ -32,6 +33,8 @@ pub(super) struct ObjectDiff {
     /// Comes before the fields, so that complete diffs are neighbours when they are sorted.
     pub(super) fields_left_out: u32,
     pub(super) fields: Vec<ChangedField>,
+    /// What a new object would contain, until it is shown as a field.
+    content: Option<NewContent>,
 }
 
 #[derive(Clone, Hash, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,12 +63,15 @@ impl Changed {
         let all: Vec<_> = (0..alike.len()).collect();
         Self {
             component,
-            diff: ObjectDiff { fields: common, ..*first },
+            diff: ObjectDiff { fields: common, content: first.content.clone(), ..*first },
             targets: run.named(collect_targets(alike, &all)),
             parts: parts
                 .into_iter()
                 .map(|(positions, fields)| {
-                    (ObjectDiff { fields, ..*first }, run.named(collect_targets(alike, &positions)))
+                    (
+                        ObjectDiff { fields, content: None, ..*first },
+                        run.named(collect_targets(alike, &positions)),
+                    )
                 })
                 .collect(),
         }
@@ -121,6 +127,14 @@ pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
     }
 
     changes.sort_by_key(|changed| (changed.diff.change.tone != Tone::Bad, !changed.has_fields()));
+
+    let mut room = ContentRoom::PAGE;
+    for Changed { diff, .. } in &mut changes {
+        let Some(content) = diff.content.take() else { continue };
+        let left_out = (Sign::Note, format!("{} lines are not shown.", content.line_count()));
+        diff.fields
+            .push(content_field("content".into(), room.take(&content).unwrap_or(vec![left_out])));
+    }
     changes
 }
 
@@ -173,6 +187,7 @@ fn diff(
         fate,
         fields,
         fields_left_out: source.diff_left_out,
+        content: NewContent::of(source),
     })
 }
 
@@ -193,6 +208,12 @@ pub(super) fn field(diff: &FieldDiff) -> ChangedField {
     let changed_by =
         diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
     ChangedField { path: lines::title(diff), changed_by, lines }
+}
+
+/// Returns the content of a new object as if it were a field.
+pub(super) fn content_field(title: String, lines: Vec<(Sign, String)>) -> ChangedField {
+    let lines = lines.into_iter().map(|(sign, text)| (choose_class(sign), text)).collect();
+    ChangedField { path: title, changed_by: String::new(), lines }
 }
 
 /// Returns the CSS class for a line of a diff.

@@ -125,7 +125,7 @@ async fn resolve_refusals<W: ApplyWriter>(
 
     let mut force = false;
     if let Some(failure) = refusal::of(&outcome, Reason::Conflict) {
-        if let Some(paused) = hold::in_conflict(task).await {
+        if let Some(paused) = hold::in_conflict(task, &failure).await {
             return Err(NoRemedyReason::Paused(paused));
         }
         has_conflicted = FieldConflict::of(&failure.causes).is_some_and(|conflict| conflict.others);

@@ -20,6 +20,7 @@ use super::{
         foreign,
         hold::{self, UntouchedObject},
     },
+    contents::NewObjectContents,
     context::Context,
     diff::{self, describe_owner},
     direct::DirectActions,
@@ -40,7 +41,7 @@ use crate::{
         ownership::{Owner, is_of_a_design},
         proof::DESIGN_VERSION,
         responses::{
-            classify::{self, Verdict},
+            classify::{self, Verdict, lacks_rights},
             failure::{Failure, Reason, capped},
         },
         write::{self, Resolution, WriteTreatment},
@@ -58,6 +59,7 @@ const REFUSED: &str = "compared field by field, because the API server refuses t
 pub(crate) struct Compare {
     direct: DirectActions,
     schemas: CrdSchemas,
+    contents: NewObjectContents,
 }
 
 /// Differences between an object and the plan.
@@ -89,6 +91,7 @@ impl Actions for Compare {
                 unknown(Failure::new(Reason::KindUnknown, text))
             }
         };
+        self.contents.add(&self.direct, at, &order, &mut attempt).await;
         self.direct.show((order.step, at), &mut attempt).await;
         attempt
     }
@@ -108,7 +111,7 @@ impl Actions for Compare {
 
 impl Compare {
     pub(crate) fn new(direct: DirectActions) -> Self {
-        Self { direct, schemas: CrdSchemas::default() }
+        Self { direct, schemas: CrdSchemas::default(), contents: NewObjectContents::default() }
     }
 
     async fn object(
@@ -127,12 +130,8 @@ impl Compare {
         let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
         if observed.standing == Standing::Differs {
             self.schemas.note_change((order.step, at));
-            observed.would_fail =
-                observed.would_fail.take().or_else(|| conflict(cx, &object.head, &observed.diff));
         }
-        if observed.standing == Standing::Absent
-            || (observed.standing == Standing::Differs && is_refused)
-        {
+        if observed.standing == Standing::Absent || is_refused {
             let tried = try_object(&self.direct, &self.schemas, (object, at), order).await;
             let lacks_rights =
                 tried.result.as_ref().is_err_and(|verdict| lacks_rights(verdict.failure()));
@@ -140,10 +139,15 @@ impl Compare {
                 Err(Verdict::Refused(failure)) if !lacks_rights => {
                     observed.would_fail = Some(failure)
                 }
+                Err(Verdict::Again { failure, .. })
+                    if failure.reason == Reason::NamespaceTerminating =>
+                {
+                    observed.would_fail = Some(failure)
+                }
                 Ok(done) if done.recreated => attempt.warnings.extend(tried.warnings),
                 Ok(_) | Err(_) => {
                     // Those who deploy may have more rights than those who compare.
-                    self.direct.predict((order.step, at), would_fail(cx, &object.head, observed));
+                    self.direct.predict((order.step, at), observed.would_fail.is_some());
                     return attempt;
                 }
             }
@@ -168,7 +172,7 @@ impl Compare {
         .await;
         self.direct.predict(
             (order.step, at),
-            attempt.observed.as_ref().is_some_and(|observed| would_fail(cx, head, observed)),
+            attempt.observed.as_ref().is_some_and(|observed| observed.would_fail.is_some()),
         );
         let (Err(verdict), None) = (&attempt.result, &attempt.observed) else { return attempt };
         let failure = verdict.failure().clone();
@@ -200,32 +204,19 @@ impl Compare {
     }
 }
 
-/// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
-fn would_fail(
-    cx: &Context,
-    head: &plan::ManifestHead,
-    Observed { standing, diff, would_fail, .. }: &Observed,
-) -> bool {
-    match standing {
-        // One that could be shared would be as planned.
-        Standing::OfAnotherDesign => {
-            write::treatment(Owner::Design(""), cx.plan.options.existing, head)
-                != WriteTreatment::TakeOver("")
-        }
-        Standing::BeingDeleted => true,
-        _ => would_fail.is_some() || conflict(cx, head, diff).is_some(),
-    }
-}
-
 /// Returns the failure of an apply that changes a field of another manager and may not take it
 /// over.
-fn conflict(cx: &Context, head: &plan::ManifestHead, diff: &[FieldDiff]) -> Option<Failure> {
-    let options = &cx.plan.options;
+fn conflict(task: &ObjectTask<'_>, metadata: &Metadata, diff: &[FieldDiff]) -> Option<Failure> {
+    if task.is_of_an_adapter() {
+        return None;
+    }
+
+    let options = task.options();
+    let overwritten = task.overwritten_in(metadata);
     let changed =
         diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
     let mut managers = changed.filter_map(|field| Some(&field.changed_by.as_ref()?.manager));
-    let manager =
-        managers.find(|manager| !is_of_a_design(manager) && !cx.taken(head).has(manager))?;
+    let manager = managers.find(|manager| !is_of_a_design(manager) && !overwritten.has(manager))?;
     let conflict = write::ApplyConflictFacts {
         with_others: true,
         may_force: options.force_conflicts,
@@ -233,17 +224,8 @@ fn conflict(cx: &Context, head: &plan::ManifestHead, diff: &[FieldDiff]) -> Opti
     };
     let text =
         format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
-    (write::resolve(conflict, options.existing, head) != Resolution::Force)
+    (write::resolve(conflict, options.existing, &task.object.head) != Resolution::Force)
         .then(|| Failure::new(Reason::Conflict, capped(&text)))
-}
-
-/// Reports whether a refusal is about the credentials, and not about the object as that of a quota
-/// or of pod security is. Our sentence and that of an admission plugin both say "is forbidden", and
-/// an authorizer goes on to name the user.
-pub(super) fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
-    let is_of_admission =
-        message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
-    *reason == Reason::Forbidden && !is_of_admission
 }
 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is
@@ -273,21 +255,38 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     let metadata = serde_json::from_value::<Metadata>(live["metadata"].clone());
     let metadata = metadata
         .map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
-    let differs =
-        |standing,
-         text: String,
-         Differences { fields: diff, left_out: diff_left_out, warnings }| {
-            let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
-            let token = cx.token(task.object, Some(&live));
-            let observed =
-                Observed { token, standing, object, diff, diff_left_out, would_fail: None };
-            Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
+    let differs = |standing,
+                   text: String,
+                   Differences { fields: diff, left_out: diff_left_out, warnings },
+                   would_fail| {
+        let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
+        let token = cx.token(task.object, Some(&live));
+        let observed = Observed {
+            token,
+            standing,
+            object,
+            diff,
+            diff_left_out,
+            would_fail,
+            ..Observed::default()
         };
+        Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
+    };
     if metadata.deletion_timestamp.is_some() {
         return differs(
             Standing::BeingDeleted,
             format!("{name} is being deleted"),
             Differences::default(),
+            Some(classify::being_deleted(&task.subject).failure().clone()),
+        );
+    }
+    if !task.is_protected() && task.treatment(&metadata) == WriteTreatment::RefuseUnlabelled {
+        let failure = classify::unowned(&task.subject).failure().clone();
+        return differs(
+            Standing::Differs,
+            failure.message.clone(),
+            Differences::default(),
+            Some(failure),
         );
     }
     if !task.is_of_an_adapter()
@@ -303,13 +302,8 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         Err(Verdict::Refused(failure))
             if matches!(failure.reason, Reason::NotOurs | Reason::OwnedByDesign) =>
         {
-            let mut attempt =
-                differs(Standing::Differs, failure.message.clone(), Differences::default())?;
-            attempt
-                .observed
-                .iter_mut()
-                .for_each(|observed| observed.would_fail = Some(failure.clone()));
-            return Ok(attempt);
+            let text = failure.message.clone();
+            return differs(Standing::Differs, text, Differences::default(), Some(failure));
         }
         Ok(None) | Err(_) => {}
     }
@@ -328,11 +322,15 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
                 ..attempt
             });
         }
-        let text = format!("{name} belongs to {}", task.describe(other).await);
+        let owner = task.describe(other).await;
+        let text = format!("{name} belongs to {owner}");
         if task.options().existing != switchyard_proto::v1::Existing::TakeOver {
-            return differs(Standing::OfAnotherDesign, text, Differences::default());
+            let no_causes = Failure::new(Reason::OwnedByDesign, "");
+            let refusal = classify::owned_by_design(&task.subject, &owner, &[], no_causes);
+            let would_fail = Some(refusal.failure().clone());
+            return differs(Standing::OfAnotherDesign, text, Differences::default(), would_fail);
         }
-        return differs(Standing::OfAnotherDesign, text, differences(task, &live).await?);
+        return differs(Standing::OfAnotherDesign, text, differences(task, &live).await?, None);
     }
     let mut differences = differences(task, &live).await?;
     if differences.fields.is_empty() {
@@ -342,7 +340,9 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     for field in &mut differences.fields {
         field.changed_by = owners::owner(&live, &field.path_before).map(Box::new);
     }
-    differs(Standing::Differs, format!("{name} differs: {}", describe(&differences)), differences)
+    let text = format!("{name} differs: {}", describe(&differences));
+    let would_fail = conflict(task, &metadata, &differences.fields);
+    differs(Standing::Differs, text, differences, would_fail)
 }
 
 /// Has the API server compute what applying the object would change, conflicts included.

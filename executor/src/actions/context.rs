@@ -27,7 +27,7 @@ use crate::{
         deletion::{DeletionJudge, DeletionState, KeepDecision},
         diff::observed,
         fields::{self, Policy, ignore, others::TakeoverManagers},
-        ownership,
+        ownership::{self, meshery},
         readiness::output::OutputByteCount,
         responses::{
             classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
@@ -131,11 +131,12 @@ impl Context {
         }
     }
 
-    /// Returns the field managers whose fields the run takes over in an object.
-    pub(super) fn taken(&self, object: &plan::ManifestHead) -> TakeoverManagers<'_> {
+    /// Returns the field managers whose fields the run takes over in an object that is `live`.
+    pub(super) fn taken(&self, object: &plan::ManifestHead, live: &Value) -> TakeoverManagers<'_> {
         // Helm does not upgrade the `crds` folder, so its users do that with kubectl.
         let has_kubectl = object.is_crd() && self.plan.sources.replace_a_release();
-        TakeoverManagers { has_kubectl, ..TakeoverManagers::by(&self.plan.options) }
+        let has_meshery = meshery::has_deployed(live, &self.plan.design.id);
+        TakeoverManagers { has_kubectl, has_meshery, ..TakeoverManagers::by(&self.plan.options) }
     }
 
     /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison

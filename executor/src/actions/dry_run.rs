@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 use self::schema::CrdSchemas;
 use super::{
     Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
-    ProgressReporter, chart::ChartInstaller, delete, direct::DirectActions, handover::NotAllowed,
-    ports, prune::Pruner, task::ObjectTask,
+    ProgressReporter, chart::ChartInstaller, contents::NewObjectContents, delete,
+    direct::DirectActions, handover::NotAllowed, ports, prune::Pruner, task::ObjectTask,
 };
 use crate::{
     plan::{
@@ -37,6 +37,7 @@ const NOT_CALLED: &str = "adapters are not called in a dry run";
 pub(crate) struct DryRun {
     direct: DirectActions,
     schemas: CrdSchemas,
+    contents: NewObjectContents,
     charts: ChartInstaller,
     /// Adapters that a run would not be allowed to call.
     not_allowed: Vec<NotAllowed>,
@@ -48,7 +49,8 @@ impl DryRun {
         charts: ChartInstaller,
         not_allowed: Vec<NotAllowed>,
     ) -> Self {
-        Self { direct, schemas: CrdSchemas::default(), charts, not_allowed }
+        let contents = NewObjectContents::default();
+        Self { direct, schemas: CrdSchemas::default(), contents, charts, not_allowed }
     }
 
     /// Tries the object that the adapter would be asked to create or remove.
@@ -142,6 +144,7 @@ impl Actions for DryRun {
                 attempt
             }
         };
+        self.contents.add(&self.direct, at, &order, &mut attempt).await;
         self.direct.show((order.step, at), &mut attempt).await;
         attempt
     }

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     LeftOver, LeftOverResult, LeftOverResults, ObjectId,
-    compare::lacks_rights,
     context::Context,
     direct::DirectActions,
     inventory::{
@@ -35,7 +34,7 @@ use crate::{
         deletion::{DeletionDecision, KeepDecision, Live},
         ownership::tracking::Tracking,
         responses::{
-            classify::{Subject, Verdict},
+            classify::{Subject, Verdict, lacks_rights},
             failure::{Reason, capped},
         },
         resume::{Checkpoint, checkpoint::Pruning},

@@ -33,7 +33,7 @@ use crate::{
     },
     policy::{
         fields::{self, Policy, ignore, others::TakeoverManagers},
-        ownership::{self, is_of_a_design, tracking::Tracking},
+        ownership::{self, Owner, is_of_a_design, tracking::Tracking},
         responses::{
             classify::{self, Subject, Verdict},
             failure::Failure,
@@ -85,8 +85,20 @@ impl<'a> ObjectTask<'a> {
         self.cx.is_of_an_adapter(self.order)
     }
 
-    pub(super) fn taken(&self) -> TakeoverManagers<'a> {
-        self.cx.taken(&self.object.head)
+    pub(super) fn taken(&self, live: &Value) -> TakeoverManagers<'a> {
+        self.cx.taken(&self.object.head, live)
+    }
+
+    /// Returns the field managers whose values the run overwrites unasked. On an object of this
+    /// design, what Meshery has written is another version of the same design.
+    pub(super) fn overwritten_in(&self, metadata: &Metadata) -> TakeoverManagers<'a> {
+        let has_meshery = ownership::owner(metadata, &self.cx.plan.design.id) == Owner::Ours;
+        TakeoverManagers { has_meshery, ..self.taken(&Value::Null) }
+    }
+
+    /// Reports whether Meshery may have deployed the object. Its designs have ids of their own.
+    pub(super) fn may_be_of_meshery(&self) -> bool {
+        !self.cx.state.instance.is_derived
     }
 
     pub(super) fn has_autoscaler(&self) -> bool {
@@ -173,7 +185,7 @@ impl<'a> ObjectTask<'a> {
 
     /// Reports whether dropping a field would reset the number of replicas.
     pub(super) fn drops_replicas(&self, declared: &Value, live: &Value) -> bool {
-        let taken = self.taken();
+        let taken = self.taken(live);
         fields::drops_replicas(declared, live, |manager| {
             is_of_a_design(manager) || taken.has(manager)
         })

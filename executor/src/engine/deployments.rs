@@ -187,7 +187,7 @@ impl Engine {
         if matches!(content, Some(None)) || matches!(source, Some(None)) {
             return Ok(Err(format!(
                 "the Secrets of revision {number} in namespace {} on cluster {name} are gone or \
-                 damaged",
+                 damaged; deploy that version from its files",
                 revision.namespace
             )));
         }
@@ -323,7 +323,7 @@ fn message(
         revision: deployment.revision,
         revisions: deployment.revisions.into_iter().map(revision).collect(),
         installing: deployment.is_installing,
-        images: Vec::new(),
+        images: deployment.images.map(|images| images.names()).unwrap_or_default(),
         last_good_revision: last_good.map_or(0, |revision| revision.number),
     }
 }

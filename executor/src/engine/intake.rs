@@ -9,6 +9,7 @@
 mod bounds;
 pub(crate) mod checks;
 pub(crate) mod narrow;
+pub(super) mod outline;
 mod refusal;
 mod restore;
 pub(crate) mod revision;

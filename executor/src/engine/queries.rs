@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use prost::Message as _;
 use switchyard_proto::v1::{self, CancelledBy};
 use switchyard_service::auth::{Identity, Verb};
 use tokio::sync::SemaphorePermit;
@@ -11,6 +12,7 @@ use super::{
     callers::allowed,
     error::Error,
     feed::{Feed, FeedEnd},
+    intake::outline,
     permissions::{self, UNNAMED},
     permits::{CancelPermit, ReadPermit, RepeatPermit},
     runs::{MAX_REASON, Run, RunFollower, RunPageRequest},
@@ -18,9 +20,12 @@ use super::{
     takeover::history_to_read,
 };
 use crate::{
-    run::journal::fit::{MAX_LISTED, listed},
+    run::journal::fit::{MAX_EVENT, MAX_LISTED, listed},
     store::{self, Visible},
 };
+
+/// Maximum size of a response to GetRun, in bytes: just below what gRPC clients accept by default.
+const MAX_RESPONSE: usize = 4 * 1024 * 1024 - 1024;
 
 /// The plan of an earlier run.
 pub(crate) struct LoadedPlan<'a> {
@@ -55,6 +60,30 @@ impl Engine {
             found.run = found.run.take().map(short);
         }
         Ok(found)
+    }
+
+    /// Adds the outline of its plan to a run, if the store has that.
+    pub(crate) async fn add_outline(
+        &self,
+        permit: &ReadPermit,
+        run: &mut v1::GetRunResponse,
+    ) -> Result<(), store::Error> {
+        let Some(history) = &self.history else { return Ok(()) };
+        if self.unstored(permit.run_id()).is_some() {
+            return Ok(());
+        }
+
+        let _slot = history.loads.acquire().await.expect("nothing closes the semaphore");
+        let Some(plan) = history.counted(history.store.plan(permit.run_id()).await)? else {
+            return Ok(());
+        };
+
+        let room = MAX_EVENT.min(MAX_RESPONSE.saturating_sub(run.encoded_len()));
+        let outline = tokio::task::spawn_blocking(move || outline::of(&plan, room)).await;
+        let step_count = run.header.as_ref().map_or(0, |header| header.step_count);
+        (run.outline, run.outline_left_out) =
+            outline.ok().flatten().unwrap_or((Vec::new(), step_count));
+        Ok(())
     }
 
     fn unstored(&self, run_id: &str) -> Option<Arc<Run>> {

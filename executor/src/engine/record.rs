@@ -6,6 +6,7 @@
 
 mod clean_up;
 mod store;
+mod workloads;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -13,7 +14,10 @@ use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState;
 use tokio::time::{Instant, timeout_at};
 
-use self::store::{Decoded, Drafts, RevisionWriteAttempt, WrittenRevisions};
+use self::{
+    store::{Decoded, Drafts, RevisionWriteAttempt, WrittenRevisions},
+    workloads::PlannedWorkloads,
+};
 use super::{child::FOLLOWED_BY, intake::Accepted};
 use crate::{
     actions::ClusterHandle,
@@ -180,6 +184,10 @@ impl Recording {
         let deadline = Instant::now() + within.min(AT_THE_END);
         let stored = timeout_at(deadline, stored).await.ok();
         let decoded = &Decoded::default();
+        let any_cluster = locks.records.iter().flatten().next().map(|record| &record.cluster);
+        let workloads = &any_cluster
+            .map(|cluster| PlannedWorkloads::of(plan, cluster.secrets_of_design()))
+            .unwrap_or_default();
         let mut all = Vec::new();
         for (at, record) in locks.records.iter().enumerate() {
             let Some(record) = record.as_ref().filter(|record| record.cluster.given_up().is_none())
@@ -192,14 +200,19 @@ impl Recording {
                 })
             };
             let stored = stored.as_ref().map_or_else(late, |all| all[at].clone());
-            all.push(self.end_on((plan, decoded), (at.into(), record), (stored, ending), deadline));
+            all.push(self.end_on(
+                (plan, decoded, workloads),
+                (at.into(), record),
+                (stored, ending),
+                deadline,
+            ));
         }
         join_all(all).await.concat()
     }
 
     async fn end_on(
         &self,
-        (plan, decoded): (&Plan, &Decoded),
+        (plan, decoded, workloads): (&Plan, &Decoded, &PlannedWorkloads),
         (at, record): (ClusterIx, &ClusterDeploymentRecord),
         (mut stored, ending): (Option<Result<WrittenRevisions, Failure>>, &RunEnding),
         deadline: Instant,
@@ -257,6 +270,7 @@ impl Recording {
             state,
             time,
             objects: objects::of_plan(plan, at),
+            workloads: workloads.on(plan, at, ending),
             left: ending.left,
             revision,
             replaced: replaced.flatten(),

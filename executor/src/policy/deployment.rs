@@ -6,6 +6,7 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod health;
+pub(crate) mod images;
 pub(crate) mod objects;
 pub(crate) mod revisions;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use switchyard_proto::{
 
 use self::{
     acknowledged::{Acknowledged, ComponentAcknowledgement},
+    images::{RecordedImages, WorkloadsOfRun},
     objects::CompressedObjectList,
     revisions::Revision,
 };
@@ -82,6 +84,9 @@ pub(crate) struct Deployment {
     /// Whether the deployment began as the install of a chart, and no run has succeeded since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_installing: bool,
+    /// The images of what was last applied; `None` if they are not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) images: Option<RecordedImages>,
 }
 
 /// How a run has ended on a cluster.
@@ -93,6 +98,7 @@ pub(crate) struct DeploymentResult {
     pub(crate) time: String,
     /// The objects of the plan.
     pub(crate) objects: BTreeSet<objects::RecordedObject>,
+    pub(crate) workloads: WorkloadsOfRun,
     pub(crate) left: RemainingObjects,
     /// The plan as a revision; `None` if the cluster does not keep the plan as a revision.
     pub(crate) revision: Option<Revision>,
@@ -222,6 +228,7 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
     recorded.revision = 0;
     recorded.attempted = 0;
     recorded.plan = String::new();
+    recorded.images = None;
     if !undeploys {
         recorded.version = version;
         recorded.objects = None;
@@ -371,7 +378,12 @@ impl Deployment {
             next.rollback_target = revisions::original_of(&next, next.attempted);
         }
 
+        if former.is_none() {
+            next.images = Some(RecordedImages::default());
+        }
         if !matches!(end.state, DeploymentState::Untouched | DeploymentState::RolledBack) {
+            next.images =
+                RecordedImages::after(next.images.as_ref(), &end.workloads, end.state, end.partial);
             next.revision = next.attempted;
             next.plan = self.plan.clone();
             next.partial = end.partial;
@@ -415,18 +427,20 @@ impl Deployment {
                 let all = former.objects.as_ref().and_then(CompressedObjectList::unpack);
                 next.objects =
                     all.and_then(|all| CompressedObjectList::pack(all.difference(&end.objects)));
+                next.images = next.images.and_then(|images| images.without_all(&end.workloads));
                 next.state = former.state;
                 next.partial = true;
             }
             DeploymentState::Undeployed if end.left.of_its_own => {
                 next.objects = CompressedObjectList::pack([]);
+                next.images = None;
                 // The revisions hold the values of Secrets that are gone, and a later deployment
                 // with this name must not go back to these values.
                 next.revisions.clear();
             }
             DeploymentState::Undeployed => return None,
             DeploymentState::Untouched => return Some(next),
-            _ => {}
+            _ => next.images = None,
         }
         Some(Self { revision: 0, plan: String::new(), ..next })
     }
@@ -434,7 +448,9 @@ impl Deployment {
     /// Takes back what a run has recorded as its success, since a later run has rolled it back and
     /// left this `state`. `before` is the record before both runs.
     pub(crate) fn taken_back(&self, before: Option<&Self>, state: DeploymentState) -> Self {
-        let mut next = self.clone();
+        // The run that has rolled back adds the images of the objects that it could not revert.
+        let images = before.map_or(Some(RecordedImages::default()), |before| before.images.clone());
+        let mut next = Self { images, ..self.clone() };
         let before = before.cloned().unwrap_or_default();
         let is_back = matches!(state, DeploymentState::Untouched | DeploymentState::RolledBack);
 

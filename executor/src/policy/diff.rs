@@ -3,6 +3,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod compare;
+pub(crate) mod content;
 mod lines;
 mod lists;
 pub(crate) mod observed;

@@ -7,6 +7,7 @@
 
 pub(crate) mod helm;
 pub(crate) mod managers;
+pub(crate) mod meshery;
 pub(crate) mod tracking;
 
 use serde_json::Value;

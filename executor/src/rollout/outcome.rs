@@ -380,6 +380,11 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
         |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
     let diff_id = digest_of(json!(shown));
     let digest = digest_of(json!([diff_id, observed]));
+    // Clusters whose new objects differ have different diffs. The digest leaves contents out: the
+    // plan fixes them, and stored approvals were given without them.
+    let new_objects = results(events, Pass::Forward).filter(|result| !result.content.is_empty());
+    let contents: BTreeSet<_> = new_objects.map(|new| [&new.step_id, &new.content]).collect();
+    let diff_id = if contents.is_empty() { diff_id } else { digest_of(json!([diff_id, contents])) };
     let objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
     let changes: BTreeSet<_> = objects.map(v1::TargetResult::change).collect();
     let has_version = refusal.is_none() && changes == BTreeSet::from([Change::Unchanged]);

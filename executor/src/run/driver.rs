@@ -64,7 +64,7 @@ use crate::{
     run::{
         journal::Journal,
         limit::{Limit, ResponseSample},
-        report::{Finished, RunReport, UnitEnd},
+        report::{AppliedUnits, Finished, RunReport, UnitEnd},
         resume::{self, Lanes},
         schedule::{AttemptOutcome, Command, Schedule, ScheduleEvent, StepOutcome},
         verdict,
@@ -92,6 +92,7 @@ pub(crate) struct RunEnding {
     /// The steps that an adapter was called for, each with whether the adapter's response is the
     /// only evidence of its success.
     pub(crate) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
+    pub(crate) applied: AppliedUnits,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
 }
@@ -197,6 +198,7 @@ pub(crate) async fn run<F: Actions>(
         left: left_overs.left(),
         states: driver.account.cluster_states(),
         adapter_calls: driver.account.adapter_calls(),
+        applied: std::mem::take(&mut driver.account.applied),
         none_left: left_overs.none_left(),
         inventories: left_overs.inventories.clone(),
     })

@@ -17,7 +17,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 pub(crate) use self::{
-    account::{Finished, RunIds, RunReport, Waiting, without_rows},
+    account::{AppliedUnits, Finished, RunIds, RunReport, Waiting, without_rows},
     unit::UnitEnd,
     unit::object_status,
 };

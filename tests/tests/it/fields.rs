@@ -2,6 +2,7 @@
 
 mod annotations;
 mod managers;
+mod meshery;
 mod migrating;
 
 use serde_json::{Value, json};

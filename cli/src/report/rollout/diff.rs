@@ -2,12 +2,14 @@
 
 use crate::{
     model::{
-        changes::{Action, ChangeEntry, MergedChanges},
+        changes::{Action, ChangeEntry, ContentLines, MergedChanges},
+        contents::ContentRoom,
+        lines::Sign,
         rollout::Badge,
         run::Run,
         states::Tone,
     },
-    report::changes::{ChangedField, field},
+    report::changes::{ChangedField, content_field, field},
 };
 
 pub(crate) struct DryRunDiff {
@@ -33,6 +35,8 @@ impl DryRunDiff {
             changes.entries.iter().filter(|entry| entry.action != Action::Unchanged).collect();
         changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
 
+        // A page has many such diffs.
+        let mut room = ContentRoom::PAGE.divided_by(5);
         Self {
             counts: changes
                 .counts()
@@ -42,18 +46,34 @@ impl DryRunDiff {
                     Badge::new(tone(action), format!("{count} {}", action.words()))
                 })
                 .collect(),
-            objects: changed.into_iter().map(object).collect(),
+            objects: changed.into_iter().map(|entry| object(entry, &mut room)).collect(),
         }
     }
 }
 
-fn object(entry: &ChangeEntry) -> ChangedObject {
+fn object(entry: &ChangeEntry, room: &mut ContentRoom) -> ChangedObject {
+    let mut fields: Vec<_> = entry.fields.iter().map(field).collect();
+
+    let contents = entry.contents(room);
+    for ContentLines { clusters, lines } in contents.shown {
+        let title = if clusters.len() < entry.clusters.len() {
+            format!("content on {}", clusters.join(", "))
+        } else {
+            "content".into()
+        };
+        fields.push(content_field(title, lines));
+    }
+    if contents.is_any_left_out {
+        let note = (Sign::Note, "It is not shown, to keep the page short.".into());
+        fields.push(content_field("content".into(), vec![note]));
+    }
+
     ChangedObject {
         label: entry.label.clone(),
         action: Badge::new(tone(entry.action), entry.action.words()),
         note: entry.note.clone(),
         clusters: entry.clusters.clone(),
-        fields: entry.fields.iter().map(field).collect(),
+        fields,
         fields_left_out: entry.fields_left_out,
     }
 }

@@ -11,7 +11,9 @@ use crate::{
     actions::task::ObjectTask,
     kubernetes::objects::apply::{AppliedObject, DryRunApplied, OwnershipDiff},
     policy::{
-        ownership::{FieldConflict, Owner, is_of_a_design, is_ownership_metadata, manager_in},
+        ownership::{
+            FieldConflict, Owner, is_of_a_design, is_ownership_metadata, manager_in, meshery,
+        },
         responses::{
             classify::{self, Verdict},
             failure::Failure,
@@ -78,7 +80,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
 
     let may_take = conflict.others
         && (design.is_none() || options.existing == Existing::TakeOver)
-        && !options.take_over_managers.is_empty();
+        && (!options.take_over_managers.is_empty() || is_with_meshery(&failure));
     let facts = write::ApplyConflictFacts {
         design: design.as_deref(),
         with_others: conflict.others,
@@ -121,9 +123,14 @@ async fn other_design(
     Ok(other.map(str::to_owned))
 }
 
+pub(super) fn is_with_meshery(conflict: &Failure) -> bool {
+    conflict.causes.iter().any(|cause| manager_in(&cause.message) == Some(meshery::MANAGER))
+}
+
 /// Reports whether a conflict is only with managers whose fields the run takes over.
 async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<bool, Verdict> {
-    let taken = task.taken();
+    let metadata = if is_with_meshery(conflict) { task.read_metadata().await? } else { None };
+    let taken = task.overwritten_in(&metadata.unwrap_or_default());
     let takes_objects = task.options().existing == Existing::TakeOver;
     if !conflict.causes.iter().all(|cause| {
         is_ownership_metadata(&cause.field)

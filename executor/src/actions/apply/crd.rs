@@ -36,7 +36,9 @@ pub(in crate::actions) async fn before_apply(
     let keeps = task.options().keep_crds_in_use;
     // A CRD that no list has shown may exist all the same. Only a run that takes the fields of
     // other managers can change it, so in other runs a warning is not worth a read of each new CRD.
-    let may_adopt = task.options().force_conflicts || !task.options().take_over_managers.is_empty();
+    let may_adopt = task.options().force_conflicts
+        || !task.options().take_over_managers.is_empty()
+        || task.may_be_of_meshery();
     if task.policy.is_create_only
         || task.listed().await.map_or(!keeps && !may_adopt, |seen| seen.is_proven)
     {

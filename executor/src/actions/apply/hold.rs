@@ -3,6 +3,7 @@
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, Standing};
 
+use super::conflict;
 use crate::{
     actions::{
         AttemptResult, Observed,
@@ -14,7 +15,10 @@ use crate::{
         deletion::Live,
         fields,
         ownership::tracking::Tracking,
-        responses::classify::{self, Verdict},
+        responses::{
+            classify::{self, Verdict},
+            failure::Failure,
+        },
         write::WriteTreatment,
     },
     wire::Metadata,
@@ -152,11 +156,15 @@ async fn read(
 
 /// Returns a paused object that no list has shown, if the run would otherwise resolve a conflict
 /// with that object by force.
-pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedObject>> {
+pub(super) async fn in_conflict(
+    task: &ObjectTask<'_>,
+    conflict: &Failure,
+) -> Option<Box<UntouchedObject>> {
     let options = task.options();
     let may_force = options.force_conflicts
         || options.existing == Existing::TakeOver
-        || !options.take_over_managers.is_empty();
+        || !options.take_over_managers.is_empty()
+        || conflict::is_with_meshery(conflict);
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
         return None;
     }

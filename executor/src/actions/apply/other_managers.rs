@@ -25,7 +25,7 @@ pub(in crate::actions) async fn undeclared(
     let mut ignored = adjust::ignored(task, &declared, object).await?;
     ignored.extend(task.has_autoscaler().then(fields::replicas));
 
-    Ok(task.taken().undeclared(
+    Ok(task.taken(object).undeclared(
         object,
         &task.cx.manager,
         &ignore::paths(&declared, object, &ignored),

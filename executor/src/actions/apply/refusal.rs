@@ -64,13 +64,14 @@ pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option
     let options = task.options();
     let may_be = options.force_conflicts
         || !options.take_over_managers.is_empty()
+        || task.may_be_of_meshery()
         || invalid.causes.iter().any(|cause| cause.field.ends_with(".rollingUpdate"));
     if !may_be || task.is_of_an_adapter() {
         return None;
     }
 
     let live = task.read().await.ok()??;
-    let is_obstructed = task.taken().is_in(&live) || stale_strategy(task, &live).is_some();
+    let is_obstructed = task.taken(&live).is_in(&live) || stale_strategy(task, &live).is_some();
     if is_obstructed { if_valid_as_new(task, live).await } else { None }
 }
 

@@ -141,7 +141,7 @@ async fn settle_with_others(
     let Ok(object) = serde_json::from_slice::<Value>(&applied.body) else { return Ok(applied) };
     let (mut go, stay) = other_managers::undeclared(task, &object).await?;
     let is_paused = fields::is_paused(&object);
-    if task.taken().is_in(&object) && !is_paused {
+    if task.taken(&object).is_in(&object) && !is_paused {
         let patch = task.patch(task.options().force_conflicts).await;
         let again = writer::take_over(task, &patch, object.clone()).await.result?;
         let after = serde_json::from_slice(&again.body).unwrap_or_default();

@@ -244,7 +244,7 @@ pub(super) async fn take_over(
     mut live: Value,
 ) -> PatchOutcome<AppliedObject> {
     for _ in 0..TRIES {
-        let owners = task.taken().owners(
+        let owners = task.taken(&live).owners(
             &live,
             &task.cx.manager,
             refusal::stale_strategy(task, &live).as_ref(),

@@ -171,7 +171,7 @@ impl Prover<'_> {
     fn proves(&self, stamp: &Stamp, planned: &plan::DirectObject, listed: &Value) -> bool {
         let Self { cx, kind: Kind { api_version, kind, .. }, schema, .. } = self;
         let needs_migration = managers::former(listed, &cx.manager).next().is_some()
-            || cx.taken(&planned.head).is_in(listed)
+            || cx.taken(&planned.head, listed).is_in(listed)
             || kind::is_protected(api_version, kind, &planned.head.metadata.name);
         if schema.is_none() || needs_migration {
             return false;

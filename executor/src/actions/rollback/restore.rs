@@ -24,7 +24,7 @@ use crate::{
         diff::changes,
         fields::{self, ignore},
         managed_fields,
-        ownership::{is_of_a_design, managers},
+        ownership::{is_of_a_design, managers, meshery},
         proof::revert,
         responses::{
             classify::{self, Subject, Verdict},
@@ -212,9 +212,10 @@ fn former_manifest(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Valu
         None
     };
 
-    let taken_over = &task.cx.plan.options.take_over_managers;
+    let mut taken_over = task.options().take_over_managers.clone();
+    taken_over.extend(task.taken(former).has_meshery.then(|| meshery::MANAGER.to_owned()));
     let mut manifest =
-        revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, taken_over);
+        revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, &taken_over);
     // An address can only be chosen while the Service has none.
     if former["kind"] == "Service"
         && former["apiVersion"] == "v1"

@@ -237,10 +237,14 @@ impl ExecutorService for Executor {
         request: Request<v1::GetRunRequest>,
     ) -> Result<Response<v1::GetRunResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let v1::GetRunRequest { run_id, .. } = request.into_inner();
+        let v1::GetRunRequest { run_id, with_outline } = request.into_inner();
         let unknown = || refuse::unknown_run(&run_id);
         let permit = self.engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
-        self.engine.get(&permit).await?.map(Response::new).ok_or_else(unknown)
+        let mut run = self.engine.get(&permit).await?.ok_or_else(unknown)?;
+        if with_outline {
+            self.engine.add_outline(&permit, &mut run).await?;
+        }
+        Ok(Response::new(run))
     }
 
     async fn get_capabilities(

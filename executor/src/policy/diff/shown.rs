@@ -124,7 +124,7 @@ fn collapsed(text: String) -> String {
     if is_masked { MASK.into() } else { text }
 }
 
-fn yaml(value: Option<Value>) -> String {
+pub(super) fn yaml(value: Option<Value>) -> String {
     value
         .map(|value| serde_saphyr::to_string(&value).unwrap_or_else(|_| format!("{value:#}\n")))
         .unwrap_or_default()

@@ -10,6 +10,9 @@ use crate::{
     plan::kind,
 };
 
+/// Fields whose keys the user chooses.
+const DATA: [&str; 3] = ["data", "stringData", "binaryData"];
+
 /// Masks the secret values of one deployment in what belongs to it.
 pub struct Masker {
     design: Arc<Secrets>,
@@ -31,19 +34,7 @@ impl Masker {
         } else {
             Secrets::of_value(object).and(Secrets::of_declaration(&object.to_string()))
         };
-        let secrets = own.beside(self.design.clone());
-        let field = |(key, value): (&String, &Value)| {
-            let is_data = matches!(key.as_str(), "data" | "stringData" | "binaryData");
-            let masked = match value {
-                _ if matches!(key.as_str(), "apiVersion" | "kind") => value.clone(),
-                Value::Object(data) if is_data && is_secret(object) => {
-                    data.keys().map(|key| (key, MASK)).collect()
-                }
-                _ => Masking { secrets: &secrets, key, is_data }.value(value),
-            };
-            (key.clone(), masked)
-        };
-        object.as_object().into_iter().flatten().map(field).collect()
+        masked(&without_secret_data(object.clone()), &own.beside(self.design.clone()))
     }
 
     /// Returns the values of a chart without secret ones. A short one is found only in the Secret
@@ -67,6 +58,30 @@ impl Masker {
         let ordinary = objects.iter().filter(|object| object["kind"] != "CustomResourceDefinition");
         Secrets::of_objects(ordinary.chain([values])).beside(self.design.clone())
     }
+}
+
+/// Replaces each value of a Secret by the mask.
+pub(super) fn without_secret_data(mut object: Value) -> Value {
+    if is_secret(&object) {
+        for key in DATA {
+            let data = object.get_mut(key).and_then(Value::as_object_mut);
+            data.into_iter().flatten().for_each(|(_, value)| *value = MASK.into());
+        }
+    }
+    object
+}
+
+/// Masks `secrets` in an object that [`without_secret_data`] has returned.
+pub(super) fn masked(object: &Value, secrets: &Secrets) -> Value {
+    let mut fields = serde_json::Map::new();
+    for (key, value) in object.as_object().into_iter().flatten() {
+        let is_data = DATA.contains(&key.as_str());
+        let stays = matches!(key.as_str(), "apiVersion" | "kind")
+            || (is_data && value.is_object() && is_secret(object));
+        let masking = Masking { secrets, key, is_data };
+        fields.insert(key.clone(), if stays { value.clone() } else { masking.value(value) });
+    }
+    fields.into()
 }
 
 fn is_secret(object: &Value) -> bool {

@@ -16,7 +16,7 @@ use crate::{
             BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
             entries, member, path, set,
         },
-        ownership::is_of_a_design,
+        ownership::{is_of_a_design, meshery},
     },
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct TakeoverManagers<'a> {
     pub(crate) forces: bool,
     /// Whether all managers of kubectl are among them.
     pub(crate) has_kubectl: bool,
+    /// Whether Meshery is among them, which depends on the object.
+    pub(crate) has_meshery: bool,
 }
 
 /// A field that another manager owns and the design does not have.
@@ -58,11 +60,13 @@ impl<'a> TakeoverManagers<'a> {
             named: &options.take_over_managers,
             forces: options.force_conflicts,
             has_kubectl: false,
+            has_meshery: false,
         }
     }
 
     pub(crate) fn has(self, manager: &str) -> bool {
         (self.forces && manager == CLIENT_SIDE)
+            || (self.has_meshery && manager == meshery::MANAGER)
             || (self.has_kubectl && manager.starts_with("kubectl") && !BESIDE.contains(&manager))
             || (self.named.iter().any(|named| named == manager) && !is_of_a_design(manager))
     }

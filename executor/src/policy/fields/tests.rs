@@ -158,11 +158,9 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
             ("operator", of_operator.clone()),
         ],
     );
-    let (go, stay) = TakeoverManagers { named: &[], forces: true, has_kubectl: false }.undeclared(
-        &object,
-        OURS,
-        &[],
-    );
+    let (go, stay) =
+        TakeoverManagers { named: &[], forces: true, has_kubectl: false, has_meshery: false }
+            .undeclared(&object, OURS, &[]);
     let warnings = others::warnings(&stay, ForeignFieldOutcome::Stay);
     assert!(go.is_empty() && warnings.len() == 1, "{warnings:?}");
     assert!(
@@ -171,7 +169,12 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
         "{warnings:?}"
     );
 
-    let taken = TakeoverManagers { named: &["helm".into()], forces: false, has_kubectl: false };
+    let taken = TakeoverManagers {
+        named: &["helm".into()],
+        forces: false,
+        has_kubectl: false,
+        has_meshery: false,
+    };
     let warnings =
         others::warnings(&taken.undeclared(&object, OURS, &[]).0, ForeignFieldOutcome::Removed);
     assert!(warnings[0].ends_with("removed: spec.env[name=OLD]"), "{warnings:?}");

@@ -295,6 +295,15 @@ pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
     Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
 }
 
+/// Reports whether a refusal is about the credentials, and not about the object as that of a quota
+/// or of pod security is. Our sentence and that of an admission plugin both say "is forbidden", and
+/// an authorizer goes on to name the user.
+pub(crate) fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
+    let is_of_admission =
+        message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
+    *reason == Reason::Forbidden && !is_of_admission
+}
+
 /// Returns the verdict on an object whose namespace does not exist.
 pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
     Verdict::Refused(Failure::new(Reason::NamespaceNotFound, no_namespace(subject)))

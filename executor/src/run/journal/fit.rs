@@ -71,6 +71,7 @@ pub(crate) fn brief(mut event: Event) -> Event {
         target.warnings.truncate(1);
         target.warnings.iter_mut().for_each(|warning| *warning = repeated(warning));
         target.altered.clear();
+        leave_out_content(target);
         target.container_log = None;
         shorten(&mut target.would_fail, MAX_REPEATED);
         target.kept.iter_mut().for_each(|kept| kept.message = repeated(&kept.message));
@@ -98,6 +99,12 @@ pub(crate) fn brief(mut event: Event) -> Event {
         | Event::Summary(_) => {}
     }
     event
+}
+
+/// Removes the content of a new object, and counts its lines as left out.
+pub(crate) fn leave_out_content(target: &mut v1::TargetResult) {
+    let lines = std::mem::take(&mut target.content).lines().count() as u32;
+    target.content_lines_left_out = target.content_lines_left_out.saturating_add(lines);
 }
 
 /// Cuts the message of a failure to `most` bytes and removes its causes.

@@ -1,6 +1,7 @@
 //! The account of one run: records what happens, and writes it to the journal as messages of the
 //! contract.
 
+mod applied;
 mod lost_readiness;
 mod resumed;
 
@@ -15,7 +16,7 @@ use switchyard_proto::v1::{self, execute_response::Event, step_progress};
 use tokio::time::Instant;
 use tracing::Span;
 
-pub(crate) use self::resumed::without_rows;
+pub(crate) use self::{applied::AppliedUnits, resumed::without_rows};
 use super::{
     causes::{Causes, RunCancellation},
     duration, failure,
@@ -44,7 +45,7 @@ use crate::{
     run::{
         journal::{
             Journal,
-            fit::{MAX_EVENT, repeated},
+            fit::{MAX_EVENT, leave_out_content, repeated},
         },
         schedule::{Hold, StepOutcome},
         state::{self, WorkResult},
@@ -120,6 +121,7 @@ impl RunningStep {
     /// Keeps a result for that of the step.
     fn keep(&mut self, at: Option<ClusterIx>, result: &v1::TargetResult) {
         let mut copy = v1::TargetResult { altered: Vec::new(), ..result.clone() };
+        leave_out_content(&mut copy);
         self.diff_bytes += copy.diff.iter().map(Message::encoded_len).sum::<usize>();
         // What cannot fit into the step's result need not be held until then.
         if self.diff_bytes > MAX_EVENT {
@@ -152,6 +154,7 @@ pub(crate) struct RunReport {
     first_no_longer_ready: Option<StepIx>,
     causes: Causes,
     states: ClusterStateCollector,
+    pub(crate) applied: AppliedUnits,
     pub(crate) left_overs: LeftOverSummary,
     pub(crate) rollback: Rollback,
     pub(crate) hooks: HookSummary,
@@ -177,6 +180,7 @@ impl RunReport {
             first_no_longer_ready: None,
             causes: Causes::new(plan.clone()),
             states: ClusterStateCollector::new(&plan),
+            applied: AppliedUnits::default(),
             left_overs: LeftOverSummary::new(&earlier),
             hooks: HookSummary::new(&plan, &earlier),
             rollback: Rollback::new(plan.clone(), earlier.clone(), ids.run_id.clone()),
@@ -473,6 +477,9 @@ impl RunReport {
         // In the order of the plan, not of arrival.
         open.iter_mut().for_each(|open| open.targets.sort_by_key(|(at, _)| *at));
         let targets = open.as_ref().map_or(&[][..], |open| &open.targets);
+        if !plan.dry_run {
+            self.applied.step_ended(ix, targets);
+        }
         self.states
             .step_ended(&plan, ix, targets, |target| earlier.indeterminate.contains(&(ix, target)));
         match open {
@@ -591,6 +598,7 @@ impl RunReport {
     /// targets that the run may have changed, in order.
     pub(crate) fn step_reverted(&mut self, step: StepIx, ending: StepOutcome, changed: &[Target]) {
         self.rollback.complete(step, ending, changed);
+        self.applied.step_reverted(&self.plan, step, self.rollback.results(step));
         self.states.step_reverted(
             &self.plan,
             step,

@@ -112,7 +112,10 @@ fn set_done(result: &mut v1::TargetResult, done: UnitSuccess) {
 }
 
 fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
-    let Observed { token, standing, object: found, diff, diff_left_out, would_fail } = observed;
+    let Observed { token, standing, object: found, diff, diff_left_out, would_fail, content } =
+        observed;
+    result.content = content.text;
+    result.content_lines_left_out = content.lines_left_out;
     result.would_fail = would_fail.as_ref().map(failure);
     result.observed = token;
     result.standing = standing.into();

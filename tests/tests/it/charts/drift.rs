@@ -113,7 +113,7 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
     case.given(&format!("kubectl delete secret -l switchyard.dev/revision-of={design}")).await;
     diff("").await.ends(
         5,
-        &["by-hand", "it has no revisions", "gone or damaged", "1 drifted, 2 not compared"],
+        &["by-hand", "it keeps no revisions", "gone or damaged", "1 drifted, 2 not compared"],
     );
     let lines = diff("-o json").await.out;
     let lines = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());

@@ -186,7 +186,7 @@ async fn object_that_moves_to_another_deployment_is_not_deleted_and_a_crd_goes_a
 
     write_all(&team, "a", "1");
     team.write("b.yaml", &(config_map("b", "1") + &config_map("moving", "1")));
-    team.run("diff --prune").await.ends(1, &["it has moved to deployment ID-b"]);
+    team.run("diff --prune").await.ends(4, &["it has moved to deployment ID-b", "would fail"]);
     team.run("deploy -y --prune").await.ends(4, &["--take-ownership"]);
     team.run("deploy -y --prune --take-ownership")
         .await
