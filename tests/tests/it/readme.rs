@@ -51,7 +51,8 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
     let (user, namespace) = User::of(World::shared().await.cluster(), "readme").await;
     fs::create_dir_all(user.folder.path().join("tests/examples")).unwrap();
     user.write("tests/examples/web.yaml", &read("tests/examples/web.yaml"));
-    // Ids and times vary, and so do the order of concurrent steps and the width of columns.
+    // Ids, digests and times vary, and so do the order of concurrent steps and the width of
+    // columns.
     let comparable = |text: &str| {
         let without_times = |line: &str| {
             let words: Vec<_> = line.split_whitespace().chain([""]).collect();
@@ -62,6 +63,7 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
         let mut lines: Vec<_> = text
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with("run "))
+            .filter(|line| !line.starts_with("to do exactly this or nothing, add --digest "))
             .map(without_times)
             .collect();
         lines.sort();

@@ -9,8 +9,9 @@ use super::{TestCluster, User, config_map};
 use crate::releases::recorded;
 
 /// What differs between two runs of the same command, and what stands for it.
-const VARYING: [(&str, &str); 3] = [
+const VARYING: [(&str, &str); 4] = [
     ("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "00000000-0000-0000-0000-000000000000"),
+    ("--digest [0-9a-f]{64}[0-9a-f.-]*", "--digest VALUE"),
     ("[0-9]{4}-[0-9-]{5}T[0-9:]{8}Z", "0000-00-00T00:00:00Z"),
     (r"\b[0-9.]+ (ms|s)\b", "0 ms"),
 ];
