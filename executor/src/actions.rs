@@ -35,6 +35,7 @@ mod resumed;
 mod rights;
 mod rollback;
 mod share;
+mod shown;
 pub(crate) mod soak;
 pub(crate) mod status;
 mod task;

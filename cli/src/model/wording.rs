@@ -57,7 +57,8 @@ const RENAMED: [(&str, &str); 5] = [
 
 /// Fields whose names are plain words too. Such a name is replaced by its flag only where a message
 /// names it as the field with the mistake.
-const FIELDS: [(&str, &str); 14] = [
+const FIELDS: [(&str, &str); 15] = [
+    ("approval.digest", "--digest"),
     ("clusters", "--context"),
     ("default_registrant", "--default-registrant"),
     ("except", "--except"),

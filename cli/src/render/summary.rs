@@ -329,7 +329,9 @@ pub(super) fn counts(run: &Run<'_>) -> String {
         parts.push(format!("{not_ready} not ready"));
     }
     if parts.is_empty() {
-        parts.push("nothing to do".to_owned());
+        // An undeploy by name fails without any result if it cannot search the cluster.
+        let has_failed = run.summary.is_some_and(|summary| summary.verdict() != Verdict::Succeeded);
+        parts.push(if has_failed { "nothing was done" } else { "nothing to do" }.to_owned());
     }
     parts.join(", ")
 }

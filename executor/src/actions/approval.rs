@@ -2,7 +2,6 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::Mutex,
     time::Duration,
 };
 
@@ -15,6 +14,7 @@ use super::{
     direct::DirectActions,
     live_state::{LiveState, LiveStateReader, ObjectUnit},
     prune,
+    shown::ShownUnit,
 };
 use crate::{
     plan::{
@@ -35,19 +35,6 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const NAMED: usize = 20;
 /// Stands between the state of an object and the left-overs of its cluster in a token.
 const SEPARATOR: char = '.';
-
-/// What a preview has shown of each unit.
-#[derive(Default)]
-pub(super) struct ShownUnits(Mutex<HashMap<ObjectUnit, ShownUnit>>);
-
-struct ShownUnit {
-    /// Empty if the result has none.
-    token: String,
-    is_kept: bool,
-    /// Whether the cluster was too slow or could not be reached, so that another read would only
-    /// delay the end of the preview.
-    is_unanswered: bool,
-}
 
 /// Something that is no longer as the caller has observed it.
 pub(crate) struct Changed {
@@ -73,12 +60,6 @@ struct CollectedBasis {
     uids: Vec<(ObjectUnit, Option<String>)>,
     /// For each deletable object: its cluster, and its unit unless it is a left-over.
     origins: Vec<(ClusterIx, Option<ObjectUnit>)>,
-}
-
-impl ShownUnits {
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<ObjectUnit, ShownUnit>> {
-        self.0.lock().expect("nothing panics while it holds the lock")
-    }
 }
 
 impl DirectActions {

@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     AttemptRequest, AttemptResult, Observed, UnitSuccess, Update,
     apply::{crd, protected},
-    approval::ShownUnits,
     context::Context,
     expected::Expectations,
     hook_state::HookState,
@@ -23,6 +22,7 @@ use super::{
     last_look::LastLook,
     pods,
     ready_observations::ReadyObservations,
+    shown::ShownUnits,
     task::{ObjectTask, absent},
     wait,
 };

@@ -95,10 +95,10 @@ impl<'a> LiveStateReader<'a> {
     /// changed it.
     pub(super) async fn describe(self, unit: ObjectUnit) -> String {
         let planned = self.planned(unit);
-        let name = classify::name(&self.cx.subject(planned, self.cx.cluster(unit.1)));
+        let kind = &planned.head.kind;
         let live = match self.read(unit, None).await {
             Ok(Some(live)) => live,
-            Ok(None) => return format!("{name} does not exist"),
+            Ok(None) => return format!("the {kind} does not exist"),
             Err(verdict) => return verdict.failure().message.clone(),
         };
 
@@ -107,7 +107,7 @@ impl<'a> LiveStateReader<'a> {
         let secrets = Secrets::between(&planned.manifest, &live, &self.cx.secrets);
         let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], &secrets);
         if fields.is_empty() {
-            return format!("{name} now has the values of its manifest");
+            return format!("the {kind} now has the values of its manifest");
         }
 
         let named = fields.iter().map(|field| {
@@ -116,7 +116,7 @@ impl<'a> LiveStateReader<'a> {
                 .unwrap_or_default();
             format!("{} is {}{by}", field.path, field.before.in_sentence())
         });
-        format!("in {name}, {}", named.collect::<Vec<_>>().join("; "))
+        format!("the {kind} differs from its manifest: {}", named.collect::<Vec<_>>().join("; "))
     }
 
     fn planned(self, (step, at): ObjectUnit) -> &'a DirectObject {

@@ -56,6 +56,7 @@ const POLLED: [&str; 8] = [
 /// denied.
 const WITH_RULE: &[&str] = &[
     EXECUTE,
+    "/switchyard.v1.DeploymentService/GetCluster",
     "/switchyard.v1.DeploymentService/GetRevision",
     "/switchyard.v1.DeploymentService/GetStatus",
     "/switchyard.v1.DeploymentService/ListDeployments",

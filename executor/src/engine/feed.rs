@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use switchyard_proto::{Kept, v1};
-
-use switchyard_proto::v1::execute_response::Event;
+use switchyard_proto::{Kept, v1, v1::execute_response::Event};
 
 use super::{
     error::Error, history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun,

@@ -10,7 +10,7 @@ use switchyard_service::{auth::Identity, status::capped};
 use super::{
     error::Error,
     feed::Feed,
-    intake::{Accepted, Intake},
+    intake::{Accepted, FollowedRun, Intake},
     state::Engine,
 };
 use crate::{
@@ -25,15 +25,6 @@ const PRUNES: &str = "switchyard.dev/prunes";
 const REVERTS: &str = "switchyard.dev/reverts";
 /// Longest reason for a revert, in bytes.
 const MAX_REASON: usize = 256;
-
-/// The run that a new one follows.
-#[derive(Debug)]
-pub(crate) struct FollowedRun {
-    run_id: String,
-    label: &'static str,
-    /// What the new run begins with. They may hold secrets.
-    checkpoints: inherited::InheritedCheckpoints,
-}
 
 impl Engine {
     /// Completes a request with the plan and the record of the run that it follows up. Also returns

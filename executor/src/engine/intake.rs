@@ -36,8 +36,6 @@ use switchyard_proto::{
 };
 use switchyard_service::budget::{Exceeded, Share};
 
-use super::follow_up::FollowedRun;
-use crate::policy::approval::ApprovalDigest;
 use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
@@ -46,7 +44,7 @@ use crate::{
         Work,
         target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
     },
-    policy::ownership::helm,
+    policy::{approval::ApprovalDigest, ownership::helm, resume::inherited::InheritedCheckpoints},
     run::report,
 };
 
@@ -106,6 +104,16 @@ pub(crate) struct Accepted {
     pub(crate) share: Share,
     /// The plan for the store, if the intake was [keeping](Intake::keeping) it, or for a revision.
     pub(crate) parts: Option<stored::Parts>,
+}
+
+/// The run that a follow-up goes on from.
+#[derive(Debug)]
+pub(crate) struct FollowedRun {
+    pub(super) run_id: String,
+    /// The label that names this run in the follow-up.
+    pub(super) label: &'static str,
+    /// What the follow-up begins with.
+    pub(super) checkpoints: InheritedCheckpoints,
 }
 
 impl Accepted {

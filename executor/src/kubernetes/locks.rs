@@ -14,8 +14,7 @@ pub(crate) mod record;
 pub(crate) mod witness;
 
 use std::{
-    collections::BTreeMap,
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     fmt,
     sync::{
         Arc, LazyLock,
@@ -25,8 +24,7 @@ use std::{
 
 use futures::{
     StreamExt,
-    future::join_all,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, join_all},
     stream::FuturesUnordered,
 };
 use switchyard_service::status::capped;

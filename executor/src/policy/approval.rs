@@ -205,7 +205,9 @@ impl ApprovalBasis {
         }
         for group in 0..GROUPS {
             let tokens = self.tokens.iter().skip(group).step_by(GROUPS);
-            checksums[OF_LAST_RUNS.end + group] = hash_of(tokens)[0];
+            // With the outline, the checksums of empty groups do not all look alike.
+            checksums[OF_LAST_RUNS.end + group] =
+                hash_of(tokens)[0] ^ self.outline[group + OF_OUTLINE.end];
         }
         checksums
     }

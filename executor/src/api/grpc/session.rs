@@ -24,12 +24,15 @@ use tracing::{Instrument, Span};
 use self::follow::follow;
 pub(crate) use self::follow::hand_on;
 use super::{incoming::Incoming, refuse};
-use crate::engine::{
-    self, Engine, callers,
-    intake::{self, Accepted, Outlook},
-    preflight::Preflight,
+use crate::{
+    engine::{
+        self, Engine, callers,
+        intake::{self, Accepted, Outlook},
+        preflight::Preflight,
+    },
+    plan::Plan,
+    run::journal::fit::listed,
 };
-use crate::{plan::Plan, run::journal::fit::listed};
 
 /// Sender of the responses, in batches. Closed when the client has disconnected.
 pub(crate) type ResponseSender = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status>>;

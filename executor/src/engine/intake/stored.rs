@@ -14,11 +14,9 @@ use prost::{
 use switchyard_proto::{
     digest::PlanDigest,
     merge::clusters_of,
-    v1::{self, cluster_access, execute_request::Part, plan_step::Route},
+    v1::{self, cluster_access, execute_request::Part, follow_up::Action, plan_step::Route},
 };
 use switchyard_service::budget::Share;
-
-use switchyard_proto::v1::follow_up::Action;
 
 use super::{Accepted, Error, Intake, decode, invalid, known, restore};
 

@@ -3,9 +3,10 @@
 
 use std::collections::HashSet;
 
-use crate::policy::ownership::tracking::address;
-use switchyard_proto::v1::SparedObject;
-use switchyard_proto::{references::Kind, v1::KeepReason};
+use switchyard_proto::{
+    references::Kind,
+    v1::{KeepReason, SparedObject},
+};
 
 use super::{
     DependentObject, KeepDecision, Stay,
@@ -17,9 +18,12 @@ use crate::{
         relations::Name,
         target::{ClusterIx, StepIx, Target},
     },
-    policy::resume::{
-        Checkpoint, Recorder, ResumeState,
-        checkpoint::{self, Approved, Fact},
+    policy::{
+        ownership::tracking::address,
+        resume::{
+            Checkpoint, Recorder, ResumeState,
+            checkpoint::{self, Approved, Fact},
+        },
     },
 };
 

@@ -1,13 +1,14 @@
 //! Streams the events of a run to its client, and passes the client's cancel on to the run.
 
 use std::{
-    sync::Arc,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
-use switchyard_proto::v1::PlanPartKind;
 
-use switchyard_proto::v1::{CancelledBy, ExecuteRequest, execute_request::Part};
+use switchyard_proto::v1::{CancelledBy, ExecuteRequest, PlanPartKind, execute_request::Part};
 use switchyard_service::received::Received;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
