@@ -158,7 +158,8 @@ impl DirectActions {
         deadline: Instant,
     ) -> Result<(), ApprovalRefusal> {
         let units: Vec<_> = expected.keys().copied().collect();
-        let reader = self.reader(deadline);
+        // An undeploy may be given the tokens of a comparison.
+        let reader = LiveStateReader { is_for_deletion: false, ..self.reader(deadline) };
         let states = reader.all(&units).await.map_err(ApprovalRefusal::Unreadable)?;
 
         let mut changes = Vec::new();
@@ -171,7 +172,7 @@ impl DirectActions {
             }
         }
 
-        if self.cx.plan.prunes() {
+        if self.cx.plan.prunes() && self.cx.plan.deploys() {
             let clusters = self.cx.plan.clusters.keys();
             let checks =
                 clusters.map(|at| self.left_overs_as(at, of_left_overs.get(&at), deadline));
@@ -214,7 +215,8 @@ impl DirectActions {
     }
 
     fn reader(&self, deadline: Instant) -> LiveStateReader<'_> {
-        LiveStateReader { cx: &self.cx, inventory: &self.inventory, deadline }
+        let is_for_deletion = self.cx.plan.undeploys();
+        LiveStateReader { cx: &self.cx, inventory: &self.inventory, is_for_deletion, deadline }
     }
 
     /// An undeploy that does not prune still deletes the left-overs in its Namespaces and CRDs.

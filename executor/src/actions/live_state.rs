@@ -43,9 +43,9 @@ pub(super) type ObjectUnit = (StepIx, ClusterIx);
 pub(super) struct LiveState {
     /// `None` if the object does not exist.
     pub(super) uid: Option<String>,
-    /// In an undeploy it is empty, since the values of an object do not decide its deletion.
+    /// Empty for an object that is to be deleted.
     pub(super) token: String,
-    /// Only in an undeploy.
+    /// Only of an object that is to be deleted.
     pub(super) is_asked_to_keep: bool,
 }
 
@@ -54,6 +54,8 @@ pub(super) struct LiveState {
 pub(super) struct LiveStateReader<'a> {
     pub(super) cx: &'a Context,
     pub(super) inventory: &'a Inventory,
+    /// Whether the objects are to be deleted, so that their values do not matter.
+    pub(super) is_for_deletion: bool,
     pub(super) deadline: Instant,
 }
 
@@ -133,7 +135,7 @@ impl<'a> LiveStateReader<'a> {
 
     async fn listed(self, unit: ObjectUnit) -> Option<LiveState> {
         let seen = self.inventory.seen(self.cx, unit, self.deadline).await?;
-        if self.cx.plan.undeploys() {
+        if self.is_for_deletion {
             return Some(self.to_delete(unit, &seen.labelled.as_ref()?.metadata));
         }
         (!seen.observed.is_empty()).then(|| LiveState {
@@ -145,12 +147,17 @@ impl<'a> LiveStateReader<'a> {
 
     fn state_of(self, unit: ObjectUnit, live: Option<&Value>) -> LiveState {
         let metadata = live.map(Metadata::of);
-        let undeploys = self.cx.plan.undeploys();
-        if undeploys && let Some(metadata) = &metadata {
+        if self.is_for_deletion
+            && let Some(metadata) = &metadata
+        {
             return self.to_delete(unit, metadata);
         }
 
-        let token = if undeploys { String::new() } else { self.cx.token(self.planned(unit), live) };
+        let token = if self.is_for_deletion {
+            String::new()
+        } else {
+            self.cx.token(self.planned(unit), live)
+        };
         LiveState { uid: metadata.map(|metadata| metadata.uid), token, is_asked_to_keep: false }
     }
 

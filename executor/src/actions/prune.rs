@@ -221,7 +221,7 @@ impl<'a> Pruner<'a> {
         let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
         let (elsewhere, about_elsewhere): (_, Vec<_>) = self.elsewhere(&all).into_iter().unzip();
         let of_copies = all.iter().map(|&(at, dropped)| {
-            dropped.objects.iter().filter(|object| self.is_of_recorded_copy(at, object)).count()
+            dropped.objects.iter().filter(|object| self.is_of_a_namesake(at, object)).count()
         });
         let warnings = named().filter_map(|(name, dropped)| dropped.warning(name));
         LeftOverResults {
@@ -244,12 +244,22 @@ impl<'a> Pruner<'a> {
 
     /// Reports whether an object belongs to a deployment of the same name in another namespace,
     /// which is none of this run's business.
-    fn is_of_recorded_copy(&self, at: ClusterIx, object: &Labelled) -> bool {
-        let copies = self.cx.cluster(at).copies.get().filter(|copies| !copies.is_empty());
-        copies.is_some_and(|copies| {
-            self.cx.judge(at, None).is_of_another_copy(object.live())
-                && self.default_namespaces(object).is_subset(copies)
-        })
+    fn is_of_a_namesake(&self, at: ClusterIx, object: &Labelled) -> bool {
+        if !self.cx.judge(at, None).is_of_another_copy(object.live()) {
+            return false;
+        }
+
+        let cluster = self.cx.cluster(at);
+        let defaults = self.default_namespaces(object);
+        let is_recorded = cluster.copies.get().is_some_and(|copies| defaults.is_subset(copies));
+
+        // A deployment may be recorded only beside its objects, where this run does not look. A
+        // record without namespaces is of an earlier release, and may be that of the object.
+        let namespace = &object.metadata.namespace;
+        let is_outside = cluster.record.get().is_none_or(|record| {
+            !record.namespaces.is_empty() && !record.namespaces.contains(namespace)
+        });
+        is_recorded || (is_outside && defaults.contains(namespace))
     }
 
     fn default_namespaces(&self, object: &Labelled) -> BTreeSet<String> {
@@ -267,7 +277,7 @@ impl<'a> Pruner<'a> {
             let judge = self.cx.judge(at, None);
             // Only the record is left of the deployment, and the undeploy removes that.
             let has_only_a_record = self.cx.cluster(at).record.get().is_some()
-                && dropped.objects.iter().all(|object| self.is_of_recorded_copy(at, object));
+                && dropped.objects.iter().all(|object| self.is_of_a_namesake(at, object));
             has_only_a_record
                 || dropped.objects.iter().any(|object| !judge.is_of_another_copy(object.live()))
         };
@@ -365,7 +375,7 @@ impl<'a> Pruner<'a> {
                 .expect("nothing panics while it holds the lock")
                 .insert(object.metadata.uid.clone())
         });
-        objects.retain(|object| !self.is_of_recorded_copy(at, object));
+        objects.retain(|object| !self.is_of_a_namesake(at, object));
         // The result of their Namespace or CRD has named them.
         objects.retain(|object| {
             self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live())

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use switchyard_proto::v1::{self, execute_response::Event, follow_up::Action};
-use switchyard_service::{auth::Identity, status::capped};
+use switchyard_service::{auth::Identity, rollout::ROLLOUT_LABEL, status::capped};
 
 use super::{
     error::Error,
     feed::Feed,
-    intake::{Accepted, FollowedRun, Intake},
+    intake::{Accepted, FollowedRun, Intake, PRUNES, REVERTS},
     state::Engine,
 };
 use crate::{
@@ -19,10 +19,6 @@ use crate::{
     policy::{deployment::Deployment, resume::inherited},
 };
 
-/// Labels of a follow-up, with the id of the run that it follows. The clusters record them, which
-/// lets a follow-up be repeated.
-const PRUNES: &str = "switchyard.dev/prunes";
-const REVERTS: &str = "switchyard.dev/reverts";
 /// Longest reason for a revert, in bytes.
 const MAX_REASON: usize = 256;
 
@@ -94,6 +90,10 @@ fn check_run(run: &v1::RunInfo, action: &Action) -> Result<(), &'static str> {
     }
     if [PRUNES, REVERTS].iter().any(|label| run.labels.contains_key(*label)) {
         return Err("that run is a follow-up itself; name the run that has deployed");
+    }
+
+    if run.labels.contains_key(ROLLOUT_LABEL) {
+        return Err("that run is part of a rollout, which prunes and goes back by itself");
     }
 
     match action {

@@ -51,6 +51,11 @@ use crate::{
 /// Maximum number of unknown fields of a part that a refusal names.
 const MAX_UNKNOWN_NAMED: usize = 20;
 
+/// Labels of a follow-up, with the id of the run that it follows. The clusters record them, which
+/// lets a follow-up be repeated.
+pub(super) const PRUNES: &str = "switchyard.dev/prunes";
+pub(super) const REVERTS: &str = "switchyard.dev/reverts";
+
 /// Reason why a plan was not accepted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
@@ -287,10 +292,7 @@ impl Intake {
             Some(Part::Start(_)) if !is_first => {
                 invalid("start", "start must be the first part, and sent once")?
             }
-            Some(Part::Start(start)) => {
-                start::check(&start)?;
-                self.start = start;
-            }
+            Some(Part::Start(start)) => self.start = start::checked(start)?,
             Some(Part::Expect(expectation)) => {
                 bounds::check_expectation(&expectation)?;
                 self.expectations.push(expectation);

@@ -33,6 +33,7 @@ use super::{
 use crate::{
     actions::{ApprovalRefusal, Changed, ClusterHandle, Context, DirectActions},
     kubernetes::{locks::Locks, objects::lease::ReleaseReason},
+    mask::OfDesign,
     policy::{
         deployment::Deployment,
         resume::{ResumeState, inherited},
@@ -97,6 +98,15 @@ pub(super) async fn resume(
     let Err(error) = start.resumed_run(resumed).await else { return Ok(()) };
     start.unlock().await;
     Err(if start.engine.shutdown.is_draining() { Error::ShuttingDown } else { error })
+}
+
+/// The planner quotes names and keys, and does not know which of them were encrypted in a file.
+fn mask_warnings(warnings: &mut [v1::Warning], of_design: &OfDesign) {
+    for v1::Warning { field, message, .. } in warnings {
+        let secrets = of_design.secrets();
+        *field = secrets.mask_encrypted(field);
+        *message = secrets.mask_encrypted(message);
+    }
 }
 
 /// Returns the error of a run that cannot be held to its preview. `changed` takes each thing that
@@ -415,6 +425,8 @@ impl StartingRun {
         stored: Option<StoredRunLog>,
     ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
         let Accepted { plan, access, start, header, .. } = &mut self.accepted;
+        mask_warnings(&mut header.warnings, &checked.secrets);
+
         let origin = self
             .preflight
             .caller

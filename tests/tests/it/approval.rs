@@ -345,6 +345,19 @@ async fn tokens_of_a_preview_without_a_prune_allow_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn undeploy_can_be_held_to_the_tokens_of_a_deployment() {
+    let stage = Stage::in_memory().await;
+    let deploy = request(&stage, &[("a", "1")]);
+    stage.run_design(deploy.clone()).await;
+    let tokens = tokens_of(&dry_run(&stage, &deploy).await);
+    let undeploy = pruning(PlanRequest { operation: v1::Operation::Undeploy.into(), ..deploy });
+
+    let outcome = run_held(&stage, undeploy, tokens).await.unwrap();
+
+    assert_eq!((outcome.verdict(), snapshot(&stage).len()), (Verdict::Succeeded, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn digest_costs_at_most_one_more_list_for_each_kind() {
     let first: Vec<_> = OBJECTS[..3].iter().map(|name| (*name, "1")).collect();
     let second: Vec<_> = OBJECTS[1..].iter().map(|name| (*name, "2")).collect();

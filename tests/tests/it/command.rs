@@ -111,8 +111,7 @@ async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
 
     user.run("switchyard undeploy --name life -n default -y")
         .await
-        .ends(4, &[])
-        .notes(&["another --namespace"]);
+        .ends(4, &[&format!("with namespace {ns}, not default"), "nothing was done"]);
     user.run("switchyard undeploy --name life -y")
         .await
         .ends(0, &[&format!("deleted Secret {ns}/login"), ": 2 deleted"]);

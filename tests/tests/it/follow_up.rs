@@ -4,7 +4,10 @@ use serde_json::json;
 use switchyard_proto::v1::{
     self, DeploymentState, PlanRequest, Verdict, execute_request::Part, follow_up::Action,
 };
-use switchyard_tests::{client::Outcome, sandbox::Folder};
+use switchyard_tests::{
+    client::{self, Outcome},
+    sandbox::Folder,
+};
 use tonic::Status;
 
 use crate::{
@@ -124,7 +127,14 @@ async fn follow_up_is_refused_if_somebody_has_deployed_since() {
     let run = stage.run_design(revertible(request(&stage, &[("a", "2")]))).await;
     let on_west =
         PlanRequest { clusters: vec!["west".into()], ..request(&stage, &[("a", "3"), ("b", "3")]) };
-    let later = stage.run_design(on_west).await.summary.run_id;
+    // Not even the labels of a follow-up let another run pass for one.
+    let labels = ["prunes", "reverts"]
+        .map(|verb| (format!("switchyard.dev/{verb}"), run.summary.run_id.clone()));
+    let start = Part::Start(v1::Start { labels: labels.into(), ..Default::default() });
+    let access = stage.access().pop().map(Part::Cluster);
+    let plan = client::plan_in_process(on_west).await.unwrap();
+    let parts = [start].into_iter().chain(access).chain(plan.into_parts()).collect();
+    let later = stage.client.open(parts).await.unwrap().finish().await.unwrap().summary.run_id;
 
     for refused in [revert(&stage, &run).await, prune(&stage, &run, Vec::new()).await] {
         assert_eq!(

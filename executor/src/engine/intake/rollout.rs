@@ -118,10 +118,7 @@ impl PartialRolloutRequest {
             Some(Part::Start(_)) if self.start != v1::Start::default() => {
                 return invalid("start", "start was sent twice");
             }
-            Some(Part::Start(start)) => {
-                start::check(&start)?;
-                self.start = start;
-            }
+            Some(Part::Start(start)) => self.start = start::checked(start)?,
             Some(Part::Strategy(_)) if !self.strategy.stages.is_empty() => {
                 return invalid("strategy", "the strategy was sent twice");
             }

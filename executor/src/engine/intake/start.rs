@@ -3,7 +3,7 @@
 
 use switchyard_proto::v1;
 
-use super::{Error, invalid};
+use super::{Error, PRUNES, REVERTS, invalid};
 
 /// Longest request id, in bytes.
 const MAX_REQUEST_ID: usize = 128;
@@ -13,7 +13,16 @@ const MAX_LABELS: usize = 32;
 const MAX_KEY: usize = 63;
 const MAX_VALUE: usize = 255;
 
-pub(super) fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), Error> {
+/// Returns the start that a run or a rollout gets.
+pub(super) fn checked(mut start: v1::Start) -> Result<v1::Start, Error> {
+    check(&start)?;
+    // A caller may pass on the labels that a cluster records. Its run would then pass for a
+    // follow-up, and a repeated one could prune its objects.
+    start.labels.retain(|key, _| key != PRUNES && key != REVERTS);
+    Ok(start)
+}
+
+fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), Error> {
     if request_id.len() > MAX_REQUEST_ID
         || !request_id.bytes().all(|byte| is_plain(byte) || byte == b':')
     {

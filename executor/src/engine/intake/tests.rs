@@ -548,7 +548,7 @@ fn labels_are_bounded() {
     let with = |number: usize, key: usize, value: usize| {
         let label = |ix: usize| (format!("{ix:0key$}"), "x".repeat(value));
         let start = v1::Start { labels: (0..number).map(label).collect(), ..Default::default() };
-        start::check(&start).is_ok()
+        start::checked(start).is_ok()
     };
     assert!(with(32, 63, 255));
     assert!(!with(33, 3, 1) && !with(1, 64, 1) && !with(1, 1, 256));

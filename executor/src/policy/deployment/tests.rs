@@ -334,6 +334,12 @@ proptest! {
         let mut applied = "";
         let mut good = None;
         for (plan, state) in runs {
+            if record.is_none() && state == DeploymentState::Untouched {
+                let end = DeploymentResult { state, ..DeploymentResult::default() };
+                prop_assert_eq!(run("a", "a", plan).after(None, &end), None);
+                continue;
+            }
+
             let next = deploy(record.as_ref(), plan, state, most);
             let newest = |deployment: &Deployment| {
                 deployment.revisions.last().map_or(0, |revision| revision.number)

@@ -70,9 +70,7 @@ async fn only_the_deletions_that_were_shown_are_approved() {
     let prune = "switchyard deploy -f a.yaml --name prune --prune";
 
     approve(prune, &["one", "two"]).await.ends(3, &["now they are configmaps shop/two"]);
-    approve(prune, &["one", "new", "two", "three"])
-        .await
-        .ends(3, &["- DELETE", "shop/three"]);
+    approve(prune, &["one", "new", "two", "three"]).await.ends(3, &["- DELETE", "shop/three"]);
     assert!(
         cluster.config_map("shop", "two").await.is_some()
             && cluster.config_map("shop", "three").await.is_some()

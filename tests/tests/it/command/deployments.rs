@@ -143,7 +143,7 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
         let clash = user.run(&format!("switchyard deploy -f a.yaml --name {other} -y")).await;
         clash.ends(4, &[&format!("belongs to the deployment {ns} (design {id})")]);
         assert_eq!(user.found(&ns).await[0]["version"], "0.3.0");
-        assert_eq!(user.found(&other).await[0]["state"], "DEPLOYMENT_STATE_UNTOUCHED");
+        assert!(user.found(&other).await.is_empty(), "its first run has written nothing");
 
         user.run(&format!("switchyard undeploy --name {other_name} -y")).await.ends(0, &[]);
         user.run(&format!("switchyard undeploy --name {name} -y")).await.ends(0, &["1 deleted"]);

@@ -59,18 +59,17 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
             case.api.delete(&lease(&case.id)).await;
             staging.run(Succeeded).await;
         }
-        staging.clone().prune().expect(Succeeded, &[(&data, "OTHER_INSTANCE")]).await;
+        staging.clone().prune().expect(Succeeded, &[]).await;
         assert!(
             prod.run(Succeeded).await.targets().all(|target| target.attempts == 0),
             "the copies do not overwrite each other"
         );
-        for reason in ["SHARED", "OTHER_INSTANCE"] {
-            staging
-                .clone()
-                .undeploy()
-                .expect(Succeeded, &[(&data, "OTHER_INSTANCE"), (&role, reason)])
-                .await;
-        }
+        staging
+            .clone()
+            .undeploy()
+            .expect(Succeeded, &[(&data, "REMOVED"), (&role, "SHARED")])
+            .await;
+        staging.clone().undeploy().expect(Succeeded, &[(&role, "OTHER_INSTANCE")]).await;
         assert!(!case.api.has(&with(&data, "metadata namespace", case.second())).await);
         prod.undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&role, "REMOVED")]).await;
     }

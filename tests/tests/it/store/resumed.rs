@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune,
-    Readiness, RunOptions, Start, Verdict, execute_request::Part, execute_response::Event,
+    AdapterProtocol, Approval, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest,
+    Prune, Readiness, RunOptions, Start, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
@@ -209,6 +209,39 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
         (outcome.verdict(), outcome.summary.left_overs, app.values().await.len()),
         (Verdict::Succeeded, 2, 1)
     );
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn successor_prunes_only_what_was_approved() {
+    let mut stage = Stage::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = stage.app();
+    stage.run(&app.chain(2, "1")).await;
+    let upgrade = || app.chain(1, "2").options(|options| options.set_prune(Prune::Delete));
+    let digest = stage.run(&upgrade().dry_run()).await.summary.digest;
+
+    let mut parts = stage.parts(Start::default(), &upgrade());
+    parts.insert(3, Part::Approval(Approval { digest }));
+    let held = stage.hold("map-0", &Gate::shut_for_responses());
+    let (id, _execution) = begin(&stage.fleet.url(), parts).await;
+    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&held)).await.unwrap();
+
+    // The successor searches for left-overs anew, and finds one that no preview has shown.
+    let east = stage.proxies[0].scripted();
+    let mut late =
+        east.get(&format!("/api/v1/namespaces/{}/configmaps/map-1", app.namespace)).unwrap();
+    late["metadata"]["name"] = "unseen".into();
+    late["data"]["key"] = "unseen".into();
+    for field in ["uid", "resourceVersion"] {
+        late["metadata"].as_object_mut().unwrap().remove(field);
+    }
+    east.create(&late);
+    stage.replace_owner(&id).await;
+
+    let outcome = stage.watch(&id).await;
+    assert!(!resumed(&outcome).is_empty());
+    assert_eq!(app.values().await, ["2", "unseen"]);
+    assert_eq!(outcome.summary.left_overs, 2, "{:#?}", outcome.events);
 }
 
 #[tokio::test]
