@@ -430,7 +430,8 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let gate = Gate::shut();
-    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())));
+    // The first read comes before the write, and looks for a CRD that Meshery has deployed.
+    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())).after(1));
     let mut draft = Draft::on(&["east"]).options(|options| options.max_in_flight = 1).apply(
         "definition",
         &[],
