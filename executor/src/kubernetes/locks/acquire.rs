@@ -4,8 +4,8 @@
 //! namespace of the objects, where those have rights who have none in the lock namespace. A run
 //! takes each one that it may, so any two runs on the same objects meet in at least one of them.
 //!
-//! Teams may choose the same name. A run that stays in one namespace
-//! therefore makes do with the Lease there while a run in other namespaces has the first one.
+//! Teams may choose the same name. A run that stays in one namespace therefore makes do with the
+//! Lease there while a run in other namespaces has the first one.
 
 use std::sync::Arc;
 

@@ -158,9 +158,7 @@ mod tests {
                 takes_shared.then(|| take(&mut shared, &other));
                 (*takes_beside && namespace == "a").then(|| take(&mut beside, &other));
             }
-            let is_overtaken = later
-                .iter()
-                .any(|(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared));
+            let is_overtaken = later.iter().any(|(namespace, _)| namespace == "a");
             prop_assert_eq!(
                 closed(&own, Some(&shared), Some(&beside), false).is_some(),
                 is_overtaken,

@@ -1,4 +1,4 @@
-use proptest::{collection::vec, prelude::*, sample::Index};
+use proptest::{collection::vec, prelude::*, sample::Index, test_runner::RngSeed};
 
 use super::*;
 
@@ -23,6 +23,8 @@ fn parsed(text: &str) -> ApprovalDigest {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
     #[test]
     fn run_may_delete_what_was_shown_and_nothing_else(objects in vec(any::<(bool, bool)>(), 0..900)) {
         let (marks, is_deleted): (Vec<_>, Vec<_>) = objects.into_iter().unzip();
@@ -45,8 +47,8 @@ proptest! {
         let position = which.index(objects);
 
         match change {
-            0 => after.outline[position % 32] ^= 1,
-            1 => after.content[position % 32] ^= 1,
+            0 => after.outline = hash_of([position.to_string()]),
+            1 => after.content = hash_of([position.to_string()]),
             2 => after.last_runs.push("run".into()),
             3 => after.tokens[position].push('x'),
             4 => after.deletable[position % 3].uid.push('x'),

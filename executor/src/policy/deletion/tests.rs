@@ -207,8 +207,12 @@ proptest! {
             matches!(decision, DeletionDecision::Keep(_) | DeletionDecision::Leave(..)),
             "{decision:?}",
         );
+        // The preview of such a run shows no deletion, so it approves none.
         let only_stays = |condition: &KeepCondition| {
-            matches!(condition, KeepCondition::Annotated | KeepCondition::Needed(_),)
+            matches!(
+                condition,
+                KeepCondition::Annotated | KeepCondition::Needed(_) | KeepCondition::NotApproved,
+            )
         };
         prop_assert_eq!(
             matches!(decision, DeletionDecision::Leave(Exit::Disown, _)),
