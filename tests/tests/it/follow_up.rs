@@ -16,11 +16,20 @@ use crate::{
     stage::Stage,
 };
 
-/// Returns real clusters, and an executor with a store in the folder.
+fn store_in(folder: &Folder) -> String {
+    format!("--store=sqlite://{}/runs.db", folder.path().display())
+}
+
+/// Returns real clusters, and an executor with a store in the folder. A revert restores field
+/// managers, which takes a real API server.
 async fn stage(test: &str) -> (Stage, Folder) {
     let folder = Folder::new(test).unwrap();
-    let store = format!("--store=sqlite://{}/runs.db", folder.path().display());
-    (Stage::set_with(test, &[&store]).await, folder)
+    (Stage::set_with(test, &[&store_in(&folder)]).await, folder)
+}
+
+async fn scripted_stage(test: &str) -> (Stage, Folder) {
+    let folder = Folder::new(test).unwrap();
+    (Stage::on_loopback_with(&[&store_in(&folder)]).await, folder)
 }
 
 fn revertible(request: PlanRequest) -> PlanRequest {
@@ -61,7 +70,7 @@ async fn values(stage: &Stage) -> String {
 
 #[tokio::test]
 async fn later_prune_spares_what_it_is_told_to_and_rules_out_a_revert() {
-    let (stage, _folder) = stage("later-prune").await;
+    let (stage, _folder) = scripted_stage("later-prune").await;
     stage.run_design(request(&stage, &[("a", "1"), ("b", "1"), ("c", "1")])).await;
     let run = stage.run_design(revertible(request(&stage, &[("a", "2")]))).await;
     let spared = |cluster: &str| v1::SparedObject {
@@ -119,7 +128,7 @@ async fn revert_restores_objects_and_record_and_rules_out_a_prune() {
 
 #[tokio::test]
 async fn follow_up_is_refused_if_somebody_has_deployed_since() {
-    let (stage, _folder) = stage("overtaken").await;
+    let (stage, _folder) = scripted_stage("overtaken").await;
     let plain = stage.run_design(request(&stage, &[("a", "1")])).await;
     let status = revert(&stage, &plain).await.unwrap_err();
     assert!(status.message().contains("`revertible`"), "{status:?}");
