@@ -103,7 +103,7 @@ impl DirectActions {
         let CollectedBasis { basis, origins, .. } =
             self.collect(Instant::now() + TIMEOUT).await.ok()?;
         let mut deleted = HashSet::new();
-        for at in cx.plan.clusters.keys().filter(|_| self.may_delete_left_overs()) {
+        for at in self.clusters_with_deletions() {
             let left_overs = self.dropped(at, Instant::now() + TIMEOUT).await.objects.iter();
             let gone = left_overs.filter(|left_over| cx.state.has_removed(at, left_over.live()));
             deleted.extend(gone.map(|left_over| (at, left_over.metadata.uid.as_str())));
@@ -219,10 +219,15 @@ impl DirectActions {
         LiveStateReader { cx: &self.cx, inventory: &self.inventory, is_for_deletion, deadline }
     }
 
-    /// An undeploy that does not prune still deletes the left-overs in its Namespaces and CRDs.
-    fn may_delete_left_overs(&self) -> bool {
+    /// Returns the clusters on which the run may delete left-overs. An undeploy that does not prune
+    /// still deletes those in its Namespaces and CRDs.
+    fn clusters_with_deletions(&self) -> Vec<ClusterIx> {
         let plan = &self.cx.plan;
-        plan.prunes() || (plan.undeploys() && !plan.partial)
+        if plan.prunes() || (plan.undeploys() && !plan.partial) {
+            plan.clusters.keys().collect()
+        } else {
+            Vec::new()
+        }
     }
 
     async fn token_of_left_overs(&self, at: ClusterIx, deadline: Instant) -> &String {
@@ -265,7 +270,7 @@ impl DirectActions {
         to_read.retain(|&(step, at)| {
             plan.steps[step].object_on(at).is_some() && !tokens.contains_key(&(step, at))
         });
-        let clusters = plan.clusters.keys().filter(|_| self.may_delete_left_overs());
+        let clusters = self.clusters_with_deletions().into_iter();
         let searches =
             clusters.map(async |at| (at, self.left_overs_to_delete(at, deadline).boxed().await));
         let (states, left_overs) =

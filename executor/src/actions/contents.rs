@@ -45,8 +45,11 @@ impl NewObjectContents {
     ) {
         let is_new = attempt.result.as_ref().is_ok_and(|done| done.change == Change::Created)
             || attempt.observed.as_ref().is_some_and(|seen| seen.standing == Standing::Absent);
-        let Some(object) = direct.cx.work(order).object().filter(|_| is_new) else { return };
+        if !is_new {
+            return;
+        }
 
+        let Some(object) = direct.cx.work(order).object() else { return };
         let variant = (order.step, object.variant);
         let left_out = self.lock().left_out.get(&variant).copied();
         let content = match left_out {

@@ -90,12 +90,17 @@ impl HookState {
             let decision = decision.map(|(trigger, cause)| HookDecision { trigger, cause });
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
+
         // By now the cluster has the record of the version that is rolled back.
-        for (&at, former) in earlier.former_hooks.iter().filter(|_| earlier.reverts.is_some()) {
-            let stored = former.clone().map_or(StoredHookRecord::Absent, StoredHookRecord::There);
-            self.clusters[at].stored = stored.into();
-            self.clusters[at].announced = ().into();
+        if earlier.reverts.is_some() {
+            for (&at, former) in &earlier.former_hooks {
+                let stored =
+                    former.clone().map_or(StoredHookRecord::Absent, StoredHookRecord::There);
+                self.clusters[at].stored = stored.into();
+                self.clusters[at].announced = ().into();
+            }
         }
+
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
             let temporary = self.clusters[*at]
                 .temporary

@@ -324,13 +324,16 @@ impl ClusterListings {
             return None;
         }
 
-        let to_delete = self.seen.iter().filter(|_| plan.undeploys());
-        Some(checkpoint::InventoryCheckpoint {
+        let mut listed = checkpoint::InventoryCheckpoint {
             cluster: at.0.into(),
             origins: self.origins.iter().cloned().collect(),
-            uids: to_delete.map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
-            is_complete: plan.undeploys() && self.kinds.values().all(Result::is_ok),
-        })
+            ..Default::default()
+        };
+        if plan.undeploys() {
+            listed.uids = self.seen.iter().map(|(step, seen)| (step.0, seen.uid.clone())).collect();
+            listed.is_complete = self.kinds.values().all(Result::is_ok);
+        }
+        Some(listed)
     }
 
     /// Adds the list of a kind, and reports whether it covers all namespaces.

@@ -47,8 +47,10 @@ pub(super) async fn resolve(
 
 /// Does the same for a run that is taken over. Its stored plan is the one that was sent.
 pub(super) fn restore(accepted: &mut Accepted, run: &v1::RunInfo) {
-    if let Some(design) = run.design.clone().filter(|_| has_only_a_name(&accepted.plan)) {
-        point_at(accepted, design, run.instance.clone());
+    if has_only_a_name(&accepted.plan)
+        && let Some(design) = &run.design
+    {
+        point_at(accepted, design.clone(), run.instance.clone());
     }
 }
 

@@ -31,9 +31,11 @@ impl PlannedWorkloads {
         let mut of_run = WorkloadsOfRun::default();
         for (step, variant, workload) in &self.0 {
             if plan.steps[*step].object_on(at).is_some_and(|object| object.variant == *variant) {
-                let is_applied = ending.applied.has(*step, at);
-                if is_applied { &mut of_run.applied } else { &mut of_run.others }
-                    .push(workload.clone());
+                if ending.applied.has(*step, at) {
+                    of_run.applied.push(workload.clone());
+                } else {
+                    of_run.others.push(workload.clone());
+                }
             }
         }
         of_run

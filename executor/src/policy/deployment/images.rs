@@ -52,7 +52,11 @@ impl WorkloadImages {
     /// Returns `None` if the object has no containers.
     pub(crate) fn of(object: &DirectObject, design: &OfDesign) -> Option<Self> {
         let head = &object.head;
-        let manifest = str::from_utf8(&object.manifest).ok().filter(|_| !head.is_crd())?;
+        if head.is_crd() {
+            return None;
+        }
+
+        let manifest = str::from_utf8(&object.manifest).ok()?;
         if !manifest.contains("\"containers\"") {
             return None;
         }
@@ -88,12 +92,12 @@ fn collect<'a>(value: &'a Value, images: &mut BTreeSet<&'a str>) {
 /// the object. It is masked as a whole: the rest of a well-known image would give the value away.
 fn presentable(image: &str, secrets: &Secrets) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-    let (name, digest) = image.split_once("@sha256:").or(image.split_once("@sha512:")).unzip();
-    let name = name.unwrap_or(image);
+    let (name, digest) =
+        image.split_once("@sha256:").or(image.split_once("@sha512:")).unwrap_or((image, ""));
 
     let is_reference = image.len() <= LONGEST
         && name.bytes().all(is_plain)
-        && digest.unwrap_or_default().bytes().all(|byte| byte.is_ascii_hexdigit());
+        && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
     if is_reference && secrets.mask(image) == image { image } else { MASK }.to_owned()
 }
 

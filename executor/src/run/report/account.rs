@@ -765,7 +765,7 @@ impl RunReport {
             warnings,
             clusters,
             cancel_reason,
-            digest: digest.filter(|_| stopped_by.is_none()).unwrap_or_default(),
+            digest: if stopped_by.is_none() { digest.unwrap_or_default() } else { String::new() },
             ..finished.summary(ids)
         };
         let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();

@@ -71,8 +71,10 @@ impl LeftOverSummary {
         self.left_of_copies += search.of_copies;
         self.left += search.of_copies;
 
-        for at in search.unproven.into_iter().filter(|_| plan.removes_by_name()) {
-            self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::Unknown);
+        if plan.removes_by_name() {
+            for at in search.unproven {
+                self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::Unknown);
+            }
         }
         for at in search.elsewhere {
             self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::None);

@@ -289,9 +289,11 @@ fn every_rpc_and_part_has_a_row() {
     for service in pool.services().filter(|service| service.package_name() == "switchyard.v1") {
         for method in service.methods() {
             of_contract.insert(format!("{}/{}", service.name(), method.name()));
-            let request = method.input();
-            let parts = request.fields().filter(|_| method.is_client_streaming());
-            of_contract.extend(parts.map(|part| format!("{}.{}", request.name(), part.name())));
+            if method.is_client_streaming() {
+                let request = method.input();
+                let parts = request.fields();
+                of_contract.extend(parts.map(|part| format!("{}.{}", request.name(), part.name())));
+            }
         }
     }
 

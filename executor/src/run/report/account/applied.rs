@@ -26,7 +26,9 @@ impl AppliedUnits {
         for (at, result) in results {
             let is_applied = result.outcome() == Outcome::Succeeded
                 || matches!(result.change(), Change::Created | Change::Configured);
-            self.0.extend(at.filter(|_| is_applied).map(|at| (step, at)));
+            if is_applied && let Some(at) = at {
+                self.0.insert((step, *at));
+            }
         }
     }
 
