@@ -18,7 +18,7 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
-use switchyard_service::{program, status::ExtendedReason, telemetry};
+use switchyard_service::{program, status::ExtendedReason, telemetry, wording};
 use tokio::sync::OnceCell;
 use tonic::{
     body::Body,
@@ -425,6 +425,10 @@ where
     S::Error: Into<BoxError>,
     S::Future: Send,
 {
+    let service = service.map_request(|mut request: http::Request<Body>| {
+        wording::ask_for_flags(request.headers_mut());
+        request
+    });
     BoxCloneSyncService::new(
         service.map_err(|error: S::Error| tonic::Status::from_error(error.into())),
     )

@@ -49,16 +49,13 @@ pub(crate) enum Error {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     /// The problems themselves have been shown.
-    #[error(
-        "the input has {0} problem{s}; nothing was changed",
-        s = if *.0 == 1 { "" } else { "s" },
-    )]
+    #[error("{}; nothing was changed", self.cause())]
     Problems(usize),
     /// What helm or kustomize has said, in any number of lines.
     #[error("{what}")]
     Program { what: String, said: String },
     /// The state of a cluster does not allow the command.
-    #[error("{0}; nothing was changed")]
+    #[error("{}; nothing was changed", self.cause())]
     Cluster(String),
     /// The clusters have no such deployment or revision.
     #[error("{0}")]
@@ -79,11 +76,11 @@ pub(crate) enum Error {
         .0.trim_end_matches('.'),
     )]
     Store(String),
-    #[error("not approved; nothing was changed")]
+    #[error("{}; nothing was changed", self.cause())]
     Declined,
     #[error("the result is unknown: {}. {advice}", status.message())]
     Lost { status: Status, advice: String },
-    #[error("interrupted; nothing was changed")]
+    #[error("{}; nothing was changed", self.cause())]
     Interrupted,
     #[error("stopped watching; the run goes on")]
     Detached,
@@ -103,23 +100,60 @@ pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
     ExtendedReason::all().find(|reason| reason.as_str() == name)
 }
 
-/// Returns what the details of a refusal list: each field, cluster or object, and what is wrong
-/// with it.
-pub(crate) fn violations(status: &Status) -> Vec<(String, String)> {
+/// One entry in the details of a refusal.
+pub(crate) struct Violation {
+    pub(crate) kind: ViolationKind,
+    /// The field, cluster or object.
+    pub(crate) subject: String,
+    pub(crate) why: String,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum ViolationKind {
+    Field,
+    /// A cluster that cannot be used. The description names it.
+    Cluster,
+    Other,
+}
+
+/// Returns what the details of a refusal list.
+pub(crate) fn violations(status: &Status) -> Vec<Violation> {
     let details = status.get_error_details();
-    let fields = details
-        .bad_request()
-        .into_iter()
-        .flat_map(|detail| &detail.field_violations)
-        .map(|violation| (&violation.field, &violation.description));
+    let fields = details.bad_request().into_iter().flat_map(|detail| &detail.field_violations);
+    let fields = fields.map(|violation| Violation {
+        kind: ViolationKind::Field,
+        subject: violation.field.clone(),
+        why: violation.description.clone(),
+    });
+
     let conditions =
         details.precondition_failure().into_iter().flat_map(|detail| &detail.violations);
-    let all =
-        fields.chain(conditions.map(|violation| (&violation.subject, &violation.description)));
-    all.map(|(what, why)| (what.clone(), why.clone())).collect()
+    let conditions = conditions.map(|violation| Violation {
+        kind: if violation.r#type == "CLUSTER" {
+            ViolationKind::Cluster
+        } else {
+            ViolationKind::Other
+        },
+        subject: violation.subject.clone(),
+        why: violation.description.clone(),
+    });
+    fields.chain(conditions).collect()
 }
 
 impl Error {
+    /// Returns the message without the claim that nothing was changed, which may be false for the
+    /// other deployments of a project.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::Problems(1) => "the input has 1 problem".into(),
+            Self::Problems(count) => format!("the input has {count} problems"),
+            Self::Cluster(why) => why.clone(),
+            Self::Declined => "not approved".into(),
+            Self::Interrupted => "interrupted".into(),
+            _ => self.to_string(),
+        }
+    }
+
     /// Returns what to do about a service that does not let the caller in.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };

@@ -9,6 +9,7 @@ use switchyard_proto::v1::{
     self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
     plan_response::Part, plan_step::Route,
 };
+use switchyard_service::wording::{Client, Wording};
 use tonic::Status;
 
 use crate::{
@@ -107,7 +108,9 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
         Planner::Server(client) => {
             client.clone().plan(request).await.map(|response| response.into_inner().boxed())
         }
-        Planner::Embedded(planner) => planner.plan(request).await,
+        Planner::Embedded(planner) => {
+            Wording::of_client(Client::Command).scope(planner.plan(request)).await
+        }
     };
     let mut responses = responses.map_err(Refusal::Status)?;
     let mut plan = Plan::default();

@@ -1,11 +1,13 @@
 //! What the manual's reference is generated from. It is no API.
 
+mod comments;
+
 use clap::CommandFactory as _;
 
 use crate::{
     args::{Args, help},
     error::Exit,
-    model::wording,
+    model::flags,
 };
 
 /// The subcommands of each group, separated by spaces.
@@ -25,10 +27,10 @@ pub fn exit_codes() -> Vec<(u8, &'static str)> {
 
 /// Returns the flag for a field of `RunOptions`, if it has one.
 pub fn flag_of_option(option: &str) -> Option<String> {
-    wording::flag_of_field(&format!("options.{option}"))
+    flags::flag_of_field(&format!("options.{option}"))
 }
 
-/// Returns a text with the command's flags in place of the API's options.
+/// Returns a comment of the protos with the command's flags in place of the API's options.
 pub fn with_flags(text: &str) -> String {
-    wording::with_flags(text)
+    comments::with_flags(text)
 }

@@ -15,6 +15,7 @@ use switchyard_planner::{
     encoding,
 };
 use switchyard_proto::v1::{File, Position, Problem, Warning};
+use switchyard_service::wording::{Client, Wording};
 
 /// Number of bytes before a value in which its key is looked for.
 const NEAR: usize = 4_096;
@@ -75,20 +76,14 @@ impl SourceMap {
         let with_position = |found: switchyard_planner::problem::Problem| {
             let mut problem = self.problem(found.kind.as_str(), found.at, found.message);
             if self.line_at(found.at).contains("${{") {
-                // The planner takes such braces for the template of a chart.
-                problem.message.truncate(
-                    problem
-                        .message
-                        .find(". If this is a template")
-                        .unwrap_or(problem.message.len()),
-                );
                 problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ \
                                 vars.tag }}\"}."
                     .into();
             }
             problem
         };
-        document::read_as_kubectl(text, start, may_repeat_keys)
+        Wording::of_client(Client::Command)
+            .sync_scope(|| document::read_as_kubectl(text, start, may_repeat_keys))
             .map_err(|problems| problems.into_iter().map(with_position).collect())
     }
 

@@ -219,6 +219,7 @@ fn shop(dry_run: bool) -> Run {
     let kept = Some(KeptObject {
         reason: "KEEP_ANNOTATION".into(),
         message: "it is marked to be kept".into(),
+        ..Default::default()
     });
     run.event(
         6400,
@@ -527,7 +528,7 @@ fn page_with(text: &str) -> String {
         started.labels.insert(text.into(), text.into());
     });
     let [first, second, third] = [1, 2, 3].map(|ix| format!("{text} {text}{ix}"));
-    let kept = Some(KeptObject { reason: text.into(), message: text.into() });
+    let kept = Some(KeptObject { reason: text.into(), message: text.into(), ..Default::default() });
     let changed = configured(text, json!(format!("{text}\n")), json!(format!("{text}!\n")));
     run.ran(
         &first,

@@ -69,6 +69,7 @@ use crate::{
         objects::{Cluster, lease::KindInventory, logs, readiness::ReadinessReport},
     },
     mask::Secrets,
+    mask::Unmasked,
     plan::{
         Plan,
         outcome::{PredecessorState, UnitOutcome},
@@ -233,6 +234,8 @@ pub(crate) struct Observed {
     pub(crate) would_fail: Option<Failure>,
     /// What the object would contain, if it would be created.
     pub(crate) content: ObjectContent,
+    /// The warning that the API server has refused to apply the object, if it has.
+    pub(crate) refusal: Option<String>,
 }
 
 impl AttemptResult {
@@ -410,6 +413,8 @@ pub(crate) struct Ready {
     pub(crate) readiness: v1::Readiness,
     /// Explanation for people.
     pub(crate) note: Option<String>,
+    /// The end of the note, which says why the object is not ready.
+    pub(crate) cause: Option<String>,
     /// End of the log of the container that is to blame.
     pub(crate) log: Option<Box<FailureCause>>,
 }
@@ -417,15 +422,16 @@ pub(crate) struct Ready {
 impl Ready {
     /// Returns the result for a CRD that is served. Every run waits for that.
     fn served() -> Self {
-        Self { readiness: v1::Readiness::Ready, note: None, log: None }
+        Self { readiness: v1::Readiness::Ready, note: None, cause: None, log: None }
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
     pub(crate) fn masked(
-        ReadinessReport { readiness, note, .. }: ReadinessReport,
+        ReadinessReport { readiness, note, cause, .. }: ReadinessReport,
         secrets: &Secrets,
     ) -> Self {
-        Self { readiness, note: note.map(|note| secrets.render(&note)), log: None }
+        let render = |text: Unmasked| secrets.render(&text);
+        Self { readiness, note: note.map(render), cause: cause.map(render), log: None }
     }
 
     /// Does the same for the final report on an object, and adds the log of the container that it

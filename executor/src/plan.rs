@@ -19,6 +19,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{references, v1};
+use switchyard_service::wording::Wording;
 
 pub(crate) use self::{
     hook::Hook,
@@ -62,6 +63,8 @@ pub(crate) struct Plan {
     pub(crate) steps: Steps<Step>,
     /// Trace context of the Plan call; empty if the call was not traced.
     pub(crate) traceparent: String,
+    /// The words of the run's messages.
+    pub(crate) wording: Wording,
 }
 
 /// Mode of a run.

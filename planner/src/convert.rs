@@ -21,6 +21,13 @@ use prost::Message;
 use switchyard_proto::LONGEST_STEP;
 use switchyard_proto::digest::PlanDigest;
 use switchyard_proto::{derived, v1};
+use switchyard_service::{
+    wording::by_client,
+    wording::phrases::{
+        CLUSTERS, COMPONENT, DESIGN, SET_EXISTING_TAKE_OVER, WITHOUT_DEPENDENCIES, WITHOUT_ONLY,
+        WITHOUT_ROLL_BACK,
+    },
+};
 
 use crate::budget::{Budget, Spent};
 use crate::document::{Doubt, Limits, Node};
@@ -327,42 +334,65 @@ impl Intake {
     }
 
     /// Returns a warning for each option that is set but has no effect.
-    fn without_effect(&self, partial: bool) -> impl Iterator<Item = v1::Warning> {
+    fn without_effect(&self, partial: bool) -> Vec<v1::Warning> {
         let v1::RunOptions { upgrade_dependencies, remove_dependencies, .. } = self.options;
         let deploys_without = self.operation == Operation::Deploy && !self.include_dependencies;
         let rolls_back = self.operation == Operation::Undeploy
             && self.options.on_failure() == v1::OnFailure::RollBack;
         let on_cancel = self.options.roll_back_on_cancel
             && self.options.on_failure() != v1::OnFailure::RollBack;
-        let of_charts = "has no effect unless include_dependencies is set";
+        let of_charts = &format!("has no effect {WITHOUT_DEPENDENCIES}");
         let prunes = partial && self.options.prune() == v1::Prune::Delete;
         let Selection { only, with_dependencies, with_dependents, .. } = &self.selection;
-        let of_only = "has no effect unless `only` is set";
-        let set = [
-            ("with_dependencies", *with_dependencies && only.is_empty(), of_only),
-            ("with_dependents", *with_dependents && only.is_empty(), of_only),
-            ("options.upgrade_dependencies", upgrade_dependencies && deploys_without, of_charts),
-            ("options.remove_dependencies", remove_dependencies && deploys_without, of_charts),
-            ("options.on_failure", rolls_back, "has no effect: undeploying cannot be rolled back"),
+        let of_only = &format!("has no effect {WITHOUT_ONLY}");
+        let set: [([&str; 2], bool, &str); 7] = [
             (
-                "options.roll_back_on_cancel",
-                on_cancel,
-                "has no effect unless on_failure is ON_FAILURE_ROLL_BACK",
+                ["with_dependencies", "--with-dependencies"],
+                *with_dependencies && only.is_empty(),
+                of_only,
             ),
             (
-                "options.prune",
+                ["with_dependents", "--with-dependents"],
+                *with_dependents && only.is_empty(),
+                of_only,
+            ),
+            (
+                ["options.upgrade_dependencies", "--upgrade-dependencies"],
+                upgrade_dependencies && deploys_without,
+                of_charts,
+            ),
+            (
+                ["options.remove_dependencies", "--remove-dependencies"],
+                remove_dependencies && deploys_without,
+                of_charts,
+            ),
+            (
+                ["options.on_failure", "--on-failure"],
+                rolls_back,
+                "has no effect: undeploying cannot be rolled back",
+            ),
+            (
+                ["options.roll_back_on_cancel", "--rollback-on-cancel"],
+                on_cancel,
+                &format!("has no effect {WITHOUT_ROLL_BACK}"),
+            ),
+            (
+                ["options.prune", "--prune"],
                 prunes,
-                "has no effect: a plan for a part of a design removes nothing else",
+                &format!("has no effect: a plan for a part of a {DESIGN} removes nothing else"),
             ),
         ];
-        set.into_iter().filter(|(_, is_idle, _)| *is_idle).map(|(field, _, why)| v1::Warning {
-            component_id: String::new(),
-            field: field.into(),
-            code: plan::Code::OptionWithoutEffect.as_str().into(),
-            message: format!("{} {why}", field.trim_start_matches("options.")),
-            at: Vec::new(),
-            file: String::new(),
-        })
+        set.into_iter()
+            .filter(|(_, is_idle, _)| *is_idle)
+            .map(|([field, flag], _, why)| v1::Warning {
+                component_id: String::new(),
+                field: field.into(),
+                code: plan::Code::OptionWithoutEffect.as_str().into(),
+                message: format!("{} {why}", by_client(field.trim_start_matches("options."), flag)),
+                at: Vec::new(),
+                file: String::new(),
+            })
+            .collect()
     }
 
     /// Returns the parts of the response.
@@ -595,7 +625,7 @@ fn placements(
             if components.is_empty() {
                 mistakes.add(
                     format!("{field}.components"),
-                    "no component is named; name at least one".into(),
+                    format!("no {COMPONENT} is named; name at least one"),
                 );
             }
             if clusters.is_empty() {
@@ -610,7 +640,7 @@ fn placements(
                 if !all.contains(cluster) {
                     mistakes.add(
                         format!("{field}.clusters[{index}]"),
-                        format!("cluster {name} is not in `clusters`"),
+                        format!("cluster {name} is not in {CLUSTERS}"),
                     );
                 } else if !seen.insert(cluster) {
                     mistakes.add(
@@ -699,7 +729,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         managers.iter().find(|name| name.split('/').next() == Some("switchyard"))
     {
         let message = format!(
-            "{} is the field manager of a design; set `existing` to EXISTING_TAKE_OVER instead",
+            "{} is the field manager of a {DESIGN}; {SET_EXISTING_TAKE_OVER} instead",
             quoted(name)
         );
         mistakes.add("options.take_over_managers", message);

@@ -17,6 +17,11 @@ mod warnings;
 use std::fmt;
 use std::sync::Arc;
 
+use switchyard_service::{
+    wording::phrases::{DESIGN, SET_INSTANCE},
+    wording::{self, Input},
+};
+
 use self::input::{InputContent, ParsedInput};
 pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
@@ -425,6 +430,8 @@ fn planned(
 
     let mut warnings = Warnings::default();
     let are_manifests = matches!(content, InputContent::Manifests(_));
+    wording::set_input(if are_manifests { Input::Manifests } else { Input::Design });
+
     let design = match content {
         InputContent::Design(node) => node.and_then(|node| {
             design::read(node, text.as_ref(), &options.limits, budget, &mut problems)
@@ -462,8 +469,10 @@ fn planned(
     let Design { id, mut name, version, components, ignored } = design;
     for (field, text) in [("name", &name), ("version", &version)] {
         if text.len() > MOST_TEXT {
-            let message =
-                format!("the design's {field} has {} bytes; the limit is {MOST_TEXT}", text.len());
+            let message = format!(
+                "the {DESIGN}'s {field} has {} bytes; the limit is {MOST_TEXT}",
+                text.len()
+            );
             problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
         }
     }
@@ -476,7 +485,7 @@ fn planned(
     } else if !options.name.is_empty() {
         let message = format!(
             "the name {} is not used, because the design has an id of its own; for a second copy, \
-             set `instance`",
+             {SET_INSTANCE}",
             problem::quoted(&options.name)
         );
         warnings.add(|| Warning::of_design("name", Code::OptionWithoutEffect, message));

@@ -9,6 +9,11 @@ use std::fmt;
 
 pub use found::Problems;
 
+use switchyard_service::{
+    wording::phrases::COMPONENT,
+    wording::{by_client, by_input},
+};
+
 use crate::text::{At, Place, Text};
 
 /// Kind of a problem, for programs and tables. The message is for people.
@@ -150,13 +155,33 @@ impl Kind {
                 "Give the components that share this name different names."
             }
             Self::DependencyCycle => "Remove one of the dependencies that form the cycle.",
-            Self::NoRegistrant => {
+            Self::NoRegistrant => by_client(
                 "Correct the model's name, add the model to the registry, or start the planner \
-                 with `--default-registrant kubernetes` to apply unlisted models directly."
-            }
+                 with `--default-registrant kubernetes` to apply unlisted models directly.",
+                "Correct the model's name, add the model to the registry, or add \
+                 --default-registrant kubernetes to apply unlisted models directly.",
+            ),
             Self::SelectionInvalid => {
                 "Select each component by its id, or by a name that no other component has."
             }
+        }
+    }
+
+    /// Returns the hint for a user who has written manifests.
+    fn hint_for_manifests(self) -> &'static str {
+        match self {
+            Self::LimitExceeded => {
+                "Shorten or split the input. YAML aliases count with everything they add."
+            }
+            Self::NotADesign => "Give Kubernetes objects, and nothing else.",
+            Self::NameMissing => "Set `metadata.name`.",
+            Self::KindMissing => "Set `kind`, such as `Deployment`.",
+            Self::ApiVersionMissing => "Set `apiVersion`, such as `v1` or `apps/v1`.",
+            Self::ListKind => "Put the objects under `items`, or each into a document of its own.",
+            Self::SelectionInvalid => {
+                "Select each object by its id, or by a name that no other object has."
+            }
+            _ => self.hint(),
         }
     }
 }
@@ -280,9 +305,19 @@ impl Problem {
         self.kind == Kind::SelectionInvalid || self.subcode() == Some(Subcode::NameMissing)
     }
 
+    /// Reports whether the problem is a patch or an image that has matched no object.
+    pub(crate) fn hits_nothing(&self) -> bool {
+        self.kind == Kind::UnresolvedReference && self.at >= At::FLEET
+    }
+
+    /// Returns the kind by which the problem gets its code and is counted.
+    pub(crate) fn reported_kind(&self) -> Kind {
+        if self.hits_nothing() { Kind::NotADesign } else { self.kind }
+    }
+
     /// Returns the code and the hint as they appear in responses.
     pub(crate) fn code_and_hint(&self) -> (&'static str, &'static str) {
-        match (self.kind, self.subcode()) {
+        match (self.reported_kind(), self.subcode()) {
             (Kind::NotADesign, Some(Subcode::UnknownKey)) => {
                 ("UNKNOWN_KEY", "Correct, move or remove the key.")
             }
@@ -308,7 +343,7 @@ impl Problem {
                     "Each entry of the annotation names one object among the manifests.",
                 )
             }
-            (kind, _) => (kind.as_str(), kind.hint()),
+            (kind, _) => (kind.as_str(), by_input(kind.hint(), kind.hint_for_manifests())),
         }
     }
 
@@ -345,9 +380,9 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(Subject { id, name }) = &self.component {
             if name.is_empty() {
-                write!(f, "unnamed component ({id}): ")?;
+                write!(f, "unnamed {COMPONENT} ({id}): ")?;
             } else {
-                write!(f, "component {} ({id}): ", quoted(name))?;
+                write!(f, "{COMPONENT} {} ({id}): ", quoted(name))?;
             }
         }
         f.write_str(&self.message)?;

@@ -1,5 +1,7 @@
 //! Chooses how a component is carried out: directly or through an adapter.
 
+use switchyard_service::wording::phrases::SET_DEFAULT_REGISTRANT;
+
 use crate::problem::quoted;
 use crate::registry::{Address, NearMisses, Protocol, Registrant};
 
@@ -67,10 +69,10 @@ impl Route {
 
 /// Returns the message for a model without a registrant, with what to do.
 pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
-    const OR_DEFAULT: &str = "or start the planner with `--default-registrant kubernetes`";
     if model.is_empty() {
         return format!(
-            "has no model, so no registrant can be found for it; set its `model`, {OR_DEFAULT}"
+            "has no model, so no registrant can be found for it; set its `model`, or \
+             {SET_DEFAULT_REGISTRANT}"
         );
     }
 
@@ -88,11 +90,12 @@ pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> S
     match near.find(model) {
         Some(near) => format!(
             "no registrant for model {model_quoted}; did you mean {}? Otherwise add the model to \
-             the registry, {OR_DEFAULT}",
+             the registry, or {SET_DEFAULT_REGISTRANT}",
             quoted(near)
         ),
         None => format!(
-            "no registrant for model {model_quoted}; add the model to the registry, {OR_DEFAULT}"
+            "no registrant for model {model_quoted}; add the model to the registry, or \
+             {SET_DEFAULT_REGISTRANT}"
         ),
     }
 }

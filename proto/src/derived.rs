@@ -62,6 +62,12 @@ pub fn with_position(message: &str, Position { line, column }: Position) -> Stri
     format!("{message} (at line {line}, column {column})")
 }
 
+/// Returns the message to which [`with_position`] has appended this position.
+#[doc(hidden)]
+pub fn without_position(message: &str, position: Position) -> &str {
+    message.strip_suffix(&with_position("", position)).unwrap_or(message)
+}
+
 /// Returns the position that [`with_position`] has appended.
 pub fn position_in(message: &str) -> Option<Position> {
     let (_, position) = message.strip_suffix(')')?.rsplit_once(" (at line ")?;

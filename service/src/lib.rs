@@ -43,5 +43,6 @@ pub mod text;
 pub mod tls;
 pub mod trace;
 mod web;
+pub mod wording;
 
 pub use shutdown::Shutdown;

@@ -36,6 +36,7 @@ use crate::{
     tls,
     trace::TraceLayer,
     web::WebLayer,
+    wording::WordingLayer,
 };
 
 /// Time limit for sending the last frames after all calls were ended.
@@ -243,6 +244,7 @@ impl Server {
             .layer(TraceLayer(Arc::clone(&watch)))
             .layer(AuthLayer(auth, Arc::clone(&watch)))
             .layer(GuardLayer(Arc::clone(&watch)))
+            .layer(WordingLayer)
             .service(routes.routes().prepare());
 
         crate::metrics::set_serving(true);

@@ -17,7 +17,7 @@ use crate::{
     error::{Error, Exit},
     history,
     interrupt::interruptible,
-    model::{changes::MergedChanges, run::Run, wording},
+    model::{changes::MergedChanges, run::Run},
     render::{self, Live, Screen, json},
     report,
     run::{self, EventSource},
@@ -133,9 +133,6 @@ pub(super) async fn events(
         events.push(event)
     })
     .await?;
-    for event in events.iter_mut().filter_map(|response| response.event.as_mut()) {
-        wording::reword(event);
-    }
     Ok(events)
 }
 

@@ -219,10 +219,9 @@ impl DeploymentRow {
         self.runs.first().or(preview)
     }
 
-    /// Returns why the deployment has no result. The claim that nothing was changed is removed,
-    /// since other deployments of the project may have changed something.
+    /// Returns why the deployment has no result.
     pub(crate) fn error_text(&self) -> Option<String> {
-        self.error.as_ref().map(|error| error.to_string().replace("; nothing was changed", ""))
+        self.error.as_ref().map(Error::cause)
     }
 
     pub(crate) fn has_written(&self) -> bool {

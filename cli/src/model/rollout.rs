@@ -12,7 +12,7 @@ use switchyard_proto::v1::{
 use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
 pub(crate) use switchyard_service::{rollout::stage_name, text::subject};
 
-use super::{changes::without_cluster, checks, states::Tone, wording::with_flags};
+use super::{changes::without_cluster, checks, states::Tone};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -287,9 +287,7 @@ pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
 
     let of_checks = checks::warnings(cluster);
     let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept).chain(&of_checks);
-    all.filter(|text| !text.is_empty())
-        .map(|text| with_flags(&without_cluster(text, &cluster.name)))
-        .collect()
+    all.filter(|text| !text.is_empty()).map(|text| without_cluster(text, &cluster.name)).collect()
 }
 
 pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {

@@ -11,9 +11,6 @@ use crate::{
     source_map::SourceMap,
 };
 
-/// How the planner begins its message about a patch and about an image that hit nothing.
-const MISSES: [&str; 2] = ["the patch for ", "no container has the image "];
-
 #[derive(Clone, Default)]
 pub(crate) struct DeploymentOverrides {
     /// The name of the deployment, and where it is written.
@@ -146,7 +143,7 @@ impl DeploymentOverrides {
 
 /// Reports whether a problem says that the override at `path` has matched nothing.
 fn is_miss(problem: &Problem, path: &str) -> bool {
-    problem.field.starts_with(path) && MISSES.iter().any(|start| problem.message.contains(start))
+    problem.hits_nothing && problem.field.starts_with(path)
 }
 
 fn entry(key: &'static str, node: Node<'static>) -> Entry<'static> {

@@ -106,12 +106,16 @@ fn listed(changes: &MergedChanges, warnings: Vec<String>, mut room: ContentRoom)
 }
 
 /// Returns the number of objects for each action, as a sentence.
-pub(super) fn counts(changes: &MergedChanges) -> String {
+pub(super) fn counts_by_action(changes: &MergedChanges) -> Vec<String> {
     let counts = changes.counts().into_iter().map(|(action, count)| {
         let (style, _) = look(action);
         paint(style, &format!("{count} {}", action.words()))
     });
-    let mut counts: Vec<_> = counts.collect();
+    counts.collect()
+}
+
+pub(super) fn counts(changes: &MergedChanges) -> String {
+    let mut counts = counts_by_action(changes);
     if !changes.needs_approval() {
         counts.insert(0, "nothing to change".into());
     }

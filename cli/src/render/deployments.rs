@@ -15,10 +15,7 @@ use super::{
     tables::table,
     text::{BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph},
 };
-use crate::model::{
-    names::{object_label, recorded_name, time},
-    wording::with_flags,
-};
+use crate::model::names::{object_label, recorded_name, time};
 
 /// Returns a row for each deployment, and for each cluster that cannot be read.
 pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
@@ -212,7 +209,7 @@ fn objects_and_health(
         if object.cause.is_empty() {
             lines.push(start);
         } else {
-            lines.push(paragraph(&format!("{start}: "), without_state(&object.cause), ""));
+            lines.push(paragraph(&format!("{start}: "), &object.cause, ""));
         }
         lines.extend(
             object.container_log.iter().flat_map(log).map(|line| format!("{:10}{line}", "")),
@@ -240,13 +237,6 @@ fn objects_and_health(
         if counts.is_empty() { "no objects".into() } else { counts.join(", ") }
     ));
     lines
-}
-
-/// Removes the state from the start of a cause, since the object's line begins with the state
-/// already.
-fn without_state(cause: &str) -> &str {
-    let states = ["not ready now: ", "not known to be ready now: "];
-    states.iter().find_map(|state| cause.strip_prefix(state)).unwrap_or(cause)
 }
 
 /// Returns the place of an object in the list, its style, and the word for its state.
@@ -284,11 +274,7 @@ pub(super) fn title(deployment: &Deployment, cluster: &str) -> String {
 }
 
 fn unread(cluster: &str, why: &str) -> String {
-    paragraph(
-        &format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))),
-        &with_flags(why),
-        "",
-    )
+    paragraph(&format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))), why, "")
 }
 
 pub(super) fn state(deployment: &Deployment) -> String {

@@ -17,7 +17,6 @@ use crate::{
         changes::MergedChanges,
         drift::{DriftFinding, DriftResult, DriftVerdict},
         run::Run,
-        wording::{self, with_flags},
     },
 };
 
@@ -76,16 +75,10 @@ impl<'a> DriftReport<'a> {
 
         let title = title(&finding);
         let text = match finding.found {
-            DriftResult::NotCompared(why) => {
-                paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), "")
-            }
+            DriftResult::NotCompared(why) => paragraph(&paint(WARY, "? not compared: "), &why, ""),
             DriftResult::NotDeployed => paint(WARY, "it is not deployed there"),
             DriftResult::Lost(what) => paragraph(&paint(WARY, "gone: "), &what, ""),
-            DriftResult::Compared(mut events) => {
-                events
-                    .iter_mut()
-                    .filter_map(|response| response.event.as_mut())
-                    .for_each(wording::reword);
+            DriftResult::Compared(events) => {
                 let run = Run::read(&[], &events);
                 if !self.shows_all
                     && MergedChanges::of(&run).shown().is_empty()

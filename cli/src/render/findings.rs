@@ -3,7 +3,10 @@
 use std::slice;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
-use switchyard_proto::v1::{File, PlanHeader, Position, Problem, Warning};
+use switchyard_proto::{
+    derived::without_position,
+    v1::{File, PlanHeader, Position, Problem, Warning},
+};
 use tonic::Status;
 
 use super::{
@@ -11,20 +14,14 @@ use super::{
     text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph, pluralize, some_of},
 };
 use crate::{
-    error::Error,
-    model::wording::{flag_of_field, refusal_with_flags, with_flags},
+    error::{Error, Violation, ViolationKind, violations},
+    model::flags::flag_of_field,
 };
 
 pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
-    let hint = match &problem.message {
-        _ if problem.code == "DESIGN_NAME_MISSING" => "name the deployment with --name",
-        text if text.contains("`kustomize build`") => "-k FOLDER does that",
-        text if text.contains("`helm template`") => "--chart CHART --values FILE does that",
-        _ => &problem.hint,
-    };
     finding(
         Level::ERROR,
-        [&problem.code, &problem.message, &problem.field, hint],
+        [&problem.code, &problem.message, &problem.field, &problem.hint],
         &problem.at,
         &problem.files,
         files,
@@ -33,10 +30,8 @@ pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
 
 pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
     // The message ends with the position, for clients that show nothing else.
-    let message = match warning.message.rsplit_once(" (at ") {
-        Some((without_position, _)) if !warning.at.is_empty() => without_position,
-        _ => &warning.message,
-    };
+    let position = warning.at.first();
+    let message = position.map_or(&*warning.message, |at| without_position(&warning.message, *at));
     finding(
         Level::WARNING,
         [&warning.code, message, &warning.field, ""],
@@ -74,13 +69,22 @@ pub(crate) fn quotation(text: &str) -> String {
 }
 
 pub(crate) fn error(error: &Error) -> String {
+    error_with_text(error, &error.to_string())
+}
+
+/// Returns the error of one deployment of a project.
+pub(crate) fn error_of_part(error: &Error) -> String {
+    error_with_text(error, &error.cause())
+}
+
+fn error_with_text(error: &Error, text: &str) -> String {
     let start = format!("{}: ", paint(ALARM, "error"));
     let text = match error {
-        Error::Refused(status) => paragraph(&start, &refusal_with_flags(&violated(status)), ""),
+        Error::Refused(status) => paragraph(&start, &violated(status, flag_of_field), ""),
         Error::Program { what, said } if !said.is_empty() => {
             format!("{}\n{}", paragraph(&start, what, ":"), quotation(said))
         }
-        _ => paragraph(&start, &error.to_string(), ""),
+        _ => paragraph(&start, text, ""),
     };
     match error.hint() {
         Some(hint) => format!("{text}\n{}", paragraph("help: ", hint, "")),
@@ -90,17 +94,29 @@ pub(crate) fn error(error: &Error) -> String {
 
 /// Returns the message of a refusal, and below it each violation that the message does not have.
 pub fn refusal(status: &Status) -> String {
-    paragraph("", &violated(status), "")
+    paragraph("", &violated(status, |_| None), "")
 }
 
-fn violated(status: &Status) -> String {
+/// `flag_of` returns the name to show in place of a field of the request.
+fn violated(status: &Status, flag_of: fn(&str) -> Option<String>) -> String {
+    let violations = violations(status);
+    // The message of such a refusal only repeats the violation, with the field's name in the API.
+    if let [Violation { subject, why, kind: ViolationKind::Field }] = &violations[..]
+        && let Some(flag) = flag_of(subject)
+    {
+        return format!("{flag}: {why}");
+    }
+
     let mut text = status.message().to_owned();
-    for (what, why) in crate::error::violations(status) {
+    for Violation { subject, why, kind } in violations {
         if status.message().contains(&why) {
             continue;
         }
-        let names_subject = why.starts_with(&format!("cluster {what}: "));
-        text += &if names_subject { format!("\n{why}") } else { format!("\n{what}: {why}") };
+        text += &match kind {
+            ViolationKind::Field => format!("\n{}: {why}", flag_of(&subject).unwrap_or(subject)),
+            ViolationKind::Cluster => format!("\n{why}"),
+            ViolationKind::Other => format!("\n{subject}: {why}"),
+        };
     }
     text
 }
@@ -112,9 +128,8 @@ fn finding(
     names: &[String],
     files: &[File],
 ) -> String {
-    let mut group = annotate_snippets::Group::with_title(
-        level.primary_title(escape(&with_flags(message))).id(escape(code)),
-    );
+    let mut group =
+        annotate_snippets::Group::with_title(level.primary_title(escape(message)).id(escape(code)));
     for (ix, (position, name)) in at.iter().zip(names).enumerate() {
         let path = escape(name);
         let number = position.line as usize;
@@ -149,7 +164,7 @@ fn finding(
         );
     }
     if !hint.is_empty() {
-        group = group.element(Level::HELP.message(escape(&with_flags(hint))));
+        group = group.element(Level::HELP.message(escape(hint)));
     }
 
     Renderer::styled().render(&[group]) + "\n\n"
@@ -212,6 +227,30 @@ fn measure_indent(line: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refusal_names_the_flag_with_the_mistake() {
+        use switchyard_service::status::{Reason, refusal};
+        let invalid = || refusal(Reason::RequestInvalid, "it is invalid");
+        let unusable = refusal(Reason::ClusterUnusable, "unusable clusters: name");
+
+        for (refusal, wanted) in [
+            (invalid().violation("options.step_timeout", "too short"), "--timeout: too short"),
+            (invalid().violation("start.labels[team]", "too long"), "--labels: too long"),
+            (invalid().violation("placements[0].clusters[0]", "unknown"), "--placement: unknown"),
+            (invalid().violation("trailer", "missing"), "it is invalid\ntrailer: missing"),
+            (
+                invalid().violation("instance", "odd").violation("clusters[1]", "twice"),
+                "it is invalid\n--instance: odd\n--context: twice",
+            ),
+            (
+                unusable.precondition("CLUSTER", "name", "cluster name: gone"),
+                "unusable clusters: name\ncluster name: gone",
+            ),
+        ] {
+            assert_eq!(violated(&refusal.into_status(), flag_of_field), wanted);
+        }
+    }
 
     fn shown(text: &str, line: u32, column: u32, field: &str) -> String {
         let at = vec![Position { line, column }];

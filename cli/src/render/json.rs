@@ -66,7 +66,7 @@ pub(crate) fn error(error: &Error) -> String {
     if let Error::Refused(status) | Error::Lost { status, .. } = error {
         let violations = violations(status)
             .into_iter()
-            .map(|(what, why)| json!({"subject": what, "description": why}));
+            .map(|violation| json!({"subject": violation.subject, "description": violation.why}));
         fields["violations"] = violations.collect();
         if let Some(info) = status.get_details_error_info() {
             fields["reason"] = info.reason.into();

@@ -20,7 +20,6 @@ use crate::{
     model::{
         names::{Labels, object_label, target_name},
         states::{hook_event, is_skipped},
-        wording,
     },
 };
 
@@ -74,15 +73,11 @@ impl<'a> Live<'a> {
     }
 
     /// Shows the next event.
-    pub fn show(&mut self, mut response: ExecuteResponse) {
+    pub fn show(&mut self, response: ExecuteResponse) {
         if self.format == Format::Json {
             self.screen.result(&json::object(&response));
-        }
-        if let Some(event) = &mut response.event {
-            wording::reword(event);
-            if self.format != Format::Json {
-                self.event(event);
-            }
+        } else if let Some(event) = &response.event {
+            self.event(event);
         }
         self.events.push(response);
     }

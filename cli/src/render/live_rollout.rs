@@ -23,7 +23,6 @@ use crate::{
         names::time,
         rollout::{Badge, View, cluster_badge, rollout_badge, stage_name},
         states::Tone,
-        wording::with_flags,
     },
 };
 
@@ -194,7 +193,7 @@ impl<'a> LiveRollout<'a> {
         let badge = cluster_badge(cluster);
         let subject = format!("  {}", cluster.name);
         if !cluster.cause.is_empty() && before.is_none_or(|before| before.cause != cluster.cause) {
-            return Some(News { subject, badge, detail: with_flags(&cluster.cause) });
+            return Some(News { subject, badge, detail: cluster.cause.clone() });
         }
 
         if self.bar.is_some() {
@@ -206,7 +205,7 @@ impl<'a> LiveRollout<'a> {
             return Some(News {
                 subject,
                 badge: Badge::new(Tone::Warn, "waits"),
-                detail: with_flags(&cluster.waits_for),
+                detail: cluster.waits_for.clone(),
             });
         }
 

@@ -7,8 +7,8 @@ use serde_json::json;
 use switchyard_proto::v1::{DeploymentState, GetStatusResponse, Health};
 
 use super::{
-    changes::{CLUSTERS, changes_within, counts},
-    findings::{caution, error},
+    changes::{CLUSTERS, changes_within, counts_by_action},
+    findings::{caution, error_of_part},
     json::safe,
     summary, tables,
     text::{
@@ -145,8 +145,7 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
 
 /// Returns what the command itself has to say of a deployment.
 fn own_findings(row: &DeploymentRow) -> Vec<String> {
-    let failure =
-        row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
+    let failure = row.error.iter().map(error_of_part);
     let has_result = row.shown().is_some() || row.error.is_some() || row.rollout.is_some();
     let notes = if has_result { &row.notes[..] } else { &[] };
     failure.chain(notes.iter().map(|note| caution(note))).collect()
@@ -169,7 +168,7 @@ pub(crate) fn details(row: &DeploymentRow) -> String {
 fn details_of_first_run(row: &DeploymentRow) -> String {
     match (row.shown().map(|recorded| recorded.run()), &row.rollout) {
         (Some(run), _) if run.changes_nothing() => {
-            plain(&counts(&MergedChanges::of(&run))).replace("nothing to change, ", "")
+            plain(&counts_by_action(&MergedChanges::of(&run)).join(", "))
         }
         (_, Some(rollout)) => format!("rollout {}", rollout.view.info.rollout_id),
         (Some(run), None) if run.summary.is_some() => {

@@ -27,7 +27,6 @@ use crate::{
             stage_name, subject, warnings,
         },
         states::Tone,
-        wording::with_flags,
     },
 };
 
@@ -86,11 +85,7 @@ pub(super) fn waits<'a>(
 
     let mut lines = Vec::new();
     for (reason, clusters) in groups.iter().take(most) {
-        lines.push(paragraph(
-            &format!("waiting on {}: ", name_waiting(clusters)),
-            &with_flags(reason),
-            "",
-        ));
+        lines.push(paragraph(&format!("waiting on {}: ", name_waiting(clusters)), reason, ""));
     }
 
     let others: Vec<_> = groups.into_iter().skip(most).flat_map(|(_, clusters)| clusters).collect();
@@ -180,7 +175,7 @@ pub(crate) fn overview(view: &View) -> String {
             .runs
             .last()
             .map(|run| paint(FAINT, &format!(" (last run {:.8})", run.run_id)));
-        lines.push(paragraph(&start, &with_flags(cause), &last_run.unwrap_or_default()));
+        lines.push(paragraph(&start, cause, &last_run.unwrap_or_default()));
     }
     if causes.len() > CAUSES {
         lines.push(format!(

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
-    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness,
-    Route, TargetResult, Verdict, target_result::Target,
+    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, OnFailure, Outcome, PlanStep,
+    PrerequisiteResult, Readiness, Route, TargetResult, Verdict, target_result::Target,
 };
 
 use super::{
@@ -194,7 +194,7 @@ fn failures(run: &Run<'_>) -> Vec<String> {
     }
 
     // The summary gives a reason for a step that has succeeded in two cases. A step that is not
-    // ready is shown by `not_ready`. A step that was not rolled back with the others is shown here,
+    // ready is shown by `not_ready`. A step whose chart stays after a rollback is shown here,
     // unless a failure of its rollback is shown above.
     let told: HashSet<_> = run
         .steps
@@ -202,12 +202,17 @@ fn failures(run: &Run<'_>) -> Vec<String> {
         .filter(|step| step.rolled_back.iter().any(has_failed))
         .map(|step| &step.step_id)
         .collect();
+    let options = run.started.options.as_ref();
+    let rolls_back = options.is_some_and(|options| options.on_failure() == OnFailure::RollBack);
+    let is_installed = |chart: &PrerequisiteResult| {
+        chart.error.is_none() && matches!(chart.change(), Change::Created | Change::Configured)
+    };
     for row in run
         .rows
         .iter()
         .filter(|row| row.outcome() == Outcome::Succeeded && !told.contains(&row.step_id))
     {
-        if row.because.contains("rolled back") {
+        if rolls_back && !row.because.is_empty() && row.prerequisites.iter().any(is_installed) {
             lines.push(paragraph(
                 &format!("{}: ", paint(STRONG, labels.of(&row.step_id))),
                 &row.because,

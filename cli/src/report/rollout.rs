@@ -20,7 +20,6 @@ use crate::{
             Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, stage_name,
             subject, warnings,
         },
-        wording::with_flags,
     },
     picture::visible,
 };
@@ -181,7 +180,7 @@ impl RolloutReport {
     }
 
     fn cluster(&self, cluster: &RolloutCluster) -> ClusterTile {
-        let mut notes = vec![with_flags(&cluster.cause), with_flags(&cluster.waits_for)];
+        let mut notes = vec![cluster.cause.clone(), cluster.waits_for.clone()];
         notes.extend(warnings(cluster));
         notes.retain(|note| !note.is_empty());
 

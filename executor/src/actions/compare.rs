@@ -52,9 +52,6 @@ use crate::{
 /// Maximum number of fields that a message names.
 const NAMED: usize = 3;
 
-/// Start of the warning about an object that the API server has refused.
-const REFUSED: &str = "compared field by field, because the API server refuses to apply it";
-
 /// Compares the direct steps of one plan, and the objects of adapter steps.
 pub(crate) struct Compare {
     direct: DirectActions,
@@ -68,6 +65,8 @@ struct Differences {
     fields: Vec<FieldDiff>,
     left_out: u32,
     warnings: Vec<String>,
+    /// The one of the warnings that says that the API server has refused the object.
+    refusal: Option<String>,
 }
 
 impl Actions for Compare {
@@ -127,11 +126,11 @@ impl Compare {
         }
         let Some(observed) = attempt.observed.as_mut() else { return attempt };
 
-        let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
+        let refusal = observed.refusal.take();
         if observed.standing == Standing::Differs {
             self.schemas.note_change((order.step, at));
         }
-        if observed.standing == Standing::Absent || is_refused {
+        if observed.standing == Standing::Absent || refusal.is_some() {
             let tried = try_object(&self.direct, &self.schemas, (object, at), order).await;
             let lacks_rights =
                 tried.result.as_ref().is_err_and(|verdict| lacks_rights(verdict.failure()));
@@ -151,7 +150,7 @@ impl Compare {
                     return attempt;
                 }
             }
-            attempt.warnings.retain(|warning| !warning.starts_with(REFUSED));
+            attempt.warnings.retain(|warning| Some(warning) != refusal.as_ref());
         }
         attempt
     }
@@ -223,7 +222,7 @@ fn conflict(task: &ObjectTask<'_>, metadata: &Metadata, diff: &[FieldDiff]) -> O
         ..Default::default()
     };
     let text =
-        format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
+        format!("it conflicts with the field manager {manager}; {}", classify::resolve_conflict());
     (write::resolve(conflict, options.existing, &task.object.head) != Resolution::Force)
         .then(|| Failure::new(Reason::Conflict, capped(&text)))
 }
@@ -257,7 +256,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         .map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
     let differs = |standing,
                    text: String,
-                   Differences { fields: diff, left_out: diff_left_out, warnings },
+                   Differences { fields: diff, left_out: diff_left_out, warnings, refusal },
                    would_fail| {
         let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
         let token = cx.token(task.object, Some(&live));
@@ -268,6 +267,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
             diff,
             diff_left_out,
             would_fail,
+            refusal,
             ..Observed::default()
         };
         Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
@@ -335,7 +335,12 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     let mut differences = differences(task, &live).await?;
     if differences.fields.is_empty() {
         differences.warnings.extend(wait::not_ready(task, || Some(live.clone())).await);
-        return Ok(UntouchedObject::read(task, &live, differences.warnings).into_attempt(task));
+        let mut attempt =
+            UntouchedObject::read(task, &live, differences.warnings).into_attempt(task);
+        if let Some(observed) = &mut attempt.observed {
+            observed.refusal = differences.refusal;
+        }
+        return Ok(attempt);
     }
     for field in &mut differences.fields {
         field.changed_by = owners::owner(&live, &field.path_before).map(Box::new);
@@ -350,7 +355,7 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
     task.read_former_secrets().await;
     let by_field = |warnings| {
         let (fields, left_out) = diff::by_field(task, live);
-        Differences { fields, left_out, warnings }
+        Differences { fields, left_out, warnings, refusal: None }
     };
     if task.is_of_an_adapter() {
         return Ok(by_field(Vec::new()));
@@ -361,16 +366,25 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
             // A new version of the design is no reason to write.
             let version = format!("metadata.annotations[\"{DESIGN_VERSION}\"]");
             let fields = result.diff.into_iter().filter(|field| field.path != version).collect();
-            Ok(Differences { fields, left_out: result.diff_left_out, warnings: outcome.warnings })
+            Ok(Differences {
+                fields,
+                left_out: result.diff_left_out,
+                warnings: outcome.warnings,
+                refusal: None,
+            })
+        }
+        Err(Verdict::Refused(failure)) if lacks_rights(&failure) => {
+            let warning = "compared field by field, because the credentials may not patch it";
+            outcome.warnings.push(warning.to_owned());
+            Ok(by_field(outcome.warnings))
         }
         Err(Verdict::Refused(failure)) => {
-            outcome.warnings.push(match lacks_rights(&failure) {
-                true => {
-                    "compared field by field, because the credentials may not patch it".to_owned()
-                }
-                false => format!("{REFUSED}: {}", failure.message),
-            });
-            Ok(by_field(outcome.warnings))
+            let warning = format!(
+                "compared field by field, because the API server refuses to apply it: {}",
+                failure.message
+            );
+            outcome.warnings.push(warning.clone());
+            Ok(Differences { refusal: Some(warning), ..by_field(outcome.warnings) })
         }
         Err(verdict) => Err(verdict),
     }

@@ -24,7 +24,7 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
-        deletion::{DeletionJudge, DeletionState, KeepDecision},
+        deletion::{DeletionJudge, DeletionState, KeepDecision, KeepDetail},
         diff::observed,
         fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership::{self, meshery},
@@ -125,9 +125,11 @@ impl Context {
     /// Names the deployment for which an object is kept. The decision knows only the id of its
     /// design.
     pub(super) async fn name_other(&self, at: ClusterIx, kept: &mut KeepDecision, namespace: &str) {
-        if let Some(design) = &kept.shared_with {
+        if let Some(design) = &kept.shared_with
+            && let KeepDetail::Shared(sharing) = kept.detail
+        {
             let named = self.cluster(at).describe(design, namespace).await;
-            kept.message = kept.message.replacen(&format!("design {design}"), &named, 1);
+            kept.message = sharing.message(&named);
         }
     }
 

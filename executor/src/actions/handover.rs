@@ -6,6 +6,8 @@ use std::{
     fmt,
 };
 
+use switchyard_service::wording::{by_client, phrases::SET_ADAPTER_ALLOW};
+
 use crate::{
     clients::adapter::{self, allow::AddressPattern},
     kubernetes::client::access::AccessSource,
@@ -33,16 +35,14 @@ impl fmt::Display for NotAllowed {
             "the adapter at {address} would be handed the executor's own credentials for \
              {clusters}"
         )?;
+
+        // The command has no way to send a kubeconfig.
         if *impersonates {
-            f.write_str(
-                ", which no adapter gets with --impersonate; send a kubeconfig with the request",
-            )
+            let advice = by_client("; send a kubeconfig with the request", "");
+            write!(f, ", which no adapter gets with --impersonate{advice}")
         } else {
-            write!(
-                f,
-                "; start the executor with --adapter-allow {address}, or send a kubeconfig with \
-                 the request"
-            )
+            let alternative = by_client(", or send a kubeconfig with the request", "");
+            write!(f, "; {SET_ADAPTER_ALLOW} {address}{alternative}")
         }
     }
 }

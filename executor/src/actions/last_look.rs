@@ -258,10 +258,6 @@ impl LastLook<'_> {
 
 impl UnreadyObject {
     fn unknown(step: StepIx, why: &str, is_final: bool) -> Self {
-        Self {
-            step,
-            report: ReadinessReport::unknown(format!("not known to be ready {WHEN}: {why}")),
-            is_final,
-        }
+        Self { step, report: ReadinessReport::unread(WHEN, why.to_owned()), is_final }
     }
 }

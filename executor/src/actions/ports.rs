@@ -4,6 +4,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
+use switchyard_service::wording::phrases::DESIGN;
 
 use super::{
     AttemptRequest, AttemptResult, LeftOverResult,
@@ -71,7 +72,7 @@ async fn make_room(
     let blocked = |way_out: &str| {
         let text = format!(
             "{} needs the node port or address of Service {names}, which an earlier version of \
-             the design left; {way_out}",
+             the {DESIGN} left; {way_out}",
             classify::name(&task.subject)
         );
         Verdict::Refused(Failure { message: capped(&text), ..refused.clone() })

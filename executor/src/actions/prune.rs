@@ -8,6 +8,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
+use switchyard_service::wording::phrases::{COMPONENT, DEFAULT_NAMESPACE, PRUNE_AT_MOST};
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -209,7 +210,7 @@ impl<'a> Pruner<'a> {
         } else if plan.prunes() && has_failed {
             let why =
                 if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
-            self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
+            self.hold_all(KeepReason::RunIncomplete, &format!("not every {COMPONENT} {why}"));
         } else if plan.prunes() {
             self.prepare(&all).await;
         }
@@ -291,7 +292,7 @@ impl<'a> Pruner<'a> {
                 dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
             let warning = format!(
                 "nothing was deleted on cluster {}: it was deployed there with namespace {}, not \
-                 {}; run again with that `default_namespace`",
+                 {}; run again with that {DEFAULT_NAMESPACE}",
                 plan.clusters[at],
                 Vec::from_iter(namespaces).join(" and "),
                 plan.options.default_namespace
@@ -356,7 +357,7 @@ impl<'a> Pruner<'a> {
         if number > most {
             self.hold_all(
                 KeepReason::PruneLimit,
-                &format!("{number} objects would be removed, and `prune_at_most` is {most}"),
+                &format!("{number} objects would be removed, and {PRUNE_AT_MOST} is {most}"),
             );
         }
     }

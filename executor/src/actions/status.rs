@@ -379,7 +379,10 @@ impl OfKind<'_> {
         {
             report = of_restarts;
         }
-        let readiness::ReadinessReport { mut readiness, mut note, blamed, is_on_its_way } = report;
+        let readiness::ReadinessReport { mut readiness, note, cause, blamed, is_on_its_way } =
+            report;
+        // The object's health says that it is not ready, but not that it has given up.
+        let mut note = if readiness == Readiness::Stalled { note } else { cause.or(note) };
         if deletion_timestamp.is_some() && readiness == Readiness::Ready {
             readiness = Readiness::Progressing;
             note = Some("it is being deleted".into());

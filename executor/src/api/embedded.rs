@@ -10,6 +10,7 @@ use switchyard_service::{
     budget::Budget,
     config::{MAX_HELD_BYTES, duration},
     program,
+    wording::WordingLayer,
 };
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -204,6 +205,7 @@ impl Embedded {
         .add_service(deployments)
         .add_service(rollout_service)
         .prepare();
+        let routes = Routes::from(routes.into_axum_router().layer(WordingLayer::default()));
         Ok(Self { engine, ahead, rollouts, routes })
     }
 

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures::future::OptionFuture;
 use http::header::USER_AGENT;
 use switchyard_proto::v1;
-use switchyard_service::auth::Identity;
+use switchyard_service::{
+    auth::Identity,
+    wording::phrases::{DESIGN, SET_NAMESPACE_OF_FILTER},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -164,7 +167,7 @@ impl Engine {
             deployment.revisions.iter().find(|revision| revision.number == *number)
         }) else {
             return Ok(Err(format!(
-                "cluster {name} has no revision {number} of design {design_id} in namespace \
+                "cluster {name} has no revision {number} of {DESIGN} {design_id} in namespace \
                  {namespace}"
             )));
         };
@@ -214,7 +217,7 @@ impl Engine {
         match list::all(cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
             Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
                 "the credentials may not list leases.coordination.k8s.io in namespace {}; grant \
-                 that, or name the deployment's namespace",
+                 that, or {SET_NAMESPACE_OF_FILTER}",
                 namespaces.join(" or ")
             ))),
             listed => listed,

@@ -34,7 +34,11 @@ use switchyard_proto::{
     unknown_fields,
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
 };
-use switchyard_service::budget::{Exceeded, Share};
+use switchyard_service::{
+    budget::{Exceeded, Share},
+    wording::phrases::REMOVE_DEPENDENCIES,
+    wording::{self, Input, Wording},
+};
 
 use crate::{
     clients::adapter::oam,
@@ -626,8 +630,10 @@ impl Intake {
         }
         if options.keep_objects {
             if !self.adapters.addresses.is_empty() || options.remove_dependencies {
-                let what = "adapters and helm would delete all the same; leave out \
-                            `remove_dependencies` and the components of adapters";
+                let what = format!(
+                    "adapters and helm would delete all the same; leave out {REMOVE_DEPENDENCIES} \
+                     and the components of adapters"
+                );
                 return invalid("header.options.keep_objects", what);
             }
             // Delete hooks would remove the data of objects that stay.
@@ -644,6 +650,12 @@ impl Intake {
             // The objects of the other components have no step, but they are not left over.
             options.prune = v1::Prune::Never;
         }
+
+        // All steps are of one input, so the first one tells its kind.
+        let is_design = self.steps.first().is_some_and(|step| !step.is_manifest());
+        let input = if is_design { Input::Design } else { Input::Manifests };
+        wording::set_input(input);
+
         let mut plan = Plan {
             id: header.plan_id,
             operation,
@@ -662,6 +674,7 @@ impl Intake {
             options,
             steps: std::mem::take(&mut self.steps),
             traceparent: header.traceparent,
+            wording: Wording::new(Wording::current().client, input),
         };
         plan.link_references();
         let expected = self.expected(&plan)?;

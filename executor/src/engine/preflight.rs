@@ -13,7 +13,9 @@ use std::{
 use futures::future::join_all;
 use http::header::USER_AGENT;
 use switchyard_proto::v1::{ClusterInfo, Operation};
-use switchyard_service::{auth::Identity, status::capped};
+use switchyard_service::{
+    auth::Identity, status::capped, wording, wording::phrases::SET_DEFAULT_NAMESPACE,
+};
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
@@ -231,7 +233,7 @@ impl Preflight {
                 Ok(connection)
             }
         };
-        let check = AbortOnDropHandle::new(tokio::spawn(check.in_current_span()));
+        let check = AbortOnDropHandle::new(tokio::spawn(wording::inherit(check).in_current_span()));
         self.begun.insert(
             name.to_owned(),
             Begun { at: Instant::now(), source, check, for_reads: Some(for_reads), list: None },
@@ -400,7 +402,7 @@ pub(super) fn warnings(
     {
         warnings.push(format!(
             "its context has the namespace `{}`, but objects without a namespace go to `default`; \
-             set `default_namespace` to change that",
+             {SET_DEFAULT_NAMESPACE} to change that",
             capped(namespace, 256)
         ));
     }

@@ -12,6 +12,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState;
+use switchyard_service::wording::phrases::HISTORY_MAX;
 use tokio::time::{Instant, timeout_at};
 
 use self::{
@@ -238,7 +239,7 @@ impl Recording {
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
                 "the plan was not stored as a revision on cluster {}, so a rollback cannot return \
-                 to it from there: {message}; history_max 0 turns revisions off",
+                 to it from there: {message}; {HISTORY_MAX} 0 turns revisions off",
                 cluster.name
             )));
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use switchyard_proto::v1;
-use switchyard_service::attributes::CALLER;
+use switchyard_service::{attributes::CALLER, wording};
 use tracing::{Instrument, Span};
 
 use super::{
@@ -91,7 +91,8 @@ impl Engine {
         &self,
         starting: impl Future<Output = Result<RunFollower, Error>> + Send + 'static,
     ) -> Result<RunFollower, Error> {
-        self.tasks.spawn(starting.in_current_span()).await.unwrap_or(Err(Error::Internal))
+        let starting = wording::inherit(starting).in_current_span();
+        self.tasks.spawn(starting).await.unwrap_or(Err(Error::Internal))
     }
 }
 

@@ -462,6 +462,7 @@ impl StartingRun {
             secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }
                 .before(&secrets);
         }
+        let head = intake::stored::with_client(head, self.accepted.plan.wording.client);
         let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();

@@ -164,7 +164,8 @@ impl RunTask {
                 claim
             })
         });
-        tasks.spawn(started.carry_out(input, share, committing));
+        let wording = started.plan.wording;
+        tasks.spawn(wording.scope(started.carry_out(input, share, committing)));
     }
 
     /// Returns this owner's first event: the run is resumed if it `has_begun`, and else started.

@@ -27,7 +27,7 @@ use futures::{
     future::{BoxFuture, Shared, join_all},
     stream::FuturesUnordered,
 };
-use switchyard_service::status::capped;
+use switchyard_service::{status::capped, wording, wording::phrases::DESIGN};
 use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
@@ -277,7 +277,7 @@ impl Locking {
             )
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
-        let taking = self.tasks.spawn(taking.in_current_span());
+        let taking = self.tasks.spawn(wording::inherit(taking).in_current_span());
         let (locks, errors) = taking
             .await
             .map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
@@ -474,7 +474,7 @@ impl Locking {
                 lease::Error::Barred(webhook) => format!(
                     "its Lease cannot be written, because the API server cannot call webhook \
                      {webhook}; repair its backend, or delete its configuration (undeploying its \
-                     design needs no Lease)"
+                     {DESIGN} needs no Lease)"
                 ),
                 lease::Error::Forbidden | lease::Error::Gone => continue,
             };
@@ -775,7 +775,7 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
     let [run, design_version, start, executor] =
         [run, design_version, start, executor].map(|text| capped(text, MAX_QUOTED));
     Some(format!(
-        "on cluster {cluster} the last run of this design, {run} ({operation} of version \
+        "on cluster {cluster} the last run of this {DESIGN}, {run} ({operation} of version \
          {design_version}, started {start} by {executor}), never recorded its end; what it did \
          there may be incomplete"
     ))
@@ -785,7 +785,7 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
 fn without_lease(cluster: &str, why: &str) -> String {
     format!(
         "on cluster {cluster} the run has no Lease, because {why}; other executors can run this \
-         design there at the same time"
+         {DESIGN} there at the same time"
     )
 }
 
@@ -799,8 +799,8 @@ fn without_rights(cluster: &str, lock_namespace: &str, home: &str) -> String {
     };
     format!(
         "the credentials for cluster {cluster} have no rights to Leases in namespace \
-         {namespaces}, so the run is not recorded there, and other executors can run this design \
-         at the same time; grant get, create, patch and delete on leases.coordination.k8s.io in \
-         namespace {home}, or name another with --lock-namespace"
+         {namespaces}, so the run is not recorded there, and other executors can run this \
+         {DESIGN} at the same time; grant get, create, patch and delete on \
+         leases.coordination.k8s.io in namespace {home}, or name another with --lock-namespace"
     )
 }

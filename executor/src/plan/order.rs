@@ -6,6 +6,7 @@ use switchyard_proto::{
     hooks::{self, SYNC_WAVE},
     references,
 };
+use switchyard_service::wording::phrases::SET_REQUIRE_READY;
 
 use super::{
     Plan, Step, Work,
@@ -149,9 +150,10 @@ impl Plan {
         let first = workloads.map(|step| *step.waves().start()).min()?;
 
         self.steps.iter().any(|step| step.is_after_wave(first)).then(|| {
-            "each sync wave starts when the one before is written; set require_ready to wait until \
-             that is ready, as Argo CD does"
-                .into()
+            format!(
+                "each sync wave starts when the one before is written; {SET_REQUIRE_READY} to \
+                 wait until that is ready, as Argo CD does"
+            )
         })
     }
 

@@ -19,6 +19,13 @@ mod state;
 use std::collections::BTreeSet;
 
 use switchyard_proto::v1::KeepReason;
+use switchyard_service::{
+    wording::phrases::SET_DELETE_FOREIGN,
+    wording::{
+        by_input,
+        phrases::{DEFAULT_NAMESPACE, DESIGN, INSTANCE, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
+    },
+};
 
 use self::keep::DeletionTrigger;
 pub(crate) use self::{
@@ -184,6 +191,34 @@ pub(crate) struct KeepDecision {
     pub(crate) failure: Option<Reason>,
     /// The other design that owns the object, from now on or already.
     pub(crate) shared_with: Option<Box<str>>,
+    /// What the message is made of, for those who word it otherwise.
+    pub(crate) detail: KeepDetail,
+}
+
+/// The part of the reason to keep an object that is needed apart from its message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum KeepDetail {
+    None,
+    Shared(Sharing),
+    /// The objects of others that a Namespace or CRD holds.
+    ForeignContents(Box<str>),
+}
+
+/// What another design is to an object that stays for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    Owns,
+    Inherits,
+}
+
+impl Sharing {
+    /// Returns why the object is kept for `other`, which names that design.
+    pub(crate) fn message(self, other: &str) -> String {
+        capped(&match self {
+            Self::Owns => format!("it belongs to {other}"),
+            Self::Inherits => format!("{other} uses it too, and becomes its owner"),
+        })
+    }
 }
 
 /// What the instance is to an object.
@@ -240,7 +275,7 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         }
     } else if let Some(namespace) = facts.unrecorded_user {
         let text = format!(
-            "a copy of the design in namespace {namespace} may use it; deploy or undeploy that \
+            "a copy of the {DESIGN} in namespace {namespace} may use it; deploy or undeploy that \
              copy first, or delete the object by hand"
         );
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
@@ -285,12 +320,12 @@ fn relation(
             if object.has_contents()
                 || matches!(role, PlanRelation::Planned { shares: true, .. }) =>
         {
-            Err(shared(other, format!("it belongs to design {other}")))
+            Err(shared(other, Sharing::Owns))
         }
         (Owner::Design(other), _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            format!("it carries the mark of design {other}, not of {}", instance.id),
+            format!("it carries the mark of {DESIGN} {other}, not of {}", instance.id),
         )),
         // A deployment does not adopt the Namespace or CRD of a Helm release, so keeping it is no
         // failure of the undeploy.
@@ -303,7 +338,7 @@ fn relation(
         (Owner::Nobody, _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            "it carries no design's mark, so it was not deployed by this engine".into(),
+            format!("it carries no {DESIGN}'s mark, so it was not deployed by this engine"),
         )),
         (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => {
             Ok(Relation::Owner(Some(tracking)))
@@ -311,9 +346,10 @@ fn relation(
         (Owner::Ours, Some(_)) => Err(not_ours(
             role,
             KeepReason::Copy,
-            "its tracking annotation names another object or design, so it is a copy; delete it \
-             by hand if it is not needed"
-                .into(),
+            format!(
+                "its tracking annotation names another object or {DESIGN}, so it is a copy; \
+                 delete it by hand if it is not needed"
+            ),
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => {
             Ok(Relation::Owner(None))
@@ -321,9 +357,10 @@ fn relation(
         (Owner::Ours, None) if !instance.has_applied(metadata) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            "it has the design's label, but an adapter or somebody else created it; delete it by \
-             hand if it is not needed"
-                .into(),
+            format!(
+                "it has the {DESIGN}'s label, but an adapter or somebody else created it; delete \
+                 it by hand if it is not needed"
+            ),
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => {
             Err(not_ours(
@@ -359,8 +396,8 @@ fn untouchable(
         !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace))
     }) {
         let text = format!(
-            "it was deployed with default namespace {}; run with that `default_namespace` to \
-             remove it, and give each copy of the design its own `instance`",
+            "it was deployed with default namespace {}; run with that {DEFAULT_NAMESPACE} to \
+             remove it, and give each copy of the {DESIGN} its own {INSTANCE}",
             tracking.namespaces()
         );
         return Some(KeepDecision::new(KeepReason::OtherInstance, text));
@@ -396,7 +433,7 @@ fn untouchable(
     {
         let text = format!(
             "{release} has it too; if that release no longer needs it, delete it by hand, or \
-             deploy it with `helm` in take_over_managers first"
+             deploy it with `helm` in {TAKE_OVER_MANAGERS} first"
         );
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
@@ -420,18 +457,22 @@ fn untouchable(
     }
 
     let why = match plan {
-        Plausible::Empty => "the plan has no steps; check the design",
+        Plausible::Empty => "the plan is empty; check the input",
         Plausible::Of(origins)
             if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) =>
         {
-            "the design has no id, and no object in common with the deployment that left it, which \
-             may be another design of the same name; give the design an id"
+            by_input(
+                "the design has no id, and no object in common with the deployment that left it, \
+                 which may be another design of the same name; give the design an id",
+                "the files have no object in common with the deployment that left it, which may \
+                 be another one of the same name; check the files and the name",
+            )
         }
         Plausible::Yes | Plausible::Of(_) => return hold.cloned(),
     };
     Some(KeepDecision::not_attempted(
         KeepReason::ImplausiblePlan,
-        format!("{why}, or set `allow_prune_all`"),
+        format!("{why}, or {SET_ALLOW_PRUNE_ALL}"),
     ))
 }
 
@@ -461,7 +502,7 @@ fn exit(
     }
     match (relation, owner(object.metadata, &instance.id)) {
         (Relation::User(_), Owner::Design(other)) => {
-            Some((Exit::User(None), shared(other, format!("it belongs to design {other}"))))
+            Some((Exit::User(None), shared(other, Sharing::Owns)))
         }
         (Relation::User(_), _) => Some((
             Exit::User(None),
@@ -470,10 +511,7 @@ fn exit(
         (Relation::Owner(_), _) => {
             let heir = SharingDesign::all(object.metadata, &object.address())
                 .find(|user| user.tracking.id != instance.id)?;
-            let kept = shared(
-                &heir.tracking.id,
-                format!("design {} uses it too, and becomes its owner", heir.tracking.id),
-            );
+            let kept = shared(&heir.tracking.id, Sharing::Inherits);
             Some((Exit::PassTo(heir), kept))
         }
     }
@@ -491,17 +529,30 @@ fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> K
     }
 }
 
-fn shared(with: &str, message: String) -> KeepDecision {
+fn shared(with: &str, sharing: Sharing) -> KeepDecision {
+    let message = sharing.message(&format!("{DESIGN} {with}"));
     KeepDecision {
         shared_with: Some(with.into()),
+        detail: KeepDetail::Shared(sharing),
         ..KeepDecision::new(KeepReason::Shared, message)
+    }
+}
+
+fn holds_foreign(what: &str) -> KeepDecision {
+    let message = format!(
+        "it holds {what}; remove them, or undeploy the whole {DESIGN} and {SET_DELETE_FOREIGN}"
+    );
+    KeepDecision {
+        failure: Some(Reason::ForeignContents),
+        detail: KeepDetail::ForeignContents(capped(what).into()),
+        ..KeepDecision::new(KeepReason::ForeignContents, message)
     }
 }
 
 fn protected() -> KeepDecision {
     KeepDecision::new(
         KeepReason::Protected,
-        "`default` and `kube-*` are never deleted; only the design's fields are removed",
+        format!("`default` and `kube-*` are never deleted; only the {DESIGN}'s fields are removed"),
     )
 }
 
@@ -566,9 +617,7 @@ impl Contents {
     pub(crate) fn objection(&self) -> Option<KeepDecision> {
         let (reason, failure, what) = match self {
             Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
-            Self { foreign: Some(what), .. } => {
-                (KeepReason::ForeignContents, Some(Reason::ForeignContents), what)
-            }
+            Self { foreign: Some(what), .. } => return Some(holds_foreign(what)),
             Self { remaining: Some(what), .. } => {
                 (KeepReason::StillNeeded, Some(Reason::ForeignContents), what)
             }
@@ -587,7 +636,13 @@ impl Permit {
 
 impl KeepDecision {
     pub(crate) fn new(reason: KeepReason, message: impl Into<String>) -> Self {
-        Self { reason, message: capped(&message.into()), failure: None, shared_with: None }
+        Self {
+            reason,
+            message: capped(&message.into()),
+            failure: None,
+            shared_with: None,
+            detail: KeepDetail::None,
+        }
     }
 
     /// Returns the reason for a prune that was asked for and is not attempted.

@@ -19,6 +19,7 @@ use switchyard_proto::{
     PROJECT_LABEL, derived,
     v1::{self, DeploymentState},
 };
+use switchyard_service::wording::{by_input, phrases::DESIGN};
 
 use self::{
     acknowledged::{Acknowledged, ComponentAcknowledgement},
@@ -127,10 +128,11 @@ pub(crate) struct RemainingObjects {
 
 /// Names a deployment in a message, with the id that its objects have in their label.
 pub(crate) fn describe(name: &str, instance: &str, design: &str) -> String {
+    let id = by_input("design", "id");
     match (name, instance) {
-        ("", _) => format!("design {design}"),
-        (name, "") => format!("the deployment {name} (design {design})"),
-        (name, instance) => format!("the deployment {name}, instance {instance} (design {design})"),
+        ("", _) => format!("{DESIGN} {design}"),
+        (name, "") => format!("the deployment {name} ({id} {design})"),
+        (name, instance) => format!("the deployment {name}, instance {instance} ({id} {design})"),
     }
 }
 

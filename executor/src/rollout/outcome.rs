@@ -120,10 +120,7 @@ impl TaskOutcome {
                     ClusterChangeState::RolledBack,
                 ),
                 None if is_not_ready_again(summary) => {
-                    let why = summary
-                        .warnings
-                        .iter()
-                        .find(|warning| warning.contains("after the rollback"));
+                    let why = summary.warnings.first();
                     Self::Failed(why.cloned().unwrap_or_default(), ClusterChangeState::RolledBack)
                 }
                 None if left == ClusterChangeState::Untouched => Self::NothingToRevert,
@@ -342,7 +339,6 @@ pub(crate) fn with_last_words(cause: &str, log: Option<&str>) -> String {
 fn remains(events: &[Event]) -> String {
     let cause = first_cause(events, Pass::Rollback);
     let why = cause.as_deref().unwrap_or("its last run names the changes that may remain");
-    let why = why.trim_start_matches("not rolled back, because ");
     let objects: Vec<_> =
         results(events, Pass::Rollback).filter(|result| result.hook.is_none()).collect();
     let reverted = objects.iter().filter(|result| result.error.is_none()).count();

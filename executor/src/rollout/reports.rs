@@ -17,8 +17,6 @@ const MOST_RUNS: usize = 20;
 /// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a
 /// plan that crashes its executor would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
-/// Stands between the cause of a cluster's failure and that of its rollback's.
-const THEN: &str = "; then: ";
 const HAS_CHANGED: &str = "has changed since its diff was shown";
 const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had the objects of \
                                  this version before the rollout; to change them, roll back to an \
@@ -232,7 +230,7 @@ impl Machine {
         cluster.had_version = has_version;
         cluster.shown.unchanged = is_unchanged;
         cluster.shown.diff_id = diff_id;
-        cluster.shown.cause = capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE);
+        cluster.set_cause(capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE));
         // A change by hand often makes the dry run report a conflict. The person who has just
         // approved gets to see the new diff before the conflict fails the stage.
         cluster.shown.failed = refusal.is_some() && (is_unknown || !(differs && was_shown));
@@ -271,7 +269,7 @@ impl Machine {
             // The cluster has the new version and has passed its checks. Only left-overs remain.
             Purpose::Prune => {
                 let cluster = self.cluster_mut(ix);
-                cluster.shown.cause = capped(&format!("it was not pruned: {why}"), MAX_CAUSE);
+                cluster.set_cause(capped(&format!("it was not pruned: {why}"), MAX_CAUSE));
                 cluster.enter(RolloutClusterState::Passed);
             }
             Purpose::RollBack => {
@@ -352,8 +350,8 @@ impl Machine {
         let cluster = self.cluster_mut(ix);
         if cluster.has_failed_only_to_go_back {
             cluster.forget_failure();
-        } else if let Some(end_of_first_cause) = cluster.shown.cause.find(THEN) {
-            cluster.shown.cause.truncate(end_of_first_cause);
+        } else {
+            cluster.forget_later_cause();
         }
         self.restored(ix, left);
     }
@@ -383,15 +381,14 @@ impl Machine {
     /// Marks a cluster as failed. Its first cause stays before the new one, since the first says
     /// why there is a rollback.
     fn blame(&mut self, ix: usize, why: &str) {
-        let shown = &mut self.cluster_mut(ix).shown;
+        let cluster = self.cluster_mut(ix);
         let why = capped(why, MAX_CAUSE);
-        let first_cause = shown.cause.split(THEN).next().unwrap_or_default();
-        shown.cause = if shown.failed && !first_cause.is_empty() {
-            format!("{first_cause}{THEN}{why}")
+        if cluster.shown.failed && !cluster.shown.cause.is_empty() {
+            cluster.add_cause(&why);
         } else {
-            why
-        };
-        shown.failed = true;
+            cluster.set_cause(why);
+        }
+        cluster.shown.failed = true;
     }
 }
 

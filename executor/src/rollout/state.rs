@@ -137,6 +137,9 @@ pub(crate) struct RolloutClusterEntry {
     /// succeeds.
     #[prost(bool, tag = "17")]
     pub(super) has_failed_only_to_go_back: bool,
+    /// The cause of the first failure, while the cause that is shown also has that of a later one.
+    #[prost(string, tag = "18")]
+    pub(super) first_cause: String,
 }
 
 /// The work that a cluster has now.
@@ -212,10 +215,30 @@ impl RolloutClusterEntry {
         self.shown.failed && !self.shown.skipped
     }
 
+    /// Replaces all that was shown as the cause.
+    pub(super) fn set_cause(&mut self, cause: String) {
+        self.shown.cause = cause;
+        self.first_cause.clear();
+    }
+
+    /// Shows a later cause after the first, in place of any other.
+    pub(super) fn add_cause(&mut self, later: &str) {
+        if self.first_cause.is_empty() {
+            self.first_cause.clone_from(&self.shown.cause);
+        }
+        self.shown.cause = format!("{}; then: {later}", self.first_cause);
+    }
+
+    pub(super) fn forget_later_cause(&mut self) {
+        if !self.first_cause.is_empty() {
+            self.shown.cause = std::mem::take(&mut self.first_cause);
+        }
+    }
+
     pub(super) fn forget_failure(&mut self) {
         self.shown.failed = false;
         self.shown.unknown = false;
-        self.shown.cause.clear();
+        self.set_cause(String::new());
         self.is_refused = false;
         self.has_failed_only_to_go_back = false;
     }

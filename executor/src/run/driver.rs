@@ -32,6 +32,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt};
 use switchyard_proto::v1;
+use switchyard_service::wording::phrases::COMPONENT;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
@@ -744,7 +745,7 @@ impl<F: Actions> Driver<F> {
     fn panicked(&self, step: StepIx, target: Target, work: UnitWorkKind) -> Worked {
         let (attempt, needs) = match work {
             UnitWorkKind::Attempt => {
-                let failure = internal_failure("this component");
+                let failure = internal_failure(&format!("this {COMPONENT}"));
                 (Some(AttemptResult::ended(Verdict::Refused(failure))), Vec::new())
             }
             UnitWorkKind::Preparation => {

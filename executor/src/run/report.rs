@@ -30,7 +30,7 @@ use crate::{
         target::{StepIx, Target},
     },
     policy::{
-        deletion::KeepDecision,
+        deletion::{KeepDecision, KeepDetail},
         responses::failure::{Failure, FailureCause},
     },
     run::{
@@ -60,7 +60,15 @@ fn cause(FailureCause { field, reason, message }: &FailureCause) -> v1::Cause {
 }
 
 fn kept_object(kept: &KeepDecision) -> v1::KeptObject {
-    v1::KeptObject { reason: keep_reason_name(kept.reason).into(), message: kept.message.clone() }
+    let contents = match &kept.detail {
+        KeepDetail::ForeignContents(contents) => contents,
+        KeepDetail::None | KeepDetail::Shared(_) => "",
+    };
+    v1::KeptObject {
+        reason: keep_reason_name(kept.reason).into(),
+        message: kept.message.clone(),
+        contents: contents.into(),
+    }
 }
 
 fn keep_reason_name(reason: v1::KeepReason) -> &'static str {

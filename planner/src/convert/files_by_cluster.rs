@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use switchyard_proto::v1;
+use switchyard_service::wording::phrases::CLUSTERS;
 
 use super::{Mistakes, Unfit};
 use crate::problem::quoted;
@@ -32,7 +33,7 @@ impl FilesByCluster {
                     || format!("design.files_by_cluster.groups[{position}].clusters[{index}]");
                 match all.own.get_mut(cluster) {
                     None => mistakes
-                        .add(field(), format!("cluster {} is not in `clusters`", quoted(cluster))),
+                        .add(field(), format!("cluster {} is not in {CLUSTERS}", quoted(cluster))),
                     Some(own) if own.last() == Some(&position) => {
                         mistakes
                             .add(field(), format!("cluster {} is named twice", quoted(cluster)));
@@ -49,7 +50,7 @@ impl FilesByCluster {
         if !has_files(&all.common) {
             for cluster in clusters.iter().filter(|cluster| !has_files(&all.own[*cluster])) {
                 let message = format!(
-                    "cluster {} gets no file; add one for it, or leave it out of `clusters`",
+                    "cluster {} gets no file; add one for it, or leave it out of {CLUSTERS}",
                     quoted(cluster)
                 );
                 mistakes.add("design.files_by_cluster.groups", message);

@@ -42,6 +42,7 @@ pub(crate) fn problems_in(
 /// Converts one problem.
 fn problem(problem: Problem, origins: &Origins) -> v1::Problem {
     let (code, hint) = problem.code_and_hint();
+    let hits_nothing = problem.hits_nothing();
     let Problem { component, field, at, place, earlier, message, .. } = problem;
     let (component_id, component) =
         component.map(|Subject { id, name }| (id, name)).unwrap_or_default();
@@ -52,6 +53,7 @@ fn problem(problem: Problem, origins: &Origins) -> v1::Problem {
     let places: Vec<_> = places.collect();
     v1::Problem {
         code: code.into(),
+        hits_nothing,
         component_id,
         component,
         field,

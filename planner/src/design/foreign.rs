@@ -1,6 +1,8 @@
 //! Recognises documents that are easily taken for a design or a manifest, and says what to do with
 //! them.
 
+use switchyard_service::wording::phrases::{USE_A_CHART, USE_A_KUSTOMIZATION, USE_VALUES};
+
 use crate::document::{Node, Value};
 
 /// Keys under which Meshery's API has the text of a design.
@@ -44,7 +46,7 @@ pub(super) fn is_kustomization(node: &Node<'_>) -> bool {
 }
 
 /// Returns what to do with a document that is input for Kustomize or Helm, or `None` if it is not.
-pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<&'static str> {
+pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<String> {
     let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
     let stem = name.split('.').next().unwrap_or(name);
     let has = |key| node.get(&[key]).is_some();
@@ -52,22 +54,13 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<&'static str>
     let is_chart = matches!(node.get(&["apiVersion"]).and_then(Node::as_str), Some("v1" | "v2"))
         && (has("name") && has("version") && !has("kind"));
     if is_kustomization(node) || (!is_object && stem.eq_ignore_ascii_case("kustomization")) {
-        Some(
-            "this is a kustomization, not an object; run `kustomize build` on its folder and use \
-             the output instead",
-        )
+        Some(format!("this is a kustomization, not an object; {USE_A_KUSTOMIZATION}"))
     } else if is_chart || (!is_object && stem == "Chart") {
-        Some(
-            "this describes a Helm chart, not an object; run `helm template` on its folder and \
-             use the output instead",
-        )
+        Some(format!("this describes a Helm chart, not an object; {USE_A_CHART}"))
     } else if !is_object
         && (stem == "values" || stem.starts_with("values-") || stem.ends_with("-values"))
     {
-        Some(
-            "these are values for a Helm chart, not an object; pass them to `helm template` and \
-             use the output instead",
-        )
+        Some(format!("these are values for a Helm chart, not an object; {USE_VALUES}"))
     } else {
         None
     }
@@ -84,9 +77,9 @@ pub(crate) fn is_manifest(node: &Node<'_>) -> bool {
 }
 
 /// Returns why a document of a file cannot be among manifests, or `None` if it can.
-pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<&'static str> {
+pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<String> {
     of_other_tool(node, file).or_else(|| {
-        Some(match &node.value {
+        let why = match &node.value {
             _ if is_manifest(node) => return None,
             _ if is_compose(node) => COMPOSE,
             _ if is_design(node) => {
@@ -105,6 +98,7 @@ pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<&'static st
                 "this document is a single value, not a Kubernetes object; remove it, or make it a \
                  comment"
             }
-        })
+        };
+        Some(why.into())
     })
 }

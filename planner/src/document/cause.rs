@@ -1,5 +1,7 @@
 //! Finds causes of YAML syntax errors that the parser's message does not reveal.
 
+use switchyard_service::wording::phrases::USE_A_TEMPLATE;
+
 use crate::problem::{Kind, Problem};
 use crate::text::At;
 
@@ -43,8 +45,14 @@ pub(super) fn explain(source: &str, problem: &mut Problem) {
     if let Some((at, space)) = spaces.find(|(at, _)| separates(*at)) {
         problem.at = At::new(start + at);
         problem.message = format!("cannot be read as YAML: {}", false_space(space));
-    } else if ["{{ ", "{{-", "{{."].iter().any(|action| lines.contains(action)) {
-        problem.message +=
-            ". If this is a template of a Helm chart, render the chart with `helm template` first";
+    } else if has_action_of_template(lines) {
+        problem.message += &format!(". If this is a template of a Helm chart, {USE_A_TEMPLATE}");
     }
+}
+
+/// Braces after a dollar sign are a variable of a project file or of a workflow.
+fn has_action_of_template(lines: &str) -> bool {
+    let mut actions =
+        ["{{ ", "{{-", "{{."].into_iter().flat_map(|start| lines.match_indices(start));
+    actions.any(|(at, _)| !lines[..at].ends_with('$'))
 }

@@ -12,7 +12,7 @@ use super::{MAX_PROBLEMS, problem};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Node};
 use crate::manifest;
-use crate::problem::{Problem, Problems, quoted};
+use crate::problem::{Kind, Problem, Problems, quoted};
 
 /// A patch or an image override.
 pub(super) struct OverrideChange {
@@ -167,7 +167,12 @@ impl<'f> Changes<'f> {
                         "the patch for {} hits no object; {advice}",
                         patch.target.describe()
                     );
-                    problem(change.path("target"), change.at, message)
+                    Problem::new(
+                        Kind::UnresolvedReference,
+                        change.path("target"),
+                        change.at,
+                        message,
+                    )
                 }
                 What::Image(image) => {
                     let advice = advice
@@ -175,7 +180,7 @@ impl<'f> Changes<'f> {
                         .unwrap_or("write its name as the manifests have it, without the tag");
                     let message =
                         format!("no container has the image {}; {advice}", quoted(&image.name));
-                    problem(&change.field, change.at, message)
+                    Problem::new(Kind::UnresolvedReference, &change.field, change.at, message)
                 }
             });
         }

@@ -66,7 +66,7 @@ fn no_pointer(text: &str) -> Option<String> {
         "has a wildcard; name each field, and list items by their position, such as \
          `/webhooks/0/failurePolicy`"
     } else if NOT_IGNORABLE.contains(&text) {
-        "identifies the object or holds the design's marks; name single labels and annotations"
+        "identifies the object or holds Switchyard's marks; name single labels and annotations"
     } else if (text.starts_with("/metadata/labels/") || text.starts_with("/metadata/annotations/"))
         && text.matches('/').count() > 3
     {

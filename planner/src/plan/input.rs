@@ -1,6 +1,7 @@
 //! Decides whether the input is a Meshery design or Kubernetes manifests, and reads it.
 
 use switchyard_proto::hooks::{Phase, Role};
+use switchyard_service::wording::phrases::SET_NAME;
 
 use super::{Code, Operation, PlanOptions, Warning, Warnings};
 use crate::budget::{Budget, Spent};
@@ -222,8 +223,7 @@ pub(super) fn of_manifests<'t>(
         });
 
     if has_objects && options.name.is_empty() {
-        let message = Subcode::NameMissing
-            .message("set `name` in the request (`--name` on the command line)");
+        let message = Subcode::NameMissing.message(SET_NAME);
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use switchyard_service::wording::phrases::COMPONENT;
+
 use super::draft::{Draft, Drafts};
 use super::{Code, Warning, Warnings};
 use crate::budget::{Budget, Spent};
@@ -302,8 +304,8 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
     let definer = &semantic[before as usize].component;
     let user = &semantic[after as usize].component;
     let message = format!(
-        "this component needs {} {}, which is declared to come after it; the declared order is \
-         kept, so this component will most likely fail",
+        "this {COMPONENT} needs {} {}, which is declared to come after it; the declared order is \
+         kept, so this {COMPONENT} will most likely fail",
         shortened(&definer.kind),
         quoted(&definer.name)
     );

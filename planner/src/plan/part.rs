@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use switchyard_service::wording::phrases::{A_COMPONENT, COMPONENT, DESIGN};
+
 use super::draft::{Draft, Drafts};
 use super::order::{Edges, names};
 use super::{Code, Operation, Warnings};
@@ -77,7 +79,7 @@ impl Selection {
             for (entry, number) in table.numbers(components, &field, problems) {
                 if placed.insert(number, clusters.clone()).is_some() {
                     let message = format!(
-                        "{} has a placement already; name each component once, with all of its \
+                        "{} has a placement already; name each {COMPONENT} once, with all of its \
                          clusters",
                         quoted(&drafts.semantic[number as usize].component.name)
                     );
@@ -189,7 +191,7 @@ impl<'a> Table<'a> {
                     .map(|&number| shortened(&self.semantic[number as usize].component.id));
                 let more = if several.len() > MOST { ", …" } else { "" };
                 Err(format!(
-                    "{} components are named {}: {}{more}; use the id of the one you mean",
+                    "{} {COMPONENT}s are named {}: {}{more}; use the id of the one you mean",
                     several.len(),
                     quoted(entry),
                     ids.collect::<Vec<_>>().join(", ")
@@ -204,7 +206,7 @@ impl<'a> Table<'a> {
                     .map(|meant| format!("; did you mean {}?", quoted(meant)))
                     .unwrap_or_default();
                 Err(format!(
-                    "{} is not the id or name of a component of this design{meant}",
+                    "{} is not the id or name of {A_COMPONENT} of this {DESIGN}{meant}",
                     quoted(entry)
                 ))
             }

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use switchyard_service::status::{self, Reason, Refusal, refusal as refused};
+use switchyard_service::{
+    status::{self, Reason, Refusal, refusal as refused},
+    wording::phrases::INPUT,
+};
 
 use crate::budget::{Budget, Spent};
 use crate::convert::{Largest, Mistake, Unfit, sentence};
@@ -17,7 +20,7 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
     match unfit {
         Unfit::TooLarge { bytes, limit } => {
             let text = format!(
-                "the design has {bytes} bytes; the limit is {limit}. Split the design, or raise \
+                "the {INPUT} has {bytes} bytes; the limit is {limit}. Split the {INPUT}, or raise \
                  --max-message-bytes"
             );
             refused(Reason::MessageTooLarge, text)
@@ -80,7 +83,7 @@ pub(super) fn spent(spent: Spent, budget: &Budget) -> Refusal {
             let limit = budget.limit() / 1_000_000;
             let text = format!(
                 "planning this request needs more than {limit} MB of memory, the limit for a \
-                 request of its size; split the design, select fewer clusters, or use fewer YAML \
+                 request of its size; split the {INPUT}, select fewer clusters, or use fewer YAML \
                  aliases and references"
             );
             refused(Reason::RequestTooCostly, text)
@@ -102,7 +105,7 @@ pub(super) fn too_busy() -> Refusal {
 pub(super) fn too_long(limit: Duration) -> Refusal {
     let limit = limit.as_secs_f64();
     let text = format!(
-        "planning took longer than {limit} s and was stopped; split the design, or raise \
+        "planning took longer than {limit} s and was stopped; split the {INPUT}, or raise \
          --max-planning-time"
     );
     refused(Reason::RequestTooCostly, text).quota("max-planning-time", format!("{limit} s"))
@@ -128,7 +131,7 @@ fn design(
 ) -> Refusal {
     let mut kinds: BTreeMap<_, usize> = BTreeMap::new();
     for problem in problems {
-        *kinds.entry((problem.kind, problem.code_and_hint().0)).or_default() += 1;
+        *kinds.entry((problem.reported_kind(), problem.code_and_hint().0)).or_default() += 1;
     }
     let count = problems.len() + left_out;
     tracing::info!(
@@ -137,7 +140,7 @@ fn design(
         "design refused",
     );
     let text = match problems {
-        [only] => format!("the design has a problem: {}", origins.describe(only)),
+        [only] => format!("the {INPUT} has a problem: {}", origins.describe(only)),
         _ => {
             let kinds: Vec<_> =
                 kinds.iter().map(|((_, code), count)| format!("{count} {code}")).collect();
@@ -146,7 +149,7 @@ fn design(
             } else {
                 String::new()
             };
-            format!("the design has {count} problems: {}{more}", kinds.join(", "))
+            format!("the {INPUT} has {count} problems: {}{more}", kinds.join(", "))
         }
     };
     let refusal = refused(Reason::DesignInvalid, text).metadata("problems", count.to_string());

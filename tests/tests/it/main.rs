@@ -60,5 +60,6 @@ mod trace;
 mod two_designs;
 mod undeploy;
 mod user;
+mod wording;
 mod world;
 mod yaml;

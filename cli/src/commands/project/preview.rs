@@ -240,9 +240,13 @@ fn keep_for(left_over: &mut LeftOver, holder: &str) {
 /// Shows a Namespace or CRD as deleted, since its contents may belong to deployments that are
 /// undeployed first. The run that deletes it checks the contents again.
 fn delete_once_empty(left_over: &mut LeftOver) {
-    let holds = left_over.kept.take().unwrap_or_default().message;
-    let holds = holds.split("; ").next().unwrap_or_default();
-    let message = format!("only if it is empty once the other deployments are done; now {holds}");
+    let contents = left_over.kept.take().unwrap_or_default().contents;
+    let mut message = "only if it is empty once the other deployments are done".to_owned();
+    // An executor of an earlier release does not list them.
+    if !contents.is_empty() {
+        message += &format!("; now it holds {contents}");
+    }
+
     left_over.error = Some(Failure { message, ..Failure::default() });
     left_over.set_outcome(Outcome::Succeeded);
     left_over.set_change(Change::Removed);

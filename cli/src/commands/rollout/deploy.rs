@@ -318,7 +318,7 @@ async fn why_unreachable(cluster: &str, executor: &Executor) -> Option<String> {
     }
     match executor.describe(cluster).await {
         Err(Error::Refused(status)) if status.code() == tonic::Code::FailedPrecondition => {
-            violations(&status).pop().map(|(_, why)| why)
+            violations(&status).pop().map(|violation| violation.why)
         }
         // Any other refusal, as for lack of a permission, ends the command when it renders.
         _ => None,

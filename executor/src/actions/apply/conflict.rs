@@ -5,6 +5,7 @@
 //! reports a conflict. Only then is the object read.
 
 use switchyard_proto::v1::Existing;
+use switchyard_service::wording::phrases::DESIGN;
 
 use super::adjust;
 use crate::{
@@ -26,9 +27,13 @@ use crate::{
 /// Number of fields that are named if an object of another design does not match the manifest.
 const NAMED: usize = 5;
 
-/// Warning for an existing object that had no ownership label.
-pub(in crate::actions) const ADOPTED: &str = "it existed before and carried no design's mark; it \
-                                              now belongs to the design and is removed with it";
+/// Returns the warning for an existing object that had no ownership label.
+pub(in crate::actions) fn adopted() -> String {
+    format!(
+        "it existed before and carried no {DESIGN}'s mark; it now belongs to the {DESIGN} and is \
+         removed with it"
+    )
+}
 
 /// The resolution of a conflict.
 pub(super) enum Settled {

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
+use switchyard_service::wording::phrases::SET_EXISTING_TAKE_OVER;
 
 use super::{adjust, hold::UntouchedObject};
 use crate::{
@@ -92,8 +93,8 @@ pub(in crate::actions) async fn of_release(
     }
 
     let text = format!(
-        "{} belongs to {release}; remove it from that release or from this deployment, or set \
-         `existing` to EXISTING_TAKE_OVER",
+        "{} belongs to {release}; remove it from that release or from this deployment, or \
+         {SET_EXISTING_TAKE_OVER}",
         classify::name(&task.subject)
     );
     Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
@@ -122,7 +123,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
 
     let text = format!(
         "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give \
-         one of the two another name, or set `existing` to EXISTING_TAKE_OVER",
+         one of the two another name, or {SET_EXISTING_TAKE_OVER}",
         classify::name(&task.subject),
         tracking.namespaces(),
         fields.join(", ")

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, Standing};
+use switchyard_service::wording::phrases::DESIGN;
 
 use super::conflict;
 use crate::{
@@ -26,13 +27,13 @@ use crate::{
 
 const PAUSED: &str = "it is paused and was left as it is; remove its annotation \
                       `switchyard.dev/apply: paused` to resume";
-/// Warning for a paused object that no list has shown.
-pub(in crate::actions) const PAUSE_UNSEEN: &str = "it has the annotation `switchyard.dev/apply: \
-                                                   paused`, which did not prevent the write, \
-                                                   because the run did not know the object as the \
-                                                   design's";
-const NOT_ADOPTED: &str = "it is create-only and exists without the design's mark, so it is \
-                           neither adopted nor removed with the design";
+/// Returns the warning for a paused object that no list has shown.
+pub(in crate::actions) fn pause_unseen() -> String {
+    format!(
+        "it has the annotation `switchyard.dev/apply: paused`, which did not prevent the write, \
+         because the run did not know the object as the {DESIGN}'s"
+    )
+}
 
 /// An object that stays as it is.
 pub(in crate::actions) struct UntouchedObject {
@@ -212,7 +213,10 @@ pub(in crate::actions) fn decide(
 
     let warning = match marker {
         _ if is_paused => Some(PAUSED.into()),
-        _ if !is_ours => Some(NOT_ADOPTED.into()),
+        _ if !is_ours => Some(format!(
+            "it is create-only and exists without the {DESIGN}'s mark, so it is neither adopted \
+             nor removed with the {DESIGN}"
+        )),
         marker => marker.map(|marker| {
             format!(
                 "it was left as it is, because the live object has `{marker}`; remove that to \

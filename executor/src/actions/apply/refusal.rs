@@ -7,6 +7,7 @@
 use std::sync::OnceLock;
 
 use serde_json::{Value, json};
+use switchyard_service::wording::phrases::RECREATE_IMMUTABLE;
 
 use crate::{
     actions::{pods, task::ObjectTask},
@@ -172,7 +173,7 @@ pub(super) async fn to_recreate(
         });
         if let Some(loss) = loss {
             let why = format!(
-                "{loss}, so recreate_immutable does not apply; only the annotation \
+                "{loss}, so {RECREATE_IMMUTABLE} does not apply; only the annotation \
                  `switchyard.dev/on-immutable: recreate` does"
             );
             return Err(not_recreated(task, immutable, &why));

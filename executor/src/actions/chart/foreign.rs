@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use switchyard_service::wording::phrases::SET_DELETE_FOREIGN;
+
 use super::{
     ChartInstaller, ChartTask, Failed, fetch::Fetched, manifest::ReleaseObject,
     release::ListedRelease,
@@ -117,7 +119,7 @@ impl ChartInstaller {
             if foreign.count > 0 {
                 let text = format!(
                     "{what}: its definitions and namespaces hold {} outside the design, which \
-                     would be deleted with them: {}; set delete_foreign to delete them too",
+                     would be deleted with them: {}; {SET_DELETE_FOREIGN} to delete them too",
                     foreign.count_text(),
                     foreign.names.join(", ")
                 );

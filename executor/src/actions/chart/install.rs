@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 
 use switchyard_proto::v1::Change;
+use switchyard_service::wording::phrases::SET_UPGRADE_DEPENDENCIES;
 
 use super::{
     ChartInstaller, ChartResult, ChartTask, Failed,
@@ -32,14 +33,15 @@ impl ChartInstaller {
                     && release.version_of(&release.name).is_some()
             });
             if let Some(release) = there {
-                let note = match self.has_other_values(task, &release).await? {
-                    true => {
-                        "installed already, with other values; set upgrade_dependencies to change \
-                         them"
-                    }
-                    false => "installed already",
+                let note = if self.has_other_values(task, &release).await? {
+                    format!(
+                        "installed already, with other values; {SET_UPGRADE_DEPENDENCIES} to \
+                         change them"
+                    )
+                } else {
+                    "installed already".into()
                 };
-                return Ok(unchanged(&release, note.into()));
+                return Ok(unchanged(&release, note));
             }
         }
         let chart = self.fetch(task.key, task.bounds).await?;
@@ -113,8 +115,8 @@ impl ChartInstaller {
                     Some(last) if worked_once && !upgrades => {
                         let why = self.secrets(task).render(&last.description);
                         let text = format!(
-                            "the last upgrade of {place} failed: {why}; set upgrade_dependencies \
-                             to try it again"
+                            "the last upgrade of {place} failed: {why}; \
+                             {SET_UPGRADE_DEPENDENCIES} to try it again"
                         );
                         Err(Failure::new(Reason::ChartFailed, text).into())
                     }

@@ -1,6 +1,7 @@
 //! Removes a chart after the last component that needs it is gone.
 
 use switchyard_proto::v1::Change;
+use switchyard_service::wording::phrases::SET_REMOVE_DEPENDENCIES;
 
 use super::{
     ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
@@ -47,7 +48,7 @@ impl ChartInstaller {
             return Ok(ChartResult { change: Change::Absent, release: names, note });
         }
         if !removes {
-            return Ok(left(names, "; set remove_dependencies to remove it".into()));
+            return Ok(left(names, format!("; {SET_REMOVE_DEPENDENCIES} to remove it")));
         }
         for release in &ours {
             let removed = self.remove_release(task, release).await;

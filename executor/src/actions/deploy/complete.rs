@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{unit::DeployUnit, writer};
 use crate::{
     actions::{
-        apply::{conflict::ADOPTED, hold::PAUSE_UNSEEN, other_managers},
+        apply::{conflict::adopted, hold::pause_unseen, other_managers},
         manifests::is_labelled,
         task::ObjectTask,
     },
@@ -102,7 +102,7 @@ async fn complete_records(
         && is_labelled(task.object)
     {
         if cx.state.instance.owner_of_planned(&before) == Owner::Nobody {
-            warnings.push(ADOPTED.into());
+            warnings.push(adopted());
         }
         let wanted = task
             .tracking_after(Tracking::of(&cx.state.instance.id, &before, &task.address()).as_ref());
@@ -158,6 +158,6 @@ async fn settle_with_others(
         applied = AppliedObject { change, only_records: true, ..again };
     }
     warnings.extend(other_managers::warnings(task, &object, &stay, ForeignFieldOutcome::Stay));
-    warnings.extend(is_paused.then(|| PAUSE_UNSEEN.to_owned()));
+    warnings.extend(is_paused.then(pause_unseen));
     Ok(applied)
 }

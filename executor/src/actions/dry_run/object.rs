@@ -14,7 +14,7 @@ use crate::{
         AttemptResult, Observed, UnitSuccess,
         apply::{
             ApplyOutcome, ApplyWriter, NoRemedyReason, apply,
-            conflict::{self, ADOPTED, SharedObject},
+            conflict::{self, SharedObject},
             failed, foreign,
             hold::{self, UntouchedObject},
         },
@@ -134,7 +134,7 @@ pub(super) async fn deploy(
             Err(NoRemedyReason::NotMigrated(verdict)) => return Err(*verdict),
         };
     if result.as_ref().is_ok_and(|result| result.adopts) && !task.is_protected() {
-        warnings.push(ADOPTED.into());
+        warnings.push(conflict::adopted());
     }
     let result = match result.map_err(|verdict| task.refine(verdict)) {
         Err(Verdict::Unknown(missing))

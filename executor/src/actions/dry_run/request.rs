@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     actions::{
-        apply::{adjust, hold::PAUSE_UNSEEN, other_managers, refusal},
+        apply::{adjust, hold::pause_unseen, other_managers, refusal},
         diff,
         task::ObjectTask,
     },
@@ -107,7 +107,7 @@ async fn add_take_over(
         ForeignFieldOutcome::WouldBeRemoved,
     ));
     warnings.extend(other_managers::warnings(task, after, &stay, ForeignFieldOutcome::Stay));
-    warnings.extend(fields::is_paused(before).then(|| PAUSE_UNSEEN.to_owned()));
+    warnings.extend(fields::is_paused(before).then(pause_unseen));
     if !go.is_empty() {
         go.iter().for_each(|field| field.remove_from(after));
         let secrets = || Secrets::around(&task.object.manifest, &task.cx.secrets);

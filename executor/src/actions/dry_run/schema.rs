@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
+use switchyard_service::wording::phrases::COMPONENT;
 use tokio::{
     sync::OnceCell,
     time::{Instant, timeout_at},
@@ -79,7 +80,7 @@ impl<'a> Crd<'a> {
             let id = CrdId::OfStep { step: by, variant: crd.variant };
             return Some(Self {
                 id,
-                owner: format!("component {}", step.component.name),
+                owner: format!("{COMPONENT} {}", step.component.name),
                 manifest: &crd.manifest,
             });
         }

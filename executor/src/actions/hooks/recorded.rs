@@ -8,7 +8,7 @@ use switchyard_proto::{
     hooks::{self, Event},
     v1::{self, DeploymentState},
 };
-use switchyard_service::attributes as common;
+use switchyard_service::{attributes as common, wording::phrases::SET_HOOKS_NEVER};
 use tokio::{
     sync::mpsc::UnboundedSender,
     time::{Duration, Instant, sleep},
@@ -172,8 +172,8 @@ impl HookRunner<'_> {
             {
                 let text = format!(
                     "the hooks of this deployment are recorded in a Secret in namespace {} on \
-                     cluster {}, which the credentials may not read; give the manifests, or set \
-                     `hooks` to HOOKS_NEVER",
+                     cluster {}, which the credentials may not read; give the manifests, or \
+                     {SET_HOOKS_NEVER}",
                     self.home(),
                     self.cluster_name()
                 );

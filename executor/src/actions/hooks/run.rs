@@ -9,6 +9,7 @@ use switchyard_proto::{
     hooks::{self, Event, Phase},
     v1::{self, Evidence, Readiness},
 };
+use switchyard_service::wording::phrases::{DESIGN, SET_EXISTING_TAKE_OVER};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -237,11 +238,11 @@ impl HookRun<'_> {
                 Reason::OwnedByDesign,
                 format!("belongs to {}", self.cluster().describe(other, subject.namespace).await),
             ),
-            _ => (Reason::NotOurs, "is no hook, and was not deployed with this design".to_owned()),
+            _ => (Reason::NotOurs, format!("is no hook, and was not deployed with this {DESIGN}")),
         };
         let text = format!(
             "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the \
-             object, or set `existing` to EXISTING_TAKE_OVER",
+             object, or {SET_EXISTING_TAKE_OVER}",
             classify::name(subject)
         );
         Verdict::Refused(Failure::new(reason, capped(&text)))
@@ -253,7 +254,7 @@ impl HookRun<'_> {
         if !self.runner.plan.compares && self.hook.object.kind_by.is_none() {
             match apply::validate_as_new(self.cluster(), patch, self.runner.deadline()).await {
                 // The run leaves those out.
-                Err(verdict) if verdict.failure().message.contains("unknown field") => {}
+                Err(verdict) if classify::has_unknown_field(verdict.failure()) => {}
                 Err(verdict) if verdict.failure().reason == Reason::Invalid => return Err(verdict),
                 Ok(()) | Err(_) => {}
             }
@@ -418,7 +419,12 @@ impl HookRun<'_> {
                 let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
                 let note = note.map(|note| format!("the hook, which {note}"));
                 self.order.iter().for_each(|order| {
-                    order.progress.waiting(Ready { readiness, note: note.clone(), log: None })
+                    order.progress.waiting(Ready {
+                        readiness,
+                        note: note.clone(),
+                        cause: None,
+                        log: None,
+                    })
                 });
             },
         };

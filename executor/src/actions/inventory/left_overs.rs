@@ -15,6 +15,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use switchyard_proto::v1::{Change, KeepReason};
+use switchyard_service::wording::phrases::{DESIGN, PRUNE_DELETE};
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
@@ -182,7 +183,7 @@ impl LeftOverSearch<'_> {
             if design_history.is_none() {
                 self.dropped.gap(
                     "all kinds",
-                    "the executor keeps no Leases; PRUNE_DELETE searches without one",
+                    &format!("the executor keeps no Leases; {PRUNE_DELETE} searches without one"),
                 );
             }
             return self.dropped;
@@ -203,9 +204,11 @@ impl LeftOverSearch<'_> {
             && (recorded.is_complete == Some(false)
                 || matches!(design_history, None | Some(DesignHistory::Unknown)))
         {
-            let cause =
-                "the design's Lease was lost or cannot be read; PRUNE_DELETE searches without it";
-            self.dropped.gap("kinds that the plan does not have", cause);
+            let cause = format!(
+                "the {DESIGN}'s Lease was lost or cannot be read; {PRUNE_DELETE} searches without \
+                 it"
+            );
+            self.dropped.gap("kinds that the plan does not have", &cause);
         }
         self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
 

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
+use switchyard_service::wording::phrases::DESIGN;
 
 use super::{RollbackSnapshot, read_value, refused};
 use crate::{
@@ -40,9 +41,6 @@ const TRIES: u32 = 10;
 /// Number of fields that a message names.
 const NAMED: usize = 5;
 /// Warning for an object whose managed fields could not be set.
-const OWNERS_STAY: &str =
-    "its fields have their former values, but some that others owned still belong to the design";
-
 /// `former` is the object before the run, in the version in which the design had applied it.
 pub(super) async fn object(
     task: &ObjectTask<'_>,
@@ -73,7 +71,7 @@ pub(super) async fn check(task: &ObjectTask<'_>, former: &Value) -> Result<(), V
             // A repair may still succeed, and a webhook may answer again once its own workload is
             // restored.
             Reason::Invalid | Reason::WebhookUnavailable | Reason::ConversionUnavailable => Ok(()),
-            _ => Err(without_advice(verdict)),
+            _ => Err(without_advice(&patch.subject, verdict)),
         },
     }
 }
@@ -144,12 +142,18 @@ fn gone(subject: &Subject<'_>) -> Verdict {
 
 /// No option makes a rollback overwrite the change of somebody else, so a conflict must not name
 /// one.
-fn without_advice(verdict: Verdict) -> Verdict {
-    let message = verdict
-        .failure()
-        .message
-        .replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
-    verdict.with_message(message)
+fn without_advice(subject: &Subject<'_>, verdict: Verdict) -> Verdict {
+    let Verdict::Refused(Failure { reason: Reason::Conflict, causes, .. }) = &verdict else {
+        return verdict;
+    };
+
+    let conflicts = causes.iter().map(|cause| format!("{} {}", cause.message, cause.field));
+    let message = format!(
+        "{} was changed during the run, and stays: {}",
+        classify::name(subject),
+        conflicts.collect::<Vec<_>>().join("; ")
+    );
+    verdict.with_message(capped(&message))
 }
 
 async fn try_restore(
@@ -173,7 +177,7 @@ async fn try_restore(
         Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => {
             (Change::Unchanged, found.clone())
         }
-        Err(verdict) => return Err(without_advice(verdict)),
+        Err(verdict) => return Err(without_advice(subject, verdict)),
     };
     let (mut now, mut is_repaired) = repair(task, subject, (former, &found), applied).await?;
     // The version that the run wrote may have fields which the former one does not show.
@@ -186,7 +190,13 @@ async fn try_restore(
         now = read_value(task, subject).await?.ok_or_else(|| gone(subject))?;
     }
     let owners = restore_owners(task, &patch, (former, &found), now.clone()).await;
-    warnings.extend(owners.is_none().then(|| OWNERS_STAY.into()));
+    if owners.is_none() {
+        warnings.push(format!(
+            "its fields have their former values, but some that others owned still belong to the \
+             {DESIGN}"
+        ));
+    }
+
     let Metadata { namespace, uid, resource_version, .. } = Metadata::of(&now);
     let change = if is_repaired || owners == Some(true) { Change::Configured } else { change };
     Ok(Some(AppliedObject {

@@ -7,7 +7,11 @@ use switchyard_proto::v1::{
     self,
     deployment_service_server::{DeploymentService, DeploymentServiceServer},
 };
-use switchyard_service::{auth::Identity, status::internal};
+use switchyard_service::{
+    auth::Identity,
+    status::internal,
+    wording::{Input, Wording},
+};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, codec::CompressionEncoding};
 use tracing::{Instrument as _, Span};
@@ -67,6 +71,7 @@ impl Deployments {
         let clusters = self.engine.may_read_clusters(caller.as_deref(), named).await?;
         let call = Arc::new((self.clone(), caller, filter));
         let span = Span::current();
+        let wording = Wording::new(Wording::current().client, Input::Manifests);
         let of_cluster = move |cluster: ClusterPermit| {
             let call = call.clone();
             let reading = async move {
@@ -75,7 +80,8 @@ impl Deployments {
                 read(engine, caller.as_deref(), &cluster, filter).await
             };
             // In a task, so that a caller who stops reading holds no place.
-            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(reading.instrument(span.clone())))
+            let reading = wording.scope(reading).instrument(span.clone());
+            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(reading))
         };
         let messages = stream::iter(clusters).map(of_cluster).buffered(AT_ONCE).flat_map(|read| {
             stream::iter(match read {

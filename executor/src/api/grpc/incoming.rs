@@ -13,7 +13,7 @@ use switchyard_proto::{
     KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part},
 };
-use switchyard_service::{auth::Identity, received::Received};
+use switchyard_service::{auth::Identity, received::Received, wording::phrases::INPUT};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
@@ -298,7 +298,7 @@ fn with_known_servers(
 ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
     let recorded = clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
     if accepted.plan.clusters.len() > recorded {
-        let what = "the API servers of that run are not recorded; plan its design again".into();
+        let what = format!("the API servers of that run are not recorded; plan its {INPUT} again");
         return Err(refuse::intake(&intake::Error::Invalid { field: field.into(), what }));
     }
     Ok((accepted, clusters))

@@ -13,6 +13,7 @@ use switchyard_service::{
     received::Received,
     rpc, status,
     trace::Unparented,
+    wording,
 };
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -156,7 +157,8 @@ impl Executor {
             compares,
             deadline,
         };
-        self.streams.spawn(session.serve(preflight, unparented).in_current_span());
+        self.streams
+            .spawn(wording::inherit(session.serve(preflight, unparented)).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 }

@@ -16,6 +16,7 @@ use switchyard_service::{
     shutdown::Shutdown,
     status, telemetry,
     trace::Unparented,
+    wording::phrases::DESIGN,
 };
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Status, Streaming};
@@ -196,8 +197,9 @@ fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
         return Err(refuse::intake(&intake::Error::Invalid { field: "follow_up".into(), what }));
     }
     if accepted.plan.operation != Operation::Deploy {
-        let what = "the plan undeploys or tests its design; Compare needs a plan that deploys it"
-            .to_owned();
+        let what = format!(
+            "the plan undeploys or tests its {DESIGN}; Compare needs a plan that deploys it"
+        );
         return Err(refuse::intake(&intake::Error::Invalid {
             field: "header.operation".into(),
             what,

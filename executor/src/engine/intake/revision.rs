@@ -17,6 +17,7 @@ use switchyard_proto::{
     merge::{clusters_of, is_declared},
     v1,
 };
+use switchyard_service::wording::phrases::DESIGN;
 
 use super::{Accepted, Error, Intake, decode, invalid, narrow::Whole, stored};
 use crate::kubernetes::{client::access, objects::revisions::RevisionContent};
@@ -178,7 +179,7 @@ impl Intake {
             .as_ref()
             .is_none_or(|design| crate::plan::design_key(design, "") != design_id)
         {
-            return invalid(FIELD, format!("revision {number} is a plan of another design"));
+            return invalid(FIELD, format!("revision {number} is a plan of another {DESIGN}"));
         }
         let mut rest = &all[..];
         let mut steps = Vec::new();

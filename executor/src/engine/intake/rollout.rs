@@ -15,6 +15,7 @@ use switchyard_proto::{
 use switchyard_service::{
     budget::{Budget, Share},
     status::capped,
+    wording::phrases::{A_COMPONENT, DESIGN},
 };
 
 use super::{
@@ -175,7 +176,10 @@ impl PartialRolloutRequest {
         }) {
             return invalid(
                 "header",
-                "the plans of a rollout must be of one design, and either all dry runs or none",
+                format!(
+                    "the plans of a rollout must be of one {DESIGN}, and either all dry runs or \
+                     none"
+                ),
             );
         }
         let whole = accepted
@@ -265,8 +269,8 @@ fn variant(
     let cluster = &plan.clusters[at];
     if let Some(step) = whole.needing_another_cluster(cluster) {
         let what = format!(
-            "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each \
-             cluster alone",
+            "{} depends on {A_COMPONENT} that is not on cluster `{cluster}`; a rollout deploys \
+             each cluster alone",
             step.component.as_ref().map_or("", |component| &component.name)
         );
         return invalid("step.depends_on", what);

@@ -16,7 +16,11 @@ use switchyard_proto::{
     merge::clusters_of,
     v1::{self, cluster_access, execute_request::Part, follow_up::Action, plan_step::Route},
 };
-use switchyard_service::budget::Share;
+use switchyard_service::{
+    budget::Share,
+    wording::phrases::{COMPONENT, DESIGN},
+    wording::{Client, Wording},
+};
 
 use super::{Accepted, Error, Intake, decode, invalid, known, restore};
 
@@ -53,6 +57,9 @@ pub(super) struct StoredPlanHead {
     shares_steps: bool,
     #[prost(message, repeated, tag = "5")]
     sources: Vec<v1::PlanSource>,
+    /// Whether the run's messages name the command's flags.
+    #[prost(bool, tag = "6")]
+    names_flags: bool,
 }
 
 #[derive(Message)]
@@ -141,6 +148,15 @@ impl PartsEncoder {
     }
 }
 
+/// Adds the client of a run to its head, so that a successor goes on in the same words. A revision
+/// does not have it, since it is the same whoever has deployed it.
+pub(crate) fn with_client(head: Bytes, client: Client) -> Bytes {
+    let names_flags = client == Client::Command;
+    let addition = StoredPlanHead { names_flags, ..StoredPlanHead::default() };
+    // Encoded messages that follow each other are merged when they are read.
+    [&head[..], &addition.encode_to_vec()].concat().into()
+}
+
 /// Returns the plan of a run that is taken over, with the same id and access. It has no start and
 /// no expectations.
 pub(crate) fn restore(
@@ -157,7 +173,9 @@ pub(crate) fn restore(
     for access in StoredKubeconfigs::decode(secrets).or_else(|_| damaged())?.kubeconfigs {
         intake.take(Some(Part::Cluster(access)))?;
     }
-    intake.rest_of_stored(head, &header, &steps)
+
+    let client = if head.names_flags { Client::Command } else { Client::Api };
+    Wording::of_client(client).sync_scope(|| intake.rest_of_stored(head, &header, &steps))
 }
 
 impl Intake {
@@ -189,7 +207,8 @@ impl Intake {
         options.revertible = false;
         match action {
             Action::Prune(_) if header.partial => {
-                let what = "that run deployed only some components, so nothing can be pruned";
+                let what =
+                    format!("that run deployed only some {COMPONENT}s, so nothing can be pruned");
                 return invalid("follow_up", what);
             }
             Action::Prune(prune) => {
@@ -294,8 +313,10 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     }
     let prune: v1::Prune = known(stored.prune, "stored.prune")?;
     if header.partial && prune == v1::Prune::Delete {
-        let what = "that run deployed only some components, so nothing can be pruned; leave prune \
-                    out, or name a run of the whole design";
+        let what = format!(
+            "that run deployed only some {COMPONENT}s, so nothing can be pruned; leave prune out, \
+             or name a run of the whole {DESIGN}"
+        );
         return invalid("stored.prune", what);
     }
     let options = header.options.get_or_insert_default();
@@ -474,6 +495,16 @@ mod tests {
 
     fn restored(parts: &Parts) -> Result<Accepted, Error> {
         restore(share(), &parts.head, &parts.steps, &parts.secrets)
+    }
+
+    #[test]
+    fn successor_goes_on_in_the_words_of_the_client() {
+        let parts = keep(plan(|_| {}));
+
+        for client in [Client::Api, Client::Command] {
+            let stored = Parts { head: with_client(parts.head.clone(), client), ..parts.clone() };
+            assert_eq!(restored(&stored).unwrap().plan.wording.client, client);
+        }
     }
 
     fn run_again(

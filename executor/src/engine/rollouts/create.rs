@@ -5,7 +5,12 @@ use std::{collections::BTreeSet, time::SystemTime};
 use bytes::Bytes;
 use prost::Message as _;
 use switchyard_proto::v1;
-use switchyard_service::{auth::Identity, checks::Address, telemetry};
+use switchyard_service::{
+    auth::Identity,
+    checks::Address,
+    telemetry,
+    wording::{Client, Wording},
+};
 use tracing::Span;
 
 use super::{
@@ -89,6 +94,7 @@ impl Rollouts {
             ],
             traceparent,
             is_of_command: history.role == ProgramKind::Command,
+            names_flags: Wording::current().client == Client::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine, &prometheus),
             prometheus,

@@ -207,5 +207,6 @@ async fn attempt(
         }
         Ok(Attempted::Ended)
     };
-    working.instrument(work.span.clone()).await
+    let wording = rollout.setup().await?.wording();
+    wording.scope(working).instrument(work.span.clone()).await
 }

@@ -12,6 +12,7 @@ use switchyard_service::{
     auth::{Permission, Verb},
     checks::Address,
     status::capped,
+    wording::{Client, Wording},
 };
 
 use crate::{
@@ -68,6 +69,9 @@ pub(super) struct Setup {
     /// call to an earlier release.
     #[prost(string, tag = "10")]
     pub(super) traceparent: String,
+    /// Whether the call that has started the rollout asked for the command's flags in messages.
+    #[prost(bool, tag = "11")]
+    pub(super) names_flags: bool,
 }
 
 #[derive(Clone, Message)]
@@ -102,6 +106,11 @@ pub(super) struct RolloutTarget {
 }
 
 impl Setup {
+    pub(super) fn wording(&self) -> Wording {
+        let names_flags = self.names_flags || self.is_of_command;
+        Wording::of_client(if names_flags { Client::Command } else { Client::Api })
+    }
+
     pub(super) fn origin(&self) -> Origin {
         self.origin_of(0..self.targets.len())
     }

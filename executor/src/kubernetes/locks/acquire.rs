@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, OptionFuture, Shared, join_all};
+use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -254,9 +255,9 @@ impl Acquired {
 /// their objects would never be found again.
 fn not_noted(error: Error) -> Error {
     match error {
-        Error::Forbidden => {
-            Error::Failed("the credentials do not permit recording the design's kinds in it".into())
-        }
+        Error::Forbidden => Error::Failed(format!(
+            "the credentials do not permit recording the {DESIGN}'s kinds in it"
+        )),
         error => error,
     }
 }

@@ -11,6 +11,7 @@ pub(crate) use self::default_objects::DefaultObjects;
 pub use self::default_objects::Place;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use self::weigh::{ContainedObject, ContentOwnership, Holder};
@@ -119,10 +120,7 @@ impl Foreign {
     pub(crate) fn contents(&self) -> Contents {
         let count = self.count_text();
         let names = self.names.join(", ");
-        let foreign = format!(
-            "{count} outside the design, which would go with it: {names}; remove them, or \
-             undeploy the whole design and set delete_foreign"
-        );
+        let foreign = format!("{count} outside the {DESIGN}, which would go with it: {names}");
 
         Contents {
             kept: self

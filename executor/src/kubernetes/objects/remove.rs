@@ -12,6 +12,7 @@ use std::sync::OnceLock;
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
+use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -212,7 +213,7 @@ impl RemovalProgress {
             what.judge.removed(what.live(&self.judged));
             self.warnings.extend(
                 self.left_overs
-                    .map(|names| format!("left-overs of the design go with it: {names}")),
+                    .map(|names| format!("left-overs of the {DESIGN} go with it: {names}")),
             );
         }
         RemovalOutcome { result, warnings: self.warnings, sent: self.sent }

@@ -4,6 +4,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::v1::{Existing, KeepReason};
+use switchyard_service::wording::phrases::{DESIGN, SET_PRUNE_DELETE};
 
 use super::{
     Contents, DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live,
@@ -301,7 +302,7 @@ impl DeletionJudge<'_> {
                 self.state.lock()[self.at].going.insert(object.metadata.name.clone());
             }
             DeletionDecision::Leave(Exit::PassTo(_), _) => {
-                self.stays(object, Stay::Passed, "which another design uses")
+                self.stays(object, Stay::Passed, &format!("which another {DESIGN} uses"))
             }
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
@@ -350,7 +351,7 @@ impl DeletionJudge<'_> {
     /// left-over's CRD (`has_its_crd`), the plan may have its operator too. Keeping all workloads
     /// for that operator is far from what was asked, so it counts as a failure.
     pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
-        let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
+        let why = &format!("which an earlier version left; {SET_PRUNE_DELETE} to remove both");
         if has_its_crd && !object.metadata.finalizers.is_empty() {
             self.need_for(object, vec![DeletionKey::Operators], Stay::Failed, why);
         }

@@ -7,6 +7,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use serde_json::Value;
+use switchyard_service::wording::phrases::{INPUT, SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS};
 
 use super::filled;
 use crate::{
@@ -231,12 +232,16 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
         if fields.len() > NAMED {
             names.push_str(&format!(" and {} more", fields.len() - NAMED));
         }
-        let what = "fields that the design does not have";
-        let or_force = if manager == CLIENT_SIDE { " or set force_conflicts" } else { "" };
+        let what = format!("fields that the {INPUT} does not have");
+        let or_force = if manager == CLIENT_SIDE {
+            format!(" or {SET_FORCE_CONFLICTS}")
+        } else {
+            String::new()
+        };
         match fate {
             ForeignFieldOutcome::Stay => format!(
                 "{manager} owns {what}, and they stay: {names}; to have them removed, name \
-                 {manager} in take_over_managers{or_force}"
+                 {manager} in {TAKE_OVER_MANAGERS}{or_force}"
             ),
             ForeignFieldOutcome::Removed => {
                 format!("{manager} owned {what}; they were taken over and removed: {names}")

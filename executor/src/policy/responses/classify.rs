@@ -20,6 +20,13 @@ pub(crate) use self::fields::UNKNOWN as UNKNOWN_FIELD;
 use std::time::Duration;
 
 use http::StatusCode;
+use switchyard_service::wording::{
+    by_input,
+    phrases::{
+        DESIGN, INPUT, SET_CREATE_NAMESPACES, SET_EXISTING_REFUSE, SET_EXISTING_TAKE_OVER,
+        SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS,
+    },
+};
 
 pub(crate) use self::{
     adapter::{adapter_did_not_finish, adapter_did_nothing},
@@ -102,11 +109,14 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// The advice at the end of the message about a conflict with another field manager.
-pub(crate) const RESOLVE_CONFLICT: &str = "set force_conflicts to take the fields over, or name \
-                                           the manager in take_over_managers; to leave a field to \
-                                           the other manager, such as an autoscaler, list it in \
-                                           the annotation switchyard.dev/ignore-fields";
+/// Returns the advice at the end of the message about a conflict with another field manager.
+pub(crate) fn resolve_conflict() -> String {
+    format!(
+        "{SET_FORCE_CONFLICTS} to take the fields over, or name the manager in \
+         {TAKE_OVER_MANAGERS}; to leave a field to the other manager, such as an autoscaler, list \
+         it in the annotation switchyard.dev/ignore-fields"
+    )
+}
 
 const fn retry_policy(seconds: u64, tries: u32) -> RetryPolicy {
     RetryPolicy { budget: Duration::from_secs(seconds), tries }
@@ -175,7 +185,7 @@ pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict 
 /// since objects of others could be deleted with it.
 pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
     let text = format!(
-        "{} is kept: cannot check what it holds outside the design: {}",
+        "{} is kept: cannot check what it holds outside the {DESIGN}: {}",
         name(subject),
         capped(why)
     );
@@ -256,12 +266,16 @@ pub(crate) fn owned_by_design(
         fields => format!(" and differs from the manifest in {}", fields.join(", ")),
     };
     // The CRDs of a chart outlive its undeploy.
-    let undeploy =
-        if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy that design," };
+    let undeploy = if subject.kind == "CustomResourceDefinition" {
+        ""
+    } else {
+        by_input(" undeploy that design,", " undeploy the other one,")
+    };
+    let object = by_input("the component", "it");
 
     let text = format!(
-        "{} belongs to {design}{difference}; remove the component from one of the two \
-         designs,{undeploy} or set `existing` to EXISTING_TAKE_OVER",
+        "{} belongs to {design}{difference}; remove {object} from one of the two \
+         {DESIGN}s,{undeploy} or {SET_EXISTING_TAKE_OVER}",
         name(subject)
     );
     Verdict::Refused(Failure {
@@ -274,8 +288,8 @@ pub(crate) fn owned_by_design(
 /// left alone.
 pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     let text = format!(
-        "{} already exists and carries no design's mark; delete it, or set `existing` to \
-         EXISTING_REFUSE to adopt it",
+        "{} already exists and carries no {DESIGN}'s mark; delete it, or {SET_EXISTING_REFUSE} to \
+         adopt it",
         name(subject)
     );
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
@@ -296,12 +310,16 @@ pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
 }
 
 /// Reports whether a refusal is about the credentials, and not about the object as that of a quota
-/// or of pod security is. Our sentence and that of an admission plugin both say "is forbidden", and
-/// an authorizer goes on to name the user.
-pub(crate) fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
-    let is_of_admission =
-        message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
-    *reason == Reason::Forbidden && !is_of_admission
+/// or of pod security is.
+pub(crate) fn lacks_rights(failure: &Failure) -> bool {
+    failure.reason == Reason::Forbidden && !failure.is_of_admission
+}
+
+/// Reports whether the API server has refused a field that the schema does not have. Server-side
+/// apply and strict decoding have different words for that.
+pub(crate) fn has_unknown_field(failure: &Failure) -> bool {
+    failure.causes.iter().any(|cause| cause.message == fields::UNKNOWN)
+        || failure.message.contains("strict decoding error: unknown field")
 }
 
 /// Returns the verdict on an object whose namespace does not exist.
@@ -311,8 +329,8 @@ pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
 
 fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
     format!(
-        "namespace {namespace} not found on cluster {cluster}; create it, add it to the design, \
-         or set create_namespaces"
+        "namespace {namespace} not found on cluster {cluster}; create it, add it to the {INPUT}, \
+         or {SET_CREATE_NAMESPACES}"
     )
 }
 

@@ -138,6 +138,8 @@ pub(crate) struct Failure {
     pub(crate) message: String,
     pub(crate) retryable: bool,
     pub(crate) causes: Vec<FailureCause>,
+    /// Whether an admission plugin has forbidden the object, as a quota or pod security does.
+    pub(crate) is_of_admission: bool,
 }
 
 /// One cause of a failure, as the API server named it.
@@ -155,6 +157,7 @@ impl Failure {
             message: message.into(),
             retryable: reason.is_retryable(),
             causes: Vec::new(),
+            is_of_admission: false,
         }
     }
 

@@ -145,6 +145,7 @@ fn plan(text: &str) -> Arc<Plan> {
         has_outer_id: false,
         sources: Default::default(),
         names_charts: false,
+        wording: Default::default(),
         options: Options {
             allow_prune_all: false,
             adopts_from_helm: false,

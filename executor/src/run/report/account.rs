@@ -13,6 +13,7 @@ use std::{
 
 use prost::Message;
 use switchyard_proto::v1::{self, execute_response::Event, step_progress};
+use switchyard_service::wording::phrases::COMPONENT;
 use tokio::time::Instant;
 use tracing::Span;
 
@@ -271,7 +272,7 @@ impl RunReport {
     pub(crate) fn stopped_by(&mut self, failed: StepIx) {
         let is_retryable = self.causes.failure_of(failed).is_some_and(|why| why.retryable);
         let component = repeated(&self.plan.steps[failed].component.name);
-        let reason = format!("component {component} {}", self.causes.did_not(failed));
+        let reason = format!("{COMPONENT} {component} {}", self.causes.did_not(failed));
         self.stop(RunCancellation { by: v1::CancelledBy::Failure, reason, is_retryable });
     }
 
@@ -370,7 +371,7 @@ impl RunReport {
                 if first != step {
                     let other = &self.plan.steps[first].component.name;
                     unit.warnings.push(format!(
-                        "this is the same object as that of component {other}; both write it"
+                        "this is the same object as that of {COMPONENT} {other}; both write it"
                     ));
                 }
             }
@@ -732,10 +733,12 @@ impl RunReport {
             verdict,
             self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())),
         );
+        let not_ready = std::mem::take(&mut self.rollback.warnings);
         let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOverSummary { total, kept, is_searched, mut warnings, digest, .. } = left_overs;
-        warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
+        // A rollout takes the first warning as the reason why its rollback has failed.
+        warnings.splice(..0, not_ready.into_iter().chain(hooks.into_warnings(run.is_rolled_back)));
         warnings.extend(more_warnings);
         warnings.extend(plan.warning_about_waves());
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use switchyard_proto::v1;
+use switchyard_service::wording::phrases::COMPONENT;
 
 use super::{
     duration, failure, is_not_ready, kept_object, object,
@@ -41,6 +42,8 @@ pub(crate) struct Rollback {
     pub(super) because: String,
     /// The clusters on which the former version is not ready again.
     pub(super) not_ready: BTreeSet<ClusterIx>,
+    /// One for each object that is not ready after the rollback, and has no result that says so.
+    pub(super) warnings: Vec<String>,
     /// The first result of each step.
     first: HashMap<StepIx, v1::StepResult>,
     /// Results of reverting the steps that are not settled yet.
@@ -56,6 +59,7 @@ impl Rollback {
             run_id,
             because: String::new(),
             not_ready: BTreeSet::new(),
+            warnings: Vec::new(),
             first: HashMap::new(),
         }
     }
@@ -119,7 +123,7 @@ impl Rollback {
             && first_results.any(|first| first.change() == v1::Change::Created)
         {
             let message = format!(
-                "it is needed by the component {}, which stays",
+                "it is needed by the {COMPONENT} {}, which stays",
                 repeated(&by.component.name)
             );
             result.kept =

@@ -112,8 +112,16 @@ fn set_done(result: &mut v1::TargetResult, done: UnitSuccess) {
 }
 
 fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
-    let Observed { token, standing, object: found, diff, diff_left_out, would_fail, content } =
-        observed;
+    let Observed {
+        token,
+        standing,
+        object: found,
+        diff,
+        diff_left_out,
+        would_fail,
+        content,
+        refusal: _,
+    } = observed;
     result.content = content.text;
     result.content_lines_left_out = content.lines_left_out;
     result.would_fail = would_fail.as_ref().map(failure);
@@ -130,7 +138,7 @@ fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
 
 /// Sets the readiness. Why an object is not ready becomes the last warning.
 pub(super) fn set_readiness(result: &mut v1::TargetResult, ready: Option<Ready>) {
-    if let Some(Ready { readiness, note, log }) = ready {
+    if let Some(Ready { readiness, note, log, .. }) = ready {
         result.container_log = log.as_deref().map(cause);
         result.readiness = readiness.into();
         result.warnings.extend(note);

@@ -16,6 +16,8 @@ pub(crate) struct ReadinessReport {
     pub(crate) readiness: Readiness,
     /// Explanation for the user.
     pub(crate) note: Option<Unmasked>,
+    /// The end of the note, without the words on the object's state.
+    pub(crate) cause: Option<Unmasked>,
     /// The container whose log is most likely to explain why a workload is not ready.
     pub(crate) blamed: Option<Box<Blamed>>,
     /// Whether the pods show that the workload may only need more time.
@@ -30,8 +32,13 @@ pub(super) enum Goal {
 }
 
 impl ReadinessReport {
-    pub(crate) const READY: Self =
-        Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
+    pub(crate) const READY: Self = Self {
+        readiness: Readiness::Ready,
+        note: None,
+        cause: None,
+        blamed: None,
+        is_on_its_way: false,
+    };
 
     /// Returns the report on an object in `state`. `when` says when the object was in that state,
     /// such as "after 5s".
@@ -41,39 +48,47 @@ impl ReadinessReport {
             Goal::Completed => ("has not completed", "has failed"),
         };
 
-        let (readiness, note) = match state {
+        let unknown = |cause| (Readiness::Unknown, not_known(when), cause);
+        let (readiness, words, cause) = match state {
             ReadinessState::Ready => return Self::READY,
             ReadinessState::Partial => (
                 Readiness::Progressing,
-                format!("not ready {when}: its status is good so far, but may be incomplete"),
+                format!("not ready {when}"),
+                "its status is good so far, but may be incomplete".to_owned(),
             ),
             ReadinessState::Progressing(why) => {
-                (Readiness::Progressing, format!("{not_yet} {when}: {}", explain(why, &diagnosis)))
+                (Readiness::Progressing, format!("{not_yet} {when}"), explain(why, &diagnosis))
             }
             ReadinessState::Stalled(why) => {
-                (Readiness::Stalled, format!("{never}: {}", explain(why, &diagnosis)))
+                (Readiness::Stalled, never.to_owned(), explain(why, &diagnosis))
             }
-            ReadinessState::Silent => describe_unknown(
-                when,
-                &format!(
-                    "no status was reported; check that its controller runs. If it has none, \
-                     {RULE_HINT}"
-                ),
-            ),
-            ReadinessState::Unclear(why) => describe_unknown(when, &format!("{why}; {RULE_HINT}")),
-            ReadinessState::Outdated => describe_unknown(
-                when,
+            ReadinessState::Silent => unknown(format!(
+                "no status was reported; check that its controller runs. If it has none, \
+                 {RULE_HINT}"
+            )),
+            ReadinessState::Unclear(why) => unknown(format!("{why}; {RULE_HINT}")),
+            ReadinessState::Outdated => unknown(
                 "its status may be about an earlier generation, since it has not changed after \
-                 the write",
+                 the write"
+                    .to_owned(),
             ),
         };
 
         Self {
-            readiness,
-            note: Some(note.into()),
             blamed: diagnosis.blamed,
             is_on_its_way: diagnosis.is_on_its_way,
+            ..Self::with_cause(readiness, &words, cause)
         }
+    }
+
+    fn with_cause(readiness: Readiness, words: &str, cause: String) -> Self {
+        let note = format!("{words}: {cause}");
+        Self { readiness, note: Some(note.into()), cause: Some(cause.into()), ..Self::READY }
+    }
+
+    /// Returns the report on an object whose state could not be read `when`, such as "after 5s".
+    pub(crate) fn unread(when: &str, cause: String) -> Self {
+        Self::with_cause(Readiness::Unknown, &not_known(when), cause)
     }
 
     pub(super) fn bound_later() -> Self {
@@ -88,9 +103,8 @@ impl ReadinessReport {
 
     /// Returns the report on a wait that goes on, whose note completes the words "waiting for".
     pub(crate) fn as_awaited(&self) -> Self {
-        let note = self.note.as_ref().and_then(|note| {
-            note.find(|note| Some(format!("the object to be ready: {}", note.split_once(": ")?.1)))
-        });
+        let awaited = |cause: &str| Some(format!("the object to be ready: {cause}"));
+        let note = self.cause.as_ref().and_then(|cause| cause.find(awaited));
         Self { readiness: self.readiness, note, ..Self::READY }
     }
 }
@@ -105,6 +119,6 @@ fn explain(why: &str, diagnosis: &Diagnosis) -> String {
     }
 }
 
-fn describe_unknown(when: &str, why: &str) -> (Readiness, String) {
-    (Readiness::Unknown, format!("not known to be ready {when}: {why}"))
+fn not_known(when: &str) -> String {
+    format!("not known to be ready {when}")
 }

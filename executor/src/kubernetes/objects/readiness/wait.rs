@@ -251,9 +251,7 @@ impl<'a> ReadinessWaiter<'a> {
         let is_stale = self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK;
         if is_stale && let Some(why) = failure {
             let is_cancelled = self.stop.is_cancelled();
-            return (!is_cancelled).then(|| {
-                ReadinessReport::unknown(format!("not known to be ready {after}: {why}"))
-            });
+            return (!is_cancelled).then(|| ReadinessReport::unread(&after, why.to_string()));
         }
 
         self.diagnose().await;

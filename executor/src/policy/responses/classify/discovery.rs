@@ -1,5 +1,7 @@
 //! Verdicts on kinds that cannot be found.
 
+use switchyard_service::wording::phrases::INPUT;
+
 use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
 use crate::{
     plan::outcome::RetryPolicy,
@@ -17,9 +19,9 @@ pub(crate) fn kind_unknown(
 ) -> Verdict {
     let hint = match (subject.kind_in_design, near) {
         _ if let Some(version) = elsewhere => format!("; it serves it as {version}"),
-        (true, _) => "; its definition is part of the design but is not served yet".into(),
+        (true, _) => format!("; its definition is part of the {INPUT} but is not served yet"),
         (false, Some(near)) => format!("; did you mean {near}?"),
-        (false, None) => "; install what defines it, or add its definition to the design".into(),
+        (false, None) => format!("; install what defines it, or add its definition to the {INPUT}"),
     };
     let Subject { cluster, api_version, kind, .. } = subject;
     let failure = Failure::new(

@@ -1,5 +1,7 @@
 //! Adjusts verdicts to what the design itself provides.
 
+use switchyard_service::wording::phrases::COMPONENT;
+
 use super::{Subject, Verdict};
 use crate::policy::responses::failure::{Failure, Reason};
 
@@ -83,7 +85,7 @@ pub(crate) fn in_light_of(
         ProviderState::Missing => "did not succeed",
     };
     let message =
-        format!("{what} component {component}, which {how} on cluster {}", subject.cluster);
+        format!("{what} {COMPONENT} {component}, which {how} on cluster {}", subject.cluster);
     refused(verdict.failure().clone(), message)
 }
 
@@ -104,13 +106,13 @@ pub(crate) fn in_light_of_dry_run(
     match by {
         Some(Provider { component, state: ProviderState::Failed }) => {
             let message = format!(
-                "{what} component {component}, which would fail itself on cluster {}",
+                "{what} {COMPONENT} {component}, which would fail itself on cluster {}",
                 subject.cluster
             );
             refused(failure, message)
         }
         Some(Provider { component, .. }) => {
-            undetermined(&failure, &format!("{what} component {component}"))
+            undetermined(&failure, &format!("{what} {COMPONENT} {component}"))
         }
         None if failure.reason == Reason::NamespaceNotFound && provided.creates_namespaces => {
             undetermined(

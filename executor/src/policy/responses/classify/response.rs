@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use switchyard_service::wording::phrases::{INPUT, RECREATE_IMMUTABLE};
 
 use super::{
     CONTROLLER, LOST, MISSING_REFERENCE, NEVER, OVERLOAD, Subject, UNKNOWN_DURATION, Verdict,
@@ -60,6 +61,9 @@ pub(crate) fn classify_response(
 
     let failure = Failure {
         causes,
+        // An authorizer says "is forbidden" too, and goes on to name the user.
+        is_of_admission: status.message.contains("is forbidden: ")
+            && !status.message.contains("is forbidden: User "),
         // A retry resolves a race, but not a conflict with another field manager.
         retryable: class.reason.is_retryable()
             || (class.reason == Reason::Conflict && class.retry_policy.is_some()),
@@ -205,7 +209,7 @@ impl Class {
             Reason::Conflict => {
                 format!(
                     "{what} conflicts with another field manager: {text}; {}",
-                    super::RESOLVE_CONFLICT
+                    super::resolve_conflict()
                 )
             }
             Reason::Invalid
@@ -235,14 +239,14 @@ impl Class {
                 )
             }
             Reason::Invalid if text.contains("Duplicate value") => format!(
-                "{what} was refused ({}): {text}; if the design has the value once, another \
+                "{what} was refused ({}): {text}; if the {INPUT} has the value once, another \
                  manager, such as kubectl, has set the other one in the cluster: see \
                  metadata.managedFields",
                 code.as_u16()
             ),
             Reason::Immutable => format!(
                 "{what} changes an immutable field; delete the object first, or have it recreated \
-                 with recreate_immutable or the annotation `switchyard.dev/on-immutable: \
+                 with {RECREATE_IMMUTABLE} or the annotation `switchyard.dev/on-immutable: \
                  recreate`: {text}"
             ),
             Reason::TooLarge => format!("{what} is too large for the API server: {text}"),

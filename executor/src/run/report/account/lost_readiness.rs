@@ -42,13 +42,12 @@ impl RunReport {
         LostReadiness { step, cluster, ready }: LostReadiness,
     ) {
         let component = &self.plan.steps[step].component.name;
-        let note = ready.note.unwrap_or_default();
-        let why = note.split_once(": ").map_or(note.as_str(), |(_, why)| why);
+        let why = ready.cause.or(ready.note).unwrap_or_default();
         let warning = format!(
             "{component} is not ready on cluster {} after the rollback: {why}",
             self.plan.clusters[cluster]
         );
-        self.left_overs.warnings.push(capped(&warning));
+        self.rollback.warnings.push(capped(&warning));
         self.rollback.not_ready.insert(cluster);
     }
 

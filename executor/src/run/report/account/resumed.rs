@@ -41,8 +41,8 @@ pub(crate) fn without_rows(
         cancelled_by,
         elapsed: Duration::ZERO,
     };
-    let unknown = "this summary has no rows; a component without a result among the events may \
-                   have been changed";
+    let unknown =
+        "this summary has no rows; whatever has no result among the events may have been changed";
     let warnings = vec![reason.to_owned(), unknown.to_owned()];
     journal.append(Event::Summary(v1::RunSummary {
         warnings,
