@@ -132,6 +132,7 @@ fn line(text: &str, chapter: &str, wanted: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn demo_shows_plan_run_summary_and_trace_and_leaves_nothing() {
     let (demo, output, text) = Demo::new(&["--once"]).run().await;
 

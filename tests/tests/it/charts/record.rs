@@ -38,6 +38,7 @@ async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_de
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
     let case = Case::scripted("chart-get", Tool::Helm).await;
     case.user.chart(&[

@@ -138,6 +138,7 @@ async fn lookup_needs_an_own_context_of_the_same_cluster(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_4() {
     lookup_needs_an_own_context_of_the_same_cluster(Tool::Helm).await;
 }

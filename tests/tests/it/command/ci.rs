@@ -19,6 +19,7 @@ fn workflows() -> [Value; 2] {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_for_github_work_without_a_warning_on_fresh_runners() {
     let [github, _] = workflows();
     let script_of_step = |step: &Value| match step["with"]["diff"].as_str() {

@@ -48,6 +48,7 @@ async fn every_preview_shows_new_objects_without_secret_values() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn first_install_lists_every_object_and_says_which_contents_are_left_out() {
     let (user, _cluster) = User::with_scripted_cluster().await;
     let long = config_map("a-long", &"0123456789\\n".repeat(3000));

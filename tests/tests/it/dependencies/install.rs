@@ -357,6 +357,7 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
 
 /// Each call of helm is a span below the step's.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_helm_does_is_in_the_trace() {
     let stand = Stand::with_telemetry(&real_helm().await, "info").await;
     let namespace = namespace("charts_trace").await;

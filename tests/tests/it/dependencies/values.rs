@@ -216,6 +216,7 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn command_installs_with_the_values_of_a_registry_file_and_prints_none() {
     let stand = Stand::shared().await;
     let east = stand.pair.world.east();
