@@ -68,8 +68,7 @@ use crate::{
         client::access::KubeconfigRecipient,
         objects::{Cluster, lease::KindInventory, logs, readiness::ReadinessReport},
     },
-    mask::Secrets,
-    mask::Unmasked,
+    mask::{Secrets, Unmasked},
     plan::{
         Plan,
         outcome::{PredecessorState, UnitOutcome},

@@ -21,9 +21,9 @@ use prost::Message;
 use switchyard_proto::LONGEST_STEP;
 use switchyard_proto::digest::PlanDigest;
 use switchyard_proto::{derived, v1};
-use switchyard_service::{
-    wording::by_client,
-    wording::phrases::{
+use switchyard_service::wording::{
+    by_client,
+    phrases::{
         CLUSTERS, COMPONENT, DESIGN, SET_EXISTING_TAKE_OVER, WITHOUT_DEPENDENCIES, WITHOUT_ONLY,
         WITHOUT_ROLL_BACK,
     },

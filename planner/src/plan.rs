@@ -17,9 +17,9 @@ mod warnings;
 use std::fmt;
 use std::sync::Arc;
 
-use switchyard_service::{
-    wording::phrases::{DESIGN, SET_INSTANCE},
-    wording::{self, Input},
+use switchyard_service::wording::{
+    self, Input,
+    phrases::{DESIGN, SET_INSTANCE},
 };
 
 use self::input::{InputContent, ParsedInput};

@@ -9,10 +9,7 @@ use std::fmt;
 
 pub use found::Problems;
 
-use switchyard_service::{
-    wording::phrases::COMPONENT,
-    wording::{by_client, by_input},
-};
+use switchyard_service::wording::{by_client, by_input, phrases::COMPONENT};
 
 use crate::text::{At, Place, Text};
 

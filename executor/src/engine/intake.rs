@@ -36,8 +36,7 @@ use switchyard_proto::{
 };
 use switchyard_service::{
     budget::{Exceeded, Share},
-    wording::phrases::REMOVE_DEPENDENCIES,
-    wording::{self, Input, Wording},
+    wording::{self, Input, Wording, phrases::REMOVE_DEPENDENCIES},
 };
 
 use crate::{
@@ -651,8 +650,9 @@ impl Intake {
             options.prune = v1::Prune::Never;
         }
 
-        // All steps are of one input, so the first one tells its kind.
-        let is_design = self.steps.first().is_some_and(|step| !step.is_manifest());
+        // All steps are of one input, so one step tells its kind, unless that is a hook.
+        let sample = self.steps.iter().find(|step| !step.is_hook());
+        let is_design = sample.is_some_and(|step| !step.is_manifest());
         let input = if is_design { Input::Design } else { Input::Manifests };
         wording::set_input(input);
 

@@ -14,7 +14,9 @@ use futures::future::join_all;
 use http::header::USER_AGENT;
 use switchyard_proto::v1::{ClusterInfo, Operation};
 use switchyard_service::{
-    auth::Identity, status::capped, wording, wording::phrases::SET_DEFAULT_NAMESPACE,
+    auth::Identity,
+    status::capped,
+    wording::{self, phrases::SET_DEFAULT_NAMESPACE},
 };
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;

@@ -27,7 +27,10 @@ use futures::{
     future::{BoxFuture, Shared, join_all},
     stream::FuturesUnordered,
 };
-use switchyard_service::{status::capped, wording, wording::phrases::DESIGN};
+use switchyard_service::{
+    status::capped,
+    wording::{self, phrases::DESIGN},
+};
 use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;

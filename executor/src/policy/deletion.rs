@@ -19,12 +19,10 @@ mod state;
 use std::collections::BTreeSet;
 
 use switchyard_proto::v1::KeepReason;
-use switchyard_service::{
-    wording::phrases::SET_DELETE_FOREIGN,
-    wording::{
-        by_input,
-        phrases::{DEFAULT_NAMESPACE, DESIGN, INSTANCE, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
-    },
+use switchyard_service::wording::{
+    by_input,
+    phrases::SET_DELETE_FOREIGN,
+    phrases::{DEFAULT_NAMESPACE, DESIGN, INSTANCE, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
 };
 
 use self::keep::DeletionTrigger;

@@ -11,7 +11,10 @@ use crate::{
 };
 
 fn manifests(name: &str) -> PlanRequest {
-    PlanRequest { name: name.into(), ..client::deploy(config_map("one", name), &["east"]) }
+    let hook = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: hook, annotations: \
+                {helm.sh/hook: pre-delete}}\n";
+    let files = hook.to_owned() + &config_map("one", name);
+    PlanRequest { name: name.into(), ..client::deploy(files, &["east"]) }
 }
 
 fn design(name: &str) -> PlanRequest {

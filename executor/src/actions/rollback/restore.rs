@@ -40,7 +40,7 @@ use crate::{
 const TRIES: u32 = 10;
 /// Number of fields that a message names.
 const NAMED: usize = 5;
-/// Warning for an object whose managed fields could not be set.
+
 /// `former` is the object before the run, in the version in which the design had applied it.
 pub(super) async fn object(
     task: &ObjectTask<'_>,

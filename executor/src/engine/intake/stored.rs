@@ -18,8 +18,10 @@ use switchyard_proto::{
 };
 use switchyard_service::{
     budget::Share,
-    wording::phrases::{COMPONENT, DESIGN},
-    wording::{Client, Wording},
+    wording::{
+        Client, Wording,
+        phrases::{COMPONENT, DESIGN},
+    },
 };
 
 use super::{Accepted, Error, Intake, decode, invalid, known, restore};

@@ -319,7 +319,7 @@ pub(crate) fn lacks_rights(failure: &Failure) -> bool {
 /// apply and strict decoding have different words for that.
 pub(crate) fn has_unknown_field(failure: &Failure) -> bool {
     failure.causes.iter().any(|cause| cause.message == fields::UNKNOWN)
-        || failure.message.contains("strict decoding error: unknown field")
+        || failure.message.contains("unknown field \"")
 }
 
 /// Returns the verdict on an object whose namespace does not exist.
