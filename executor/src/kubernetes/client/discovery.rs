@@ -170,7 +170,8 @@ impl Connection {
             }
 
             let cached = self.discovery.group_version(self, &version, deadline).await;
-            if !cached.is_ok_and(|cached| cached.is_served) {
+            let is_served = cached.is_ok_and(|cached| cached.is_served);
+            if !is_served && !groups::is_withdrawn(self, &version, deadline).await? {
                 return Err(format!(
                     "it lists {version} among its API groups but answers 404 for it"
                 ));

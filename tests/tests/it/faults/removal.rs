@@ -1,5 +1,7 @@
 //! What counts as removed, and what does not.
 
+use std::sync::Arc;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Method;
 use serde_json::{Value, json};
@@ -404,6 +406,31 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     assert_eq!(outcome.outcomes()["map"], Outcome::Withheld);
     assert!(stage.object("v1/configmaps", "map").await.is_some());
     assert!(stage.read(&stage.east, &path).await.is_some());
+}
+
+/// Somebody has just deleted the group's last CRD.
+#[tokio::test(start_paused = true)]
+async fn a_group_that_leaves_the_list_after_its_404_has_no_left_overs() {
+    let stage = Stage::in_memory().await;
+    let (group, mut object) = custom_object(&stage, &[("v1", true)]).await;
+    object["metadata"]["name"] = json!("another");
+    let without_object = || {
+        let draft = Draft::on(&["east"]).design(&stage.design_id());
+        draft.apply("map", &[], &owned_config_map(&stage, "map"))
+    };
+    let first = stage.run(&without_object().apply("cr", &[], &object)).await;
+    assert_eq!(first.verdict(), Verdict::Succeeded);
+
+    stage.east.add(Rule::any(&format!("/apis/{group}"), Fault::Respond(Canned::status(404))));
+    let without_group = Arc::new(move |response: &mut Canned| {
+        let mut list: Value = serde_json::from_slice(response.body()).unwrap();
+        list["groups"].as_array_mut().unwrap().retain(|listed| listed["name"] != group);
+        *response = Canned::status(200).json(&list);
+    });
+    stage.east.add(Rule::get("/apis", Fault::Alter(without_group)).whole().after(2));
+    let outcome = stage.run(&without_object()).await;
+
+    assert_eq!(outcome.summary.warnings, [""; 0]);
 }
 
 /// Objects are not gone when a version is no longer served; they are the same in another one.

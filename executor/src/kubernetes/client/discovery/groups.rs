@@ -1,11 +1,12 @@
 //! Reads the versions of a group from plain discovery, which every API server supports.
 
 use http::StatusCode;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, sleep};
 
 use super::get;
 use crate::{
     kubernetes::client::Connection,
+    plan::kind::group,
     wire::discovery::{CoreVersions, GroupList, NamedGroup},
 };
 
@@ -25,6 +26,28 @@ pub(super) async fn versions(
         return Err(format!("listing its API groups failed with {}", reply.status));
     }
     read(group, &reply.body).ok_or_else(|| "its answer is not a list of API groups".to_owned())
+}
+
+/// Reports whether a version that has answered 404 leaves the API server's list. After the last CRD
+/// of a version is deleted, the list has the version for another moment.
+pub(super) async fn is_withdrawn(
+    cluster: &Connection,
+    api_version: &str,
+    deadline: Instant,
+) -> Result<bool, String> {
+    for pause in [0, 200, 800].map(Duration::from_millis) {
+        // A request that runs into the deadline would hide the 404 behind a timeout.
+        if Instant::now() + 2 * pause >= deadline {
+            break;
+        }
+        sleep(pause).await;
+
+        let listed = versions(cluster, group(api_version), deadline).await?;
+        if !listed.iter().any(|version| version == api_version) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the apiVersions of one group with a request for this group alone. `None` does not prove
