@@ -162,7 +162,14 @@ fn changes(before: &Value, after: &Value) -> Vec<String> {
     if before["metadata"]["resourceVersion"] == after["metadata"]["resourceVersion"] {
         return Vec::new();
     }
-    differences(&without_versions_and_times(before), &without_versions_and_times(after))
+
+    let version = |object: &Value| object["metadata"]["annotations"][DESIGN_VERSION].clone();
+    let mut comparable = without_versions_and_times(after);
+    // A change of any annotation raises the generation of a Deployment.
+    if version(before) != version(after) && after["kind"] == "Deployment" {
+        comparable["metadata"]["generation"] = before["metadata"]["generation"].clone();
+    }
+    differences(&without_versions_and_times(before), &comparable)
 }
 
 fn without_versions_and_times(object: &Value) -> Value {
