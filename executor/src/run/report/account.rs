@@ -272,7 +272,8 @@ impl RunReport {
     pub(crate) fn stopped_by(&mut self, failed: StepIx) {
         let is_retryable = self.causes.failure_of(failed).is_some_and(|why| why.retryable);
         let component = repeated(&self.plan.steps[failed].component.name);
-        let reason = format!("{COMPONENT} {component} {}", self.causes.did_not(failed));
+        // Released commands print this text as `cancelReason`, also for manifests.
+        let reason = format!("component {component} {}", self.causes.did_not(failed));
         self.stop(RunCancellation { by: v1::CancelledBy::Failure, reason, is_retryable });
     }
 

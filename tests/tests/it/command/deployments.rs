@@ -141,7 +141,7 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
     for (name, other_name) in [(&id, &derived::id(&other, "")), (&ns, &other)] {
         user.run("switchyard deploy -f design.json -y").await.ends(0, &[]);
         let clash = user.run(&format!("switchyard deploy -f a.yaml --name {other} -y")).await;
-        clash.ends(4, &[&format!("belongs to the deployment {ns} (design {id})")]);
+        clash.ends(4, &[&format!("belongs to the deployment {ns} (id {id})")]);
         assert_eq!(user.found(&ns).await[0]["version"], "0.3.0");
         assert!(user.found(&other).await.is_empty(), "its first run has written nothing");
 
