@@ -135,6 +135,7 @@ impl Accepted {
             Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
         plan.compares = true;
         plan.dry_run = true;
+        plan.options.revertible = false;
     }
 }
 
