@@ -195,6 +195,12 @@ impl StatusReader<'_> {
         }
         self.explain(deployment, &mut objects).await;
         all.extend(objects.iter().filter(|object| object.counts).map(|object| object.health));
+        // A chart whose values switch everything off has no objects, and lacks none.
+        if planned.is_some_and(|objects| objects.is_empty())
+            && deployment.state == DeploymentState::Deployed
+        {
+            all.push(Health::Healthy);
+        }
         StatusReport { health: health::of_deployment(&all), objects, warnings }
     }
 
