@@ -43,16 +43,18 @@ enum Prometheus {
 
 impl<'a> Queries<'a> {
     pub(super) async fn new(work: &'a RolloutWork<'a>) -> Result<Self, Error> {
+        let setup = work.rollout.setup().await?;
         let mut queries = Vec::new();
         for check in &work.settings.checks {
-            let query = Query::parse(&check.query).map_err(|why| Error::Rollout(why.into()))?;
+            let query = Query::parse(setup.query_of(&work.settings.name, check))
+                .map_err(|why| Error::Rollout(why.into()))?;
             let sent = query.for_cluster(&work.target.name, &work.target.labels);
             queries.push((
                 check,
                 sent.map_err(|key| Error::Rollout(format!("the cluster has no label {key}")))?,
             ));
         }
-        let prometheus = match Address::of(&work.rollout.setup().await?.prometheus) {
+        let prometheus = match Address::of(&setup.prometheus) {
             Ok(Address::Proxy(path)) => Prometheus::InCluster(path),
             Ok(Address::Url(url)) => work
                 .engine

@@ -28,6 +28,7 @@ use crate::{
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
+    mask::OfDesign,
     rollout::{
         Machine,
         state::only,
@@ -67,8 +68,13 @@ impl Rollouts {
             engine.prometheus.get(&url).map_err(Error::Rollout)?;
         }
         let info = info(caller, request);
-        let stages = request.strategy.stages.iter().map(|stage| v1::RolloutStage {
-            settings: Some(stage.clone()),
+        let masked_stages = masked_stages(request);
+        let unmasked_stages = (request.strategy.stages.iter().zip(&masked_stages))
+            .filter(|(stage, masked)| stage != masked)
+            .map(|(stage, _)| stage.clone())
+            .collect();
+        let stages = masked_stages.into_iter().map(|stage| v1::RolloutStage {
+            settings: Some(stage),
             trace_id: info.trace_id.clone(),
             ..Default::default()
         });
@@ -99,6 +105,7 @@ impl Rollouts {
             flags: setup::flags(engine, &prometheus),
             prometheus,
             with_approval: with_approval(&machine),
+            unmasked_stages,
         };
         let impersonated = engine.callers.impersonates;
         let stored_caller =
@@ -220,6 +227,19 @@ impl Rollouts {
         }
         if unusable.is_empty() { Ok(targets) } else { Err(Error::Unusable(unusable)) }
     }
+}
+
+/// Returns the stages without the values in their queries that the plans declare to be secret.
+fn masked_stages(request: &PartialRolloutRequest) -> Vec<v1::PlannedStage> {
+    let sources = request.variants.iter().filter_map(|variant| variant.template.source.as_ref());
+    let values = sources.flat_map(|source| &source.secret_values).map(String::as_str);
+    let secrets = OfDesign::default().with_encrypted(values).secrets();
+
+    let mut stages = request.strategy.stages.clone();
+    for check in stages.iter_mut().flat_map(|stage| &mut stage.checks) {
+        check.query = secrets.mask_encrypted(&check.query);
+    }
+    stages
 }
 
 fn with_approval(machine: &Machine) -> Vec<StageWithApproval> {

@@ -72,6 +72,10 @@ pub(super) struct Setup {
     /// Whether the call that has started the rollout asked for the command's flags in messages.
     #[prost(bool, tag = "11")]
     pub(super) names_flags: bool,
+    /// The stages whose queries have secret values, as they were requested. The rollout's log has
+    /// them masked, since every reader of the rollout sees that.
+    #[prost(message, repeated, tag = "12")]
+    pub(super) unmasked_stages: Vec<v1::PlannedStage>,
 }
 
 #[derive(Clone, Message)]
@@ -106,6 +110,13 @@ pub(super) struct RolloutTarget {
 }
 
 impl Setup {
+    /// Returns the query of a stage's check, with its secret values.
+    pub(super) fn query_of<'a>(&'a self, stage: &str, check: &'a v1::PlannedCheck) -> &'a str {
+        let stage = self.unmasked_stages.iter().find(|unmasked| unmasked.name == stage);
+        let mut checks = stage.into_iter().flat_map(|stage| &stage.checks);
+        &checks.find(|unmasked| unmasked.name == check.name).unwrap_or(check).query
+    }
+
     pub(super) fn wording(&self) -> Wording {
         let names_flags = self.names_flags || self.is_of_command;
         Wording::of_client(if names_flags { Client::Command } else { Client::Api })
