@@ -78,6 +78,10 @@ pub const MAX_APP_VERSION: usize = 253;
 /// cluster's record keeps these through rollbacks, undeploys and partial runs.
 pub const PROJECT_LABEL: &str = "switchyard.dev/project";
 
+/// The label of a rollback that leaves a version because that has failed. The revision that it
+/// replaces then no longer counts as deployed, so that no later rollback chooses it.
+pub const REJECTS_LABEL: &str = "switchyard.dev/rejects";
+
 /// Maximum number of stages of a rollout.
 pub const MAX_STAGES: usize = 100;
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use switchyard_proto::{
-    PROJECT_LABEL, derived,
+    PROJECT_LABEL, REJECTS_LABEL, derived,
     v1::{self, DeploymentState},
 };
 use switchyard_service::wording::{by_input, phrases::DESIGN};
@@ -378,6 +378,13 @@ impl Deployment {
         };
         if self.is_rollback && end.state != DeploymentState::Deployed {
             next.rollback_target = revisions::original_of(&next, next.attempted);
+        }
+
+        if self.is_rollback
+            && end.state == DeploymentState::Deployed
+            && self.labels.contains_key(REJECTS_LABEL)
+        {
+            revisions::reject_current(&mut next);
         }
 
         if former.is_none() {

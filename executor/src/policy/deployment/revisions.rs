@@ -206,6 +206,18 @@ pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32
     )
 }
 
+/// Marks the current revision as rolled back, unless the attempted one has the same content.
+pub(super) fn reject_current(record: &mut Deployment) {
+    let attempted = record.revisions.iter().find(|revision| revision.number == record.attempted);
+    let Some(digest) = attempted.map(|revision| revision.digest.clone()) else { return };
+
+    for revision in &mut record.revisions {
+        if revision.number == record.revision && revision.digest != digest {
+            revision.state = DeploymentState::RolledBack;
+        }
+    }
+}
+
 /// Drops revisions until `most` are left: first the revisions that a later revision repeats, then
 /// the oldest. The newest, the applied and the newest good revision stay, and so does the target of
 /// a failed rollback, so that failures never use up the way back.
