@@ -6,6 +6,7 @@ mod deployments;
 mod examples;
 pub(crate) mod help;
 mod name;
+mod named;
 mod objects;
 mod output;
 mod project;
@@ -29,9 +30,10 @@ pub(crate) use self::{
     current::Drift,
     deployments::{Clusters, DeploymentArgs, List},
     name::Name,
+    named::NamedDeployment,
     objects::{ContentArg, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
-    project::{ProjectArgs, Selection},
+    project::{ProjectArgs, ProjectPlace, Selection},
     registry::{Import, Models, Registry},
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
 };
@@ -150,7 +152,12 @@ pub(crate) enum Command {
         after_help = examples::HISTORY,
         mut_arg("deployment", |name| name.required_unless_present("name")),
     )]
-    History(DeploymentArgs),
+    History {
+        #[command(flatten)]
+        named: DeploymentArgs,
+        #[command(flatten)]
+        project: ProjectPlace,
+    },
     /// Print the manifests, the values or the notes of a revision
     #[command(after_help = examples::GET)]
     Get(Get),
@@ -302,16 +309,16 @@ pub(crate) struct RunArgs {
         requires = "prune",
         value_parser = clap::value_parser!(u32).range(1..),
     )]
-    prune_at_most: Option<u32>,
+    pub(crate) prune_at_most: Option<u32>,
     /// Prune even if the files look like another deployment
     #[arg(long, requires = "prune")]
     pub(crate) allow_prune_all: bool,
     /// Do not look for objects that the files no longer have
     #[arg(long, conflicts_with = "prune")]
     ignore_left_overs: bool,
-    /// What to do about objects that exist and do not belong to this deployment
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
-    existing: Existing,
+    /// What to do about objects that exist and do not belong to this deployment [default: refuse]
+    #[arg(long, value_enum, value_name = "HOW")]
+    existing: Option<Existing>,
     #[command(flatten)]
     hooks: HookFlags,
     /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
@@ -341,6 +348,8 @@ pub(crate) struct RunArgs {
 /// A run of test hooks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Test {
+    #[command(flatten)]
+    pub(crate) project: ProjectPlace,
     #[command(flatten)]
     input: Input,
     #[command(flatten)]
@@ -468,7 +477,7 @@ pub(crate) struct Approval {
 }
 
 /// The executor: a server, or one in this process.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExecutorArgs {
     /// Use this executor instead of one in this process; --context then names its contexts
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL")]
@@ -512,7 +521,7 @@ pub(crate) struct ExecutorArgs {
 }
 
 /// The store of the executor in this process.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Store {
     /// Where runs are kept: sqlite://PATH, postgres://… or none [env: SWITCHYARD_STORE] [default:
     /// switchyard/runs.db in $XDG_STATE_HOME or ~/.local/state]
@@ -566,6 +575,8 @@ pub(crate) struct Filters {
 /// A new run of a revision, or of an earlier run's plan.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
+    #[command(flatten)]
+    pub(crate) project: ProjectPlace,
     #[command(flatten)]
     pub(crate) name: Name,
     /// Number of the revision; the same as --to
@@ -754,7 +765,7 @@ impl From<Test> for RunArgs {
             prune_at_most: None,
             allow_prune_all: false,
             ignore_left_overs: true,
-            existing: Existing::default(),
+            existing: None,
             hooks: HookFlags::default(),
             timeout,
             max_in_flight: None,
@@ -841,7 +852,7 @@ impl Rollback {
 /// Refuses the flags that would be ignored, because they mean nothing for a project or without
 /// files.
 pub(crate) fn check_flags(command: &Command, matches: &clap::ArgMatches) -> Result<(), String> {
-    if command.is_for_a_project() {
+    if command.is_for_a_project() || command.is_placed_by_a_project() {
         project::check_flags(matches)
     } else {
         current::check_flags_without_files(command, matches)
@@ -880,7 +891,9 @@ impl Command {
             | Self::Watch { output, .. } => output.is_json(),
             Self::List(List { clusters, .. })
             | Self::Status { named: DeploymentArgs { clusters, .. }, .. }
-            | Self::History(DeploymentArgs { clusters, .. }) => clusters.output.is_json(),
+            | Self::History { named: DeploymentArgs { clusters, .. }, .. } => {
+                clusters.output.is_json()
+            }
             Self::Render(Render { output, .. }) | Self::Get(Get { output, .. }) => output.is_json(),
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
@@ -990,7 +1003,12 @@ pub(crate) fn all_direct() -> v1::Registry {
 
 impl Apply {
     pub(crate) fn takes_ownership(&self, run: &RunArgs) -> bool {
-        self.take_ownership || matches!(run.existing, Existing::TakeOver)
+        self.take_ownership || matches!(run.existing, Some(Existing::TakeOver))
+    }
+
+    /// Reports whether a flag says what to do about objects that exist.
+    pub(crate) fn has_existing(&self, run: &RunArgs) -> bool {
+        self.take_ownership || run.existing.is_some()
     }
 
     pub(crate) fn is_atomic(&self) -> bool {
@@ -1020,7 +1038,7 @@ impl RunArgs {
         // Without files, everything that was deployed under the name is a left-over.
         let is_by_name = has_no_files && request.operation() != v1::Operation::Test;
 
-        let existing = match self.existing {
+        let existing = match self.existing.unwrap_or_default() {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
             Existing::Share => v1::Existing::Share,

@@ -29,7 +29,9 @@ use serde_json::{Value, json};
 use switchyard_proto::{presentable, v1::File};
 use tokio::{process::Command, sync::OnceCell};
 
-pub(crate) use self::{described::DescribedCluster, helm::Helm, proxy::ChartCluster};
+pub(crate) use self::{
+    described::DescribedCluster, fetch::Indexes, helm::Helm, proxy::ChartCluster,
+};
 use self::{
     fetch::Fetched,
     files::Contents,
@@ -133,8 +135,9 @@ impl Chart {
         reference: &Path,
         flags: &args::ChartArgs,
         values: Values,
+        indexes: Option<&Indexes>,
     ) -> Result<Self, Error> {
-        let fetched = fetch::fetch(&helm, reference, flags).await?;
+        let fetched = fetch::fetch(&helm, reference, flags, indexes).await?;
         let shown = presentable(&reference.to_string_lossy());
         Ok(Self { helm, shown, fetched, flags: flags.clone(), values, contents: OnceCell::new() })
     }

@@ -27,13 +27,15 @@ use crate::{
 };
 
 pub(crate) async fn run(
-    command: Command,
+    mut command: Command,
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     if command.is_for_a_project() {
         return Box::pin(project::run(command, screen, stop)).await;
     }
+    interruptible(stop, Box::pin(project::place(&mut command, screen))).await?;
+
     let deploy = async |verb, flags, apply, remove| {
         Subcommand { verb, flags, apply, remove }.run(screen, stop).await
     };
@@ -75,7 +77,7 @@ pub(crate) async fn run(
         Command::Status { named, watch, .. } => {
             records::run(records::RecordsQuery::Status { named, watch }, screen, stop).await
         }
-        Command::History(named) => {
+        Command::History { named, .. } => {
             records::run(records::RecordsQuery::History(named), screen, stop).await
         }
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,

@@ -125,12 +125,20 @@ impl Executor {
 
     /// Returns an executor for reading what clusters record. It opens no store.
     pub(crate) async fn reading(flags: &args::Clusters) -> Result<Self, Error> {
+        Self::reading_with(flags, None).await
+    }
+
+    /// Does the same with the health rules of a project, which count unless the flags have some.
+    pub(crate) async fn reading_with(
+        flags: &args::Clusters,
+        health_rules: Option<&Path>,
+    ) -> Result<Self, Error> {
         if let Some(url) = &flags.url {
             return Self::server(url, &flags.credentials).await;
         }
         let mut settings =
             settings_for_reading(flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref())?;
-        settings.health_rules.clone_from(&flags.health_rules);
+        settings.health_rules = flags.health_rules.as_deref().or(health_rules).map(Path::to_owned);
         Self::embed(settings).await
     }
 

@@ -41,7 +41,7 @@ use self::{
 use crate::{
     args,
     chart::{
-        Chart, Helm, Release,
+        Chart, Helm, Indexes, Release,
         output::Api,
         values::{self, Argument},
     },
@@ -112,6 +112,8 @@ pub(crate) struct ChartSource {
     values: values::Values,
     /// Clones share the fetched chart, so that a chart that is rendered again has the same version.
     fetched: Arc<OnceCell<Arc<Chart>>>,
+    /// Shared by the charts of a project.
+    pub(crate) indexes: Option<Arc<Indexes>>,
     /// The values of `--helm` and `--kubeconfig`.
     pub(crate) helm: Option<PathBuf>,
     pub(crate) kubeconfig: Option<PathBuf>,
@@ -158,7 +160,25 @@ impl ChartSource {
     async fn fetch_uncached(&self) -> Result<Arc<Chart>, Error> {
         let helm =
             Helm::new(self.helm.as_deref(), connect::find_kubeconfig(self.kubeconfig.as_deref())?);
-        Chart::fetch(helm, &self.reference, &self.flags, self.values.clone()).await.map(Arc::new)
+        Chart::fetch(
+            helm,
+            &self.reference,
+            &self.flags,
+            self.values.clone(),
+            self.indexes.as_deref(),
+        )
+        .await
+        .map(Arc::new)
+    }
+
+    fn digest_of_reference(&self) -> Digest {
+        let args::ChartArgs { repo, version, devel, skip_crds, .. } = &self.flags;
+        let args::ChartArgs { post_renderer, post_renderer_args, .. } = &self.flags;
+        let reference = &self.reference;
+        digest::of([format!(
+            "{reference:?} {repo:?} {version:?} {devel} {skip_crds} {post_renderer:?} \
+             {post_renderer_args:?}"
+        )])
     }
 
     fn apis_provided_on(&self, cluster: &str) -> BTreeSet<Api> {
@@ -320,6 +340,23 @@ impl Inputs {
     pub(crate) fn digest(&self) -> Digest {
         let request = digest::of([self.request.encode_to_vec()]);
         digest::of([request].into_iter().chain(self.groups.iter().map(ClusterGroup::digest)))
+    }
+
+    /// Returns for each cluster the digest of all from which its objects are made. A chart counts
+    /// by its name.
+    pub(crate) fn digests_by_cluster(&self) -> Vec<(String, Digest)> {
+        let chart = match &self.source {
+            DeploymentSource::Chart(chart) => chart.digest_of_reference(),
+            DeploymentSource::Files { .. } | DeploymentSource::Name => Digest::default(),
+        };
+
+        let mut digests = Vec::new();
+        for group in &self.groups {
+            let without_clusters = ClusterGroup { clusters: Vec::new(), ..group.clone() };
+            let digest = digest::of([chart, without_clusters.digest()]);
+            digests.extend(group.clusters.iter().map(|cluster| (cluster.clone(), digest)));
+        }
+        digests
     }
 
     /// Returns the request with the files of the source, unless that is a chart.

@@ -13,3 +13,8 @@ pub(crate) fn of(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Digest {
     }
     all.finalize().into()
 }
+
+/// Returns the beginning of a digest in hex, for a label.
+pub(crate) fn short(digest: Digest) -> String {
+    digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}

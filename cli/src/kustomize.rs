@@ -43,6 +43,29 @@ pub(crate) async fn build(folder: &Path, sops: &mut Sops<'_>) -> Result<File, Er
     Ok(File { name: format!("{name} (built)"), content: content.into(), ..File::default() })
 }
 
+/// Does the same for a kustomization that may have no objects.
+pub(crate) async fn build_or_nothing(folder: &Path, sops: &mut Sops<'_>) -> Result<File, Error> {
+    let mut built = if declares_nothing(folder) {
+        File { name: presentable(&folder.to_string_lossy()), ..File::default() }
+    } else {
+        build(folder, sops).await?
+    };
+    built.rendered = built.content.trim_ascii().is_empty();
+    Ok(built)
+}
+
+/// Reports whether a kustomization says that it has nothing, which kustomize refuses. A file
+/// without any key may have been cut short, and is left for kustomize to refuse.
+fn declares_nothing(folder: &Path) -> bool {
+    let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    let [Value::Object(fields)] = &yaml::documents(&content)[..] else { return false };
+    !fields.is_empty()
+        && fields.iter().all(|(key, value)| {
+            matches!(key.as_str(), "apiVersion" | "kind")
+                || value.as_array().is_some_and(Vec::is_empty)
+        })
+}
+
 async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     for (program, verb) in [("kustomize", "build"), ("kubectl", "kustomize")] {
         match program::output(

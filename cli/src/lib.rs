@@ -15,6 +15,7 @@ mod input;
 mod interrupt;
 mod kustomize;
 mod limits;
+mod mask;
 mod model;
 mod plan;
 mod program;
@@ -54,6 +55,7 @@ pub fn main() -> ExitCode {
     let matches = args::parse(&line).unwrap_or_else(|error| error.exit());
     let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let screen = Screen::new();
+    screen.know_as_public(&names_in(&matches));
     let is_json = command.is_json();
     let ended = tokio::runtime::Runtime::new().map_err(Error::System).and_then(|runtime| {
         let ended = runtime.block_on(async {
@@ -64,7 +66,8 @@ pub fn main() -> ExitCode {
                     Ok(()) => commands::run(command, &screen, &stop).await,
                     Err(why) => Err(Error::Usage(why)),
                 };
-                telemetry::describe_command(&span_name(&matches), span_error(&ended).as_deref());
+                let error = span_error(&ended).map(|text| screen.for_output(&text));
+                telemetry::describe_command(&span_name(&matches), error.as_deref());
                 ended
             };
             tokio::select! {
@@ -102,6 +105,14 @@ fn span_name(matches: &clap::ArgMatches) -> String {
         Some(name) => format!("{verb} {name}"),
         None => verb.to_owned(),
     }
+}
+
+/// Returns the names of the deployment, its namespace and its clusters, as far as flags give them.
+fn names_in(matches: &clap::ArgMatches) -> String {
+    let Some((_, flags)) = matches.subcommand() else { return String::new() };
+    let ids = ["name", "deployment", "namespace", "contexts"];
+    let names = ids.into_iter().filter_map(|id| flags.try_get_many::<String>(id).ok().flatten());
+    names.flatten().map(String::as_str).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns why a command has ended before it could start a run. The span of a run has its own

@@ -14,6 +14,8 @@ use tonic::Status;
 
 use crate::{
     connect::Planner,
+    error::Error,
+    mask::{self, MaskUse},
     sops::in_output::{carries_ciphertext, has_ciphertext},
 };
 
@@ -32,6 +34,10 @@ pub(crate) struct Plan {
     pub(crate) variants: HashMap<String, usize>,
     /// Ids of the steps whose objects have ciphertext of SOPS that they are not meant to carry.
     pub(crate) with_ciphertext: Vec<String>,
+    /// Ids of the steps whose objects have the mask of a secret value in place of the value.
+    pub(crate) with_mask: Vec<String>,
+    /// Whether an object is meant to have the mask, which its chart's values may then have too.
+    pub(crate) allows_mask: bool,
     /// What it was made from, for the executor.
     pub(crate) sources: Vec<v1::PlanSource>,
 }
@@ -61,6 +67,11 @@ impl Plan {
         {
             self.with_ciphertext.push(step.id.clone());
         }
+        match mask::use_in_object(object) {
+            MaskUse::None => {}
+            MaskUse::InPlaceOfAValue => self.with_mask.push(step.id.clone()),
+            MaskUse::Allowed => self.allows_mask = true,
+        }
         if step.variant.take().is_some() {
             *self.variants.entry(step.id.clone()).or_default() += 1;
         }
@@ -77,6 +88,16 @@ impl Plan {
 pub(crate) enum Refusal {
     Problems(Vec<Problem>),
     Status(Status),
+}
+
+/// The problems are not shown, so this is for a request whose findings have been.
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Problems(problems) => Self::Problems(problems.len()),
+            Refusal::Status(status) => Self::Refused(status),
+        }
+    }
 }
 
 /// Returns a copy of a request with other files.

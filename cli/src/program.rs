@@ -62,10 +62,15 @@ impl Pipe {
 }
 
 /// Returns the standard output of a program. Dropping the future kills it.
-pub(crate) async fn output(
+pub(crate) async fn output(command: &mut Command, pipes: Pipes) -> Result<Vec<u8>, ProgramFailure> {
+    output_and_code(command, pipes).await.0
+}
+
+/// Also returns its exit code, if it has run and was not killed.
+pub(crate) async fn output_and_code(
     command: &mut Command,
     Pipes { stdin, files }: Pipes,
-) -> Result<Vec<u8>, ProgramFailure> {
+) -> (Result<Vec<u8>, ProgramFailure>, Option<i32>) {
     let mut names: Vec<_> = files.iter().map(|pipe| (pipe.path(), pipe.shown.clone())).collect();
     // `/dev/fd/3` is also the beginning of `/dev/fd/31`.
     names.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
@@ -94,7 +99,9 @@ pub(crate) async fn output(
         };
         Ok::<_, io::Error>((child.wait().await?, out, said))
     };
-    match ran.await {
+    let ran = ran.await;
+    let code = ran.as_ref().ok().and_then(|(status, ..)| status.code());
+    let output = match ran {
         Ok((status, out, _)) if status.success() => Ok(out),
         Ok((status, _, said)) if said.trim_ascii().is_empty() => {
             Err(ProgramFailure::Said(status.to_string()))
@@ -107,7 +114,8 @@ pub(crate) async fn output(
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProgramFailure::Missing),
         Err(error) => Err(ProgramFailure::Said(error.to_string())),
-    }
+    };
+    (output, code)
 }
 
 /// A program may end before it has read everything. Its exit code says whether that is an error.

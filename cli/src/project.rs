@@ -5,45 +5,79 @@
 //! [`Project::describe`] reads the files of one of them. Neither contacts a cluster.
 
 pub(crate) mod changes;
+pub(crate) mod declarations;
 mod deployments;
 mod describe;
+mod doubts;
 mod environment;
 mod files;
+pub(crate) mod former;
+mod inputs;
+pub(crate) mod machine;
 pub(crate) mod objects;
 mod options;
 pub(crate) mod order;
+pub(crate) mod ownership;
 mod reader;
 pub(crate) mod records;
+mod references;
+pub(crate) mod removal;
 pub(crate) mod schedule;
 mod source;
 mod variables;
 mod vars;
 
-use std::{cell::RefCell, collections::HashSet, env};
+use std::{
+    cell::RefCell,
+    collections::{BTreeSet, HashSet},
+    env,
+    path::{Path, PathBuf},
+};
 
-use switchyard_planner::document::{Map, Node, to_json};
+use switchyard_planner::document::{Entry, Map, Node, to_json};
 use switchyard_proto::v1::{Problem, Warning};
 
 pub(crate) use self::{deployments::Declared, describe::Described, files::ProjectFiles};
 use self::{
     environment::Environment,
+    inputs::Input,
+    ownership::{NO_VALUES, Owner},
     reader::{ProjectReader, field},
+    records::NamespacedName,
     variables::{ClusterVariables, Variables},
+    vars::{MapRule, VarsReader},
 };
 use crate::{
     args::{self, Selection},
     deployment::{fleet::Fleet, originals},
+    digest,
     error::Error,
     render,
 };
 
-const KEYS: &[&str] = &["name", "vars", "environments", "defaults", "deployments"];
+const KEYS: &[&str] = &[
+    "name",
+    "vars",
+    "mergeVars",
+    "inputs",
+    "environments",
+    "defaults",
+    "deployments",
+    "healthRules",
+];
 
 /// A project in one of its environments.
 pub(crate) struct Project<'a> {
     pub(crate) name: String,
     /// The deployments of the environment, each after its needs.
     pub(crate) deployments: Vec<Declared>,
+    /// The names of all its environments.
+    pub(crate) environments: Vec<String>,
+    pub(crate) health_rules: Option<PathBuf>,
+    /// See [`Owner::values`].
+    values: String,
+    /// The variables on which names, namespaces or clusters depend.
+    place_variables: BTreeSet<String>,
     environment: Environment<'a>,
     variables: Variables,
     /// The names given with `--var` that the project file neither declares nor uses, and that no
@@ -57,6 +91,17 @@ pub(crate) enum Extent {
     All,
     /// What is needed to find its deployments, so that the other variables can stay unset.
     Names,
+    /// All, with placeholders for the variables that have no value. This is for finding out which
+    /// objects the deployments declare that a command is not about.
+    Objects,
+}
+
+/// What can be read of a project without its variables.
+struct Outline {
+    name: String,
+    fields: Map<'static>,
+    inputs: Vec<Input>,
+    maps: MapRule,
 }
 
 /// A deployment that a command is about.
@@ -65,6 +110,8 @@ pub(crate) struct SelectedDeployment<'p> {
     pub(crate) clusters: Vec<String>,
     /// The positions of its needs among the selected deployments.
     pub(crate) needs: Vec<usize>,
+    /// Those of them that must be ready, and not only applied.
+    pub(crate) ready_needs: Vec<usize>,
 }
 
 impl<'a> Project<'a> {
@@ -75,45 +122,84 @@ impl<'a> Project<'a> {
     ) -> Result<Self, Error> {
         let map = files.map();
         let root = files.document(flags.file(), None).await?.root;
-        let mut variables = Variables::default();
-        let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
+        let no_variables = Variables::default();
+        let mut reader = ProjectReader::new(map, &no_variables, ClusterVariables::None);
         let outline = outline(&mut reader, &root);
-        let (name, fields) = reader.finish(outline).map_err(|problems| files.show(&problems))?;
+        let outline = reader.finish(outline).map_err(|problems| files.show(&problems))?;
+        let fields = &outline.fields;
 
         let environments =
             fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
         let chosen = environment::choose(&environments, flags.environment.as_deref())?;
-
-        variables.environment = chosen.key.to_string();
-        variables.of_process = env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-            .collect();
-        let mut unused: HashSet<_> = flags.vars.iter().map(|(name, _)| name.clone()).collect();
-        for vars in [fields.get("vars"), chosen.node.get(&["vars"])].into_iter().flatten() {
-            vars::add(&mut variables, vars, &flags.vars, files).await?;
-        }
-
-        unused.retain(|name| {
-            !variables.declared.contains_key(name)
-                && !environment::any_declares(&environments, name)
-        });
+        let (variables, mut unused) =
+            read_variables(&outline, chosen, flags, extent, files).await?;
         let text = to_json(&root);
-        unused.retain(|name| !variables::names_in(&text).any(|used| used == name));
-        vars::set(&mut variables, &flags.vars);
+        let in_text: HashSet<_> = references::names_in(&text).collect();
+        unused.retain(|name| {
+            !in_text.contains(name.as_str()) && !environment::any_declares(&environments, name)
+        });
 
         let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
-        let read = deployments::read(&mut reader, &fields, &environments, &variables.environment);
+        inputs::check_types(&mut reader, &outline.inputs, &variables);
+        let health_rules = field(fields, "healthRules").and_then(|field| reader.text(field));
+        let read = deployments::read(&mut reader, fields, &environments, &chosen.key, extent);
+        files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
         let (deployments, warnings) =
             reader.finish(read).map_err(|problems| files.show(&problems))?;
         let environment =
             Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
         unused.retain(|name| !environment.used.contains(name));
-
-        let project = Self { name, deployments, environment, variables, unused: unused.into() };
         if extent == Extent::All {
             warn(&warnings, files);
         }
-        Ok(project)
+
+        let mut trace = environment.trace.clone();
+        deployments.iter().for_each(|declared| trace.add(&declared.place_trace));
+        let parts = trace.from_outside.iter().flat_map(|(reference, value)| [reference, value]);
+        let values = if trace.from_outside.is_empty() {
+            NO_VALUES.into()
+        } else {
+            digest::short(digest::of(parts))
+        };
+
+        Ok(Self {
+            name: outline.name,
+            deployments,
+            environments: environments.iter().map(|entry| entry.key.to_string()).collect(),
+            health_rules: health_rules.map(|name| files.path(Path::new(&name))),
+            values,
+            place_variables: trace.used,
+            environment,
+            variables,
+            unused: unused.into(),
+        })
+    }
+
+    /// Returns the names of the environments in a project's file.
+    pub(crate) async fn environments_in(
+        files: &mut ProjectFiles<'_>,
+    ) -> Result<Vec<String>, Error> {
+        let path = files.project().to_owned();
+        let root = files.document(&path, None).await?.root;
+        let environments = root.get(&["environments"]).and_then(Node::as_map);
+        Ok(environments
+            .into_iter()
+            .flat_map(Map::iter)
+            .map(|entry| entry.key.to_string())
+            .collect())
+    }
+
+    pub(crate) fn owner(&self) -> Owner<'_> {
+        Owner { project: &self.name, environment: self.environment(), values: &self.values }
+    }
+
+    /// Returns the deployments that the file has for a cluster.
+    pub(crate) fn places_on(&self, cluster: &str) -> Vec<NamespacedName<'_>> {
+        let on_cluster = self
+            .deployments
+            .iter()
+            .filter(|declared| !self.clusters_of(declared, &[cluster.to_owned()]).is_empty());
+        on_cluster.map(Declared::place).collect()
     }
 
     pub(crate) fn environment(&self) -> &str {
@@ -144,9 +230,20 @@ impl<'a> Project<'a> {
         Ok(())
     }
 
-    /// Fails if `--var` has named a variable that no file declares or uses. Call this after all
+    /// Warns of variables that most likely do not do what is meant, or fails with `is_strict`. Also
+    /// fails if `--var` has named a variable that no file declares or uses. Call this after all
     /// files have been read.
-    pub(crate) fn check_vars(&self) -> Result<(), Error> {
+    pub(crate) fn check_vars(
+        &self,
+        is_strict: bool,
+        files: &mut ProjectFiles<'_>,
+    ) -> Result<(), Error> {
+        let doubts = files.take_doubts();
+        if is_strict && !doubts.is_empty() {
+            return Err(files.show(&doubts));
+        }
+        warn(&doubts, files);
+
         let unused = self.unused.borrow();
         let Some(name) = unused.iter().min() else { return Ok(()) };
 
@@ -199,14 +296,53 @@ impl<'a> Project<'a> {
 
         let selected = part.iter().zip(order::within(&needs, &part)).map(|(&position, needs)| {
             let declared = &self.deployments[position];
-            SelectedDeployment { declared, clusters: self.clusters_of(declared, clusters), needs }
+            let ready =
+                declared.ready_needs.iter().filter_map(|need| part.binary_search(need).ok());
+            let clusters = self.clusters_of(declared, clusters);
+            SelectedDeployment { declared, clusters, needs, ready_needs: ready.collect() }
         });
         Ok(selected.collect())
     }
 }
 
-/// Checks all that needs no variable, and returns the name of the project and its keys.
-fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(String, Map<'static>)> {
+/// Returns the variables of an environment, and the names of those that only `--var` has declared.
+async fn read_variables(
+    outline: &Outline,
+    environment: &Entry<'static>,
+    flags: &args::ProjectArgs,
+    extent: Extent,
+    files: &mut ProjectFiles<'_>,
+) -> Result<(Variables, HashSet<String>), Error> {
+    let mut variables = Variables {
+        environment: environment.key.to_string(),
+        of_process: env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .collect(),
+        has_placeholders: extent == Extent::Objects,
+        ..Variables::default()
+    };
+    inputs::declare(&outline.inputs, &mut variables);
+
+    let given = inputs::given(&outline.inputs, &flags.vars, &variables)?;
+    let reader = VarsReader { given: &given, maps: outline.maps, extent };
+    for vars in [outline.fields.get("vars"), environment.node.get(&["vars"])].into_iter().flatten()
+    {
+        reader.add(&mut variables, vars, files).await?;
+    }
+
+    let names = given.iter().filter_map(|given| given.path.split('.').next());
+    let undeclared =
+        names.filter(|name| !variables.declared.contains_key(*name)).map(str::to_owned).collect();
+    for given in &given {
+        vars::set(&mut variables, given)?;
+    }
+
+    inputs::read_files(&outline.inputs, &mut variables, files).await?;
+    Ok((variables, undeclared))
+}
+
+/// Checks all that needs no variable.
+fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<Outline> {
     let fields = reader.fields(root, "a project", &[KEYS])?;
 
     // A missing key is not reported beside an unknown one, which may be its misspelling.
@@ -225,6 +361,12 @@ fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(Stri
         environment::check_all(reader, environments);
     }
     deployments::check_all(reader, &fields);
+    let inputs = inputs::read(reader, &fields);
+    let maps = match field(&fields, "mergeVars").and_then(|field| reader.flag(field)) {
+        Some(true) => MapRule::Merge,
+        Some(false) => MapRule::Replace,
+        None => MapRule::ReplaceAndWarn,
+    };
 
     let name = field(&fields, "name")?;
     let text = reader.plain_text(name)?;
@@ -234,7 +376,7 @@ fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(Stri
             "the name of a project can have up to 63 letters, digits and `-_.`",
         );
     }
-    Some((text, fields))
+    Some(Outline { name: text, fields, inputs: inputs?, maps })
 }
 
 /// Reports whether a text can be the name of a project or an environment.

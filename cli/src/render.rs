@@ -8,6 +8,7 @@ mod changes;
 mod deployments;
 mod drift;
 mod findings;
+mod hidden;
 pub(crate) mod json;
 mod live;
 mod live_rollout;

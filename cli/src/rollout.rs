@@ -19,7 +19,7 @@ pub(crate) fn list(
     request: ListRolloutsRequest,
 ) -> impl Stream<Item = Result<RolloutInfo, Error>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
-        let Some(request) = request else { return Ok(None) };
+        let Some(request) = request else { return Ok::<_, Error>(None) };
         let page = executor
             .rollouts
             .clone()

@@ -36,6 +36,8 @@ pub(crate) struct RunCall {
     pub(crate) method: Method,
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     pub(crate) stored: Option<v1::StoredPlan>,
+    /// Stands for the parts if the run goes on from one that has ended.
+    pub(crate) follow_up: Option<v1::FollowUp>,
     pub(crate) labels: HashMap<String, String>,
     pub(crate) hold: Hold,
     pub(crate) sources: Vec<v1::PlanSource>,
@@ -203,6 +205,7 @@ impl RunEventFollower<'_> {
         let sources = call.sources.clone().into_iter().map(Part::Source);
         let all = [start].into_iter().chain(plan.next()).chain(sources).chain(hold).chain(plan);
         let all = all.chain(call.stored.clone().map(Part::Stored));
+        let all = all.chain(call.follow_up.clone().map(Part::FollowUp));
         let stop = self.stop.clone();
         let cancel = stream::once(async move {
             stop.cancelled().await;

@@ -19,12 +19,25 @@ use crate::{
 /// The beginning of every value that SOPS has encrypted.
 const CIPHERTEXT: &str = "ENC[AES256_GCM,data:";
 
+/// The exit code of `sops` if none of its keys opens a file.
+const NO_KEY: i32 = 128;
+
 /// What is done about a file that cannot be decrypted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WithoutKey {
     Fail,
     /// For a command that only checks the input.
     UsePlaceholders,
+    /// `sops` is not even asked, since it may ask a person or a key service.
+    NeverDecrypt,
+}
+
+/// Why `sops` has not decrypted a file.
+enum SopsFailure {
+    /// The program or the key is missing.
+    NoKey(Error),
+    /// The file is damaged, as when somebody has edited it without `sops`.
+    Other(Error),
 }
 
 /// Decrypts files one after the other, since `sops` may ask for a passphrase, and collects their
@@ -46,6 +59,7 @@ struct DecryptedFile {
     values: Vec<(String, Value)>,
     /// The texts to mask.
     secret_values: Vec<String>,
+    has_placeholders: bool,
 }
 
 impl<'a> Sops<'a> {
@@ -62,6 +76,41 @@ impl<'a> Sops<'a> {
         std::mem::take(&mut self.secret_values).into_iter().collect()
     }
 
+    /// Reports whether [`Self::plain`] has returned placeholders for a file.
+    pub(crate) fn has_used_placeholders(&self, content: &Bytes) -> bool {
+        self.by_content.get(content).is_some_and(|decrypted| decrypted.has_placeholders)
+    }
+
+    async fn decrypt_anew(
+        &self,
+        name: &str,
+        format: SopsFormat,
+        content: &Bytes,
+    ) -> Result<DecryptedFile, Error> {
+        if self.without_key == WithoutKey::NeverDecrypt {
+            return Ok(format.without_key(content));
+        }
+
+        match run(name, format, content.clone()).await {
+            Ok(plain) => format.decrypted(content, plain).ok_or_else(|| {
+                Error::Usage(format!(
+                    "not all encrypted values of {name} can be matched with their plain text, so \
+                     they could not be masked; write binary values as base64 text without \
+                     `!!binary`, and use each key once"
+                ))
+            }),
+            Err(SopsFailure::NoKey(error)) if self.without_key == WithoutKey::UsePlaceholders => {
+                let text = format!(
+                    "{error}; its encrypted values are replaced by placeholders, and are not \
+                     checked"
+                );
+                self.screen.note(&render::caution(&text));
+                Ok(format.without_key(content))
+            }
+            Err(SopsFailure::NoKey(error) | SopsFailure::Other(error)) => Err(error),
+        }
+    }
+
     /// Returns `None` if the file is not encrypted.
     async fn decrypt(
         &mut self,
@@ -70,21 +119,7 @@ impl<'a> Sops<'a> {
     ) -> Result<Option<DecryptedFile>, Error> {
         let Some(format) = SopsFormat::of(name, content) else { return Ok(None) };
         if !self.by_content.contains_key(content) {
-            let decrypted = match run(name, format, content.clone()).await {
-                Ok(plain) => format.compare(content, plain),
-                Err(error) if self.without_key == WithoutKey::UsePlaceholders => {
-                    let text = format!(
-                        "{error}; its encrypted values are replaced by placeholders, and are not \
-                         checked"
-                    );
-                    self.screen.note(&render::caution(&text));
-                    DecryptedFile {
-                        secret_values: Vec::new(),
-                        ..format.compare(content, format.with_placeholders(content))
-                    }
-                }
-                Err(error) => return Err(error),
-            };
+            let decrypted = self.decrypt_anew(name, format, content).await?;
             self.screen.hide(&decrypted.secret_values);
             self.by_content.insert(content.clone(), decrypted);
         }
@@ -94,7 +129,7 @@ impl<'a> Sops<'a> {
     }
 }
 
-fn is_ciphertext(text: &str) -> bool {
+pub(crate) fn is_ciphertext(text: &str) -> bool {
     text.starts_with(CIPHERTEXT)
 }
 
@@ -103,18 +138,21 @@ fn is_comment(item: &Value) -> bool {
     item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
 }
 
-async fn run(name: &str, format: SopsFormat, content: Bytes) -> Result<Bytes, Error> {
+async fn run(name: &str, format: SopsFormat, content: Bytes) -> Result<Bytes, SopsFailure> {
     let mut pipes = Pipes::default();
-    let path = pipes.file(content, name).map_err(Error::System)?;
+    let path = pipes.file(content, name).map_err(Error::System).map_err(SopsFailure::Other)?;
     let mut sops = Command::new("sops");
     sops.args(["--decrypt", "--input-type", format.name(), "--output-type", format.name(), &path]);
-    program::output(&mut sops, pipes).await.map(Bytes::from).map_err(|failure| match failure {
-        ProgramFailure::Missing => Error::Usage(format!(
+
+    let (output, code) = program::output_and_code(&mut sops, pipes).await;
+    output.map(Bytes::from).map_err(|failure| match failure {
+        ProgramFailure::Missing => SopsFailure::NoKey(Error::Usage(format!(
             "{name} is encrypted with SOPS, and sops is not on PATH; install it as \
              https://getsops.io/docs/ describes"
-        )),
+        ))),
         ProgramFailure::Said(said) => {
-            Error::Program { what: format!("sops cannot decrypt {name}"), said }
+            let error = Error::Program { what: format!("sops cannot decrypt {name}"), said };
+            if code == Some(NO_KEY) { SopsFailure::NoKey(error) } else { SopsFailure::Other(error) }
         }
     })
 }

@@ -20,6 +20,10 @@ use switchyard_service::wording::{Client, Wording};
 /// Number of bytes before a value in which its key is looked for.
 const NEAR: usize = 4_096;
 
+const TYPE_OF_VARIABLE: &str = "A value that is just one variable has the type of that variable, \
+                                even in quotes. For text, add a second variable to `vars` whose \
+                                value is in quotes.";
+
 /// The files that were parsed, and those that were generated from them. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct SourceMap(Arc<Mutex<SourceFiles>>);
@@ -45,6 +49,8 @@ struct Original {
 struct Line {
     at: At,
     key: Option<String>,
+    /// Whether its value is a number or a boolean.
+    is_typed: bool,
 }
 
 /// A file that is being generated.
@@ -165,6 +171,9 @@ impl SourceMap {
         let files = self.files();
         for (name, position) in problem.files.iter_mut().zip(&mut problem.at) {
             let Some(original) = files.original(name, *position) else { continue };
+            if files.is_typed_variable(name, *position) {
+                problem.hint = TYPE_OF_VARIABLE.into();
+            }
             (*name, *position) = original;
             // Its path is that in a generated fleet, and its hint speaks of a fleet file, which the
             // user may not have.
@@ -181,7 +190,13 @@ impl SourceMap {
         let original =
             warning.at.first().and_then(|position| self.files().original(&warning.file, *position));
         match original {
-            Some((file, position)) => Warning { file, at: vec![position], ..warning.clone() },
+            Some((file, position)) => {
+                let mut message = warning.message.clone();
+                if self.files().is_typed_variable(&warning.file, warning.at[0]) {
+                    message += &format!(". {TYPE_OF_VARIABLE}");
+                }
+                Warning { file, at: vec![position], message, ..warning.clone() }
+            }
             None => warning.clone(),
         }
     }
@@ -223,11 +238,24 @@ impl SourceFiles {
     }
 
     /// Returns `None` if the file was not generated.
-    fn original(&self, name: &str, position: Position) -> Option<(String, Position)> {
+    fn line(&self, name: &str, position: Position) -> Option<&Line> {
         // The name of a file that differs between clusters ends with one of them.
         let without_cluster = || self.lines.get(&name[..=name.rfind(") for ")?]);
         let lines = self.lines.get(name).or_else(without_cluster)?;
-        let line = lines.get((position.line as usize).checked_sub(1)?)?;
+        lines.get((position.line as usize).checked_sub(1)?)
+    }
+
+    /// Reports whether a generated value is a number or a boolean that a variable has given.
+    fn is_typed_variable(&self, name: &str, position: Position) -> bool {
+        self.line(name, position).is_some_and(|line| {
+            let written = self.split(line.at).map_or("", |(_, _, after)| after);
+            line.is_typed && written.trim_start_matches(['"', '\'']).starts_with("${{")
+        })
+    }
+
+    /// Returns `None` if the file was not generated.
+    fn original(&self, name: &str, position: Position) -> Option<(String, Position)> {
+        let line = self.line(name, position)?;
         match &line.key {
             Some(key) if position.column as usize <= key.len() + 2 => {
                 self.position(self.start_of_key(key, line.at))
@@ -257,6 +285,9 @@ impl Writer {
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
                 self.line(node.at, key, &format!("{}{end}", document::to_json(node)));
+                if let Some(line) = self.lines.last_mut() {
+                    line.is_typed = matches!(node.value, Value::Bool(_) | Value::Number(_));
+                }
             }
         }
     }
@@ -268,7 +299,7 @@ impl Writer {
         }
         self.text += text;
         self.text.push('\n');
-        self.lines.push(Line { at, key: key.map(str::to_owned) });
+        self.lines.push(Line { at, key: key.map(str::to_owned), is_typed: false });
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{Credentials, Input, Name, Offline, ProjectArgs};
+use super::{Credentials, Input, Name, Offline, ProjectArgs, ProjectPlace};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Render {
@@ -28,6 +28,8 @@ pub(crate) struct Render {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Get {
+    #[command(flatten)]
+    pub(crate) project: ProjectPlace,
     /// What to print
     #[arg(value_enum, requires = "deployment-name")]
     pub(crate) what: ContentArg,

@@ -23,7 +23,7 @@ const NOT_FOR_A_PROJECT: [&str; 6] =
 const FOR_ALL_CHARTS: [&str; 6] =
     ["helm", "from-helm", "reset-values", "offline", "kube-version", "api-versions"];
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 #[group(id = "project-flags")]
 pub(crate) struct ProjectArgs {
     /// File that lists deployments and environments [default: switchyard.yaml, if there is no other
@@ -39,6 +39,32 @@ pub(crate) struct ProjectArgs {
     /// Maximum number of its deployments that are in progress at once [default: 32]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     concurrency: Option<u16>,
+}
+
+/// The project from which a command for one deployment takes its namespace and its clusters.
+#[derive(Debug, Default, clap::Args)]
+#[group(id = "project-flags")]
+pub(crate) struct ProjectPlace {
+    /// File of the project that has the deployment [default: switchyard.yaml, with -e]
+    #[arg(long = "project", id = "project", value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Environment of the project, which gives the namespace and the clusters
+    #[arg(short, long, value_name = "NAME")]
+    environment: Option<String>,
+    /// Value of one of its variables; can be repeated
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = pair)]
+    vars: Vec<(String, String)>,
+}
+
+impl From<&ProjectPlace> for ProjectArgs {
+    fn from(ProjectPlace { file, environment, vars }: &ProjectPlace) -> Self {
+        Self {
+            file: file.clone(),
+            environment: environment.clone(),
+            vars: vars.clone(),
+            concurrency: None,
+        }
+    }
 }
 
 /// The deployments of a project that a command is about.
@@ -60,7 +86,11 @@ impl ProjectArgs {
         self.concurrency.unwrap_or(32).into()
     }
 
-    fn is_given(&self) -> bool {
+    pub(crate) fn in_environment(&self, name: &str) -> Self {
+        Self { environment: Some(name.to_owned()), ..self.clone() }
+    }
+
+    pub(crate) fn is_given(&self) -> bool {
         self.file.is_some()
             || self.environment.is_some()
             || !self.vars.is_empty()

@@ -1,18 +1,21 @@
 //! Gets a chart onto this machine, once for all clusters. No password becomes an argument of helm.
 
 use std::{
+    collections::HashMap,
     env, fs,
     path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use serde_json::json;
 use switchyard_proto::{presentable, without_userinfo};
 use tempfile::TempDir;
-use tokio::process::Command;
+use tokio::{process::Command, sync::OnceCell};
 
 use super::{dependencies, helm::Helm};
 use crate::{
     args,
+    digest::{self, Digest},
     download::{self, Login},
     error::Error,
     input,
@@ -30,7 +33,14 @@ pub(super) struct Fetched {
     _folder: Option<TempDir>,
 }
 
+/// The indexes of the repositories that a command has read, each in a folder of its own, by the
+/// digest of the repository's settings. That of a public repository has tens of megabytes.
+#[derive(Default)]
+pub(crate) struct Indexes(Mutex<HashMap<Digest, Arc<OnceCell<TempDir>>>>);
+
 struct Download<'a> {
+    /// `None` if the command has only this chart.
+    indexes: Option<&'a Indexes>,
     helm: &'a Helm,
     flags: &'a args::ChartArgs,
     /// The reference of the chart as the user has given it.
@@ -45,6 +55,7 @@ pub(super) async fn fetch(
     helm: &Helm,
     reference: &Path,
     flags: &args::ChartArgs,
+    indexes: Option<&Indexes>,
 ) -> Result<Fetched, Error> {
     let shown = presentable(&reference.to_string_lossy());
     if flags.repo.is_none() && reference.exists() {
@@ -69,7 +80,8 @@ pub(super) async fn fetch(
         login(flags).await?.or_else(|| Login::in_url(flags.repo.as_ref().unwrap_or(&reference)));
     let folder = private_folder()?;
     let purpose = format!("download the chart {shown}");
-    let download = Download { helm, flags, reference, purpose, login, into: folder.path() };
+    let download =
+        Download { indexes, helm, flags, reference, purpose, login, into: folder.path() };
     download.run().await?;
     Ok(Fetched { path: archive_in(folder.path()), _folder: Some(folder) })
 }
@@ -83,7 +95,7 @@ async fn login(flags: &args::ChartArgs) -> Result<Option<Login>, Error> {
         None => flags.password.clone().or_else(|| env::var(PASSWORD).ok()).ok_or_else(|| {
             Error::Usage(format!(
                 "--username needs a password; give it with --password-file, --password-stdin or \
-                     {PASSWORD}"
+                 {PASSWORD}"
             ))
         })?,
     };
@@ -113,9 +125,11 @@ impl Download<'_> {
 
         // This folder holds the password, and is deleted as soon as the chart has been downloaded.
         let settings = private_folder()?;
+        let own_indexes = Indexes::default();
+        let indexes = self.indexes.unwrap_or(&own_indexes);
         let name = match (&flags.repo, login) {
-            (Some(url), _) if login.is_some() || url.contains('?') => {
-                self.add_repository(url, settings.path(), &mut pull).await?;
+            (Some(url), _) if login.is_some() || url.contains('?') || self.shares_index(url) => {
+                self.add_repository(url, indexes, settings.path(), &mut pull).await?;
                 format!("{REPOSITORY}/{reference}")
             }
             (Some(url), _) => {
@@ -152,10 +166,15 @@ impl Download<'_> {
         self.pull(pull, &name).await
     }
 
-    /// Makes a repository known to `pull` alone, and downloads its index.
+    fn shares_index(&self, url: &str) -> bool {
+        self.indexes.is_some() && download::url_in(url.as_ref()).is_some()
+    }
+
+    /// Makes a repository known to `pull` alone, and downloads its index unless `indexes` has it.
     async fn add_repository(
         &self,
         url: &str,
+        indexes: &Indexes,
         settings: &Path,
         pull: &mut Command,
     ) -> Result<(), Error> {
@@ -173,22 +192,36 @@ impl Download<'_> {
         });
         let file = write(settings, "repositories.yaml", &json!({"repositories": [repository]}))?;
 
+        let key = digest::of([repository.to_string()]);
+        let cell = indexes
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_default()
+            .clone();
+        let cache = cell.get_or_try_init(|| self.download_index(url, &file)).await?;
+        pull.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", cache.path());
+        Ok(())
+    }
+
+    /// Returns a folder with the index of the one repository that the file `config` has.
+    async fn download_index(&self, url: &str, config: &Path) -> Result<TempDir, Error> {
+        let cache = private_folder()?;
         let mut update = self.helm.command();
-        for command in [&mut update, pull] {
-            command.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", settings);
-        }
+        update.env("HELM_REPOSITORY_CONFIG", config).env("HELM_REPOSITORY_CACHE", cache.path());
 
         let said =
             self.helm.run(update.args(["repo", "update"]), Pipes::default(), &self.purpose).await;
         // helm prints the cause on standard output, and some versions succeed all the same.
-        if said.is_err() || !settings.join(format!("{REPOSITORY}-index.yaml")).exists() {
+        if said.is_err() || !cache.path().join(format!("{REPOSITORY}-index.yaml")).exists() {
             let index = format!(
                 "{}/index.yaml",
                 url.split('?').next().unwrap_or_default().trim_end_matches('/')
             );
             download::get(&index, self.login.as_ref(), &self.flags.tls).await?;
         }
-        said.map(drop)
+        said.map(|_| cache)
     }
 
     async fn pull(&self, mut pull: Command, name: &str) -> Result<(), Error> {

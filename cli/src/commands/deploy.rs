@@ -63,7 +63,7 @@ impl Subcommand {
         let mut sops = Sops::new(WithoutKey::Fail, screen);
         let source = interruptible(stop, self.source(&mut sops)).await?;
         let mode = self.mode()?;
-        let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+        let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
         let planner = interruptible(stop, connect::planner(input)).await?;
         if self.remove.keep_objects
             && !interruptible(stop, planner.has_feature("keep_objects")).await?

@@ -52,7 +52,7 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let page = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let page = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let starting =
         Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
     let executor = interruptible(stop, starting).await?;
@@ -224,6 +224,7 @@ impl DriftCheck<'_> {
             chosen.iter().all(ClusterRevision::was_deployed_in_full),
         );
         let call = RunCall {
+            follow_up: None,
             method: Method::Compare,
             parts: Default::default(),
             stored: Some(revisions::plan(chosen, options).0),

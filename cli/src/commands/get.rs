@@ -5,6 +5,7 @@ use switchyard_proto::v1::{self, DeploymentFilter};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
+use super::render::print_content;
 use crate::{
     args::{ContentArg, Get},
     connect::Executor,
@@ -61,11 +62,13 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
     let is_json = flags.output.is_json();
     let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_else(|_| json!({}));
     match (flags.what, source.chart) {
-        (ContentArg::Manifests, _) => manifests
-            .iter()
-            .for_each(|manifest| screen.result(&objects::object(&parse(manifest), is_json))),
+        (ContentArg::Manifests, _) => {
+            let outputs =
+                manifests.iter().map(|manifest| objects::object(&parse(manifest), is_json));
+            print_content(&outputs.collect::<Vec<_>>(), flags.output, screen);
+        }
         (ContentArg::Values, Some(chart)) => {
-            screen.result(&objects::values(&parse(&chart.values), is_json))
+            print_content(&[objects::values(&parse(&chart.values), is_json)], flags.output, screen);
         }
         (ContentArg::Notes, Some(chart)) if chart.notes.trim().is_empty() && !is_json => {
             screen.say("the chart has no notes")
@@ -94,8 +97,8 @@ fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String
             .into()),
         Some(_) => Err(format!("has no revision {number}; give --revision one of {listed}")),
         None if revisions::is_without_revision(deployment) => Err(format!(
-            "keeps no revisions of its current version, since its last run stored none; deploy \
-             it with --history-max above 0 (`historyMax` in the API), or give --revision one of \
+            "keeps no revisions of its current version, since its last run stored none; deploy it \
+             with --history-max above 0 (`historyMax` in the API), or give --revision one of \
              {listed}"
         )),
         None => Err(format!(

@@ -2,22 +2,32 @@
 //! subcommands only order the deployments and show them together.
 //!
 //! [`task`] reads the input of each deployment, and [`prepare`] renders and plans all of them
-//! before anything is written. [`run`](mod@run) then leads from the preview to the summary.
+//! before anything is written. [`run`](mod@run) then leads from the preview to the summary. What
+//! is written, deleted or taken back in between is decided by the project's
+//! [machine](crate::project::machine), and [`drive`] has the executor carry that out.
 
 mod apply;
+mod declared;
+mod delete;
 mod drive;
+mod go_back;
+mod members;
+mod named;
 mod offline;
+mod others;
 mod prepare;
 mod preview;
+mod readiness;
 mod report;
-mod revisions;
 mod run;
+mod scope;
 mod status;
 mod task;
 mod work;
 
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::named::place;
 use super::deploy::{DeployVerb, Subcommand};
 use crate::{
     args::{Apply, Command, Remove},

@@ -16,6 +16,7 @@ use crate::{
     deployment::{Calls, ChartSource, Deployment, DeploymentSource, fleet::Fleet, patches},
     error::{Error, Exit},
     interrupt::interruptible,
+    mask,
     plan::Plan,
     render::{Screen, objects},
     sops::{Sops, WithoutKey},
@@ -102,14 +103,26 @@ pub(super) fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
         plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
     let masker = (!output.show_secrets)
         .then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));
+    let mut outputs = Vec::new();
     for (clusters, object) in &all {
         let masked = masker.as_ref().map(|masker| masker.object(object));
         let are_all = clusters.len() == plan.header.clusters.len();
-        screen.result(&objects::for_clusters(
+        outputs.push(objects::for_clusters(
             masked.as_ref().unwrap_or(object),
             clusters,
             are_all,
             output.is_json(),
         ));
     }
+    print_content(&outputs, output, screen);
+}
+
+/// Prints manifests or values, which somebody may deploy again.
+pub(super) fn print_content(outputs: &[String], flags: ObjectOutput, screen: &Screen) {
+    if flags.show_secrets {
+        screen.show_secrets();
+    } else {
+        mask::warn_if_in(outputs, screen);
+    }
+    outputs.iter().for_each(|output| screen.result(output));
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let mode = Mode::of(approval, Stdin::Free)?;
-    let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
     let starting = Executor::start(&flags.executor, &flags.input.credentials, need, None, screen);
     let executor = interruptible(stop, starting).await?;

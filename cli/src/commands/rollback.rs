@@ -29,7 +29,7 @@ pub(super) async fn run(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let mode = Mode::of(&flags.approval, Stdin::Free)?;
-    let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let need = match (flags.name.get(), &mode) {
         (None, _) => Need::History,
         (Some(_), Mode::DryRun) => Need::Nothing,

@@ -152,7 +152,7 @@ async fn act(
                 follower.executor,
                 follower.screen,
                 &follower.id(),
-                ReportFile::prepare(&path)?,
+                ReportFile::prepare(&path, follower.screen)?,
             )
             .await?;
             follower.screen.result(&render::remark(&path.display().to_string()));

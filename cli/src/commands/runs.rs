@@ -27,11 +27,13 @@ use crate::{
 pub(super) struct ReportFile {
     pub(super) path: PathBuf,
     file: NamedTempFile,
+    /// Knows what must not be in the page.
+    screen: Screen,
 }
 
 impl ReportFile {
     /// Fails before the run if the file cannot be written.
-    pub(super) fn prepare(path: &Path) -> Result<Self, Error> {
+    pub(super) fn prepare(path: &Path, screen: &Screen) -> Result<Self, Error> {
         let unusable = |why: &dyn std::fmt::Display| {
             Error::Usage(format!("--report {}: {why}", path.display()))
         };
@@ -52,7 +54,12 @@ impl ReportFile {
             .permissions(Permissions::from_mode(0o666))
             .tempfile_in(folder)
             .map_err(|error| unusable(&format!("cannot write there: {}", error.kind())))?;
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { path: path.to_owned(), file, screen: screen.shared() })
+    }
+
+    /// Does the same for the value of `--report`, if there is one.
+    pub(super) fn of_flag(path: Option<&Path>, screen: &Screen) -> Result<Option<Self>, Error> {
+        path.map(|path| Self::prepare(path, screen)).transpose()
     }
 
     pub(super) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<(), Error> {
@@ -60,7 +67,8 @@ impl ReportFile {
     }
 
     pub(super) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
-        let Self { path, mut file } = self;
+        let Self { path, mut file, screen } = self;
+        let page = page.map(|page| screen.for_output(&page));
         let written =
             page.map_err(io::Error::other).and_then(|page| file.write_all(page.as_bytes()));
         written
@@ -105,7 +113,7 @@ pub(super) async fn report(
 ) -> Result<Exit, Error> {
     let run = interruptible(stop, history::get(executor, run)).await?.run.unwrap_or_default();
     let path = path.unwrap_or_else(|| page_name("run", &run.run_id).into());
-    let file = ReportFile::prepare(&path)?;
+    let file = ReportFile::prepare(&path, screen)?;
     if run.finished.is_none() {
         screen.note("the run is in progress; waiting for its end");
     }
@@ -144,7 +152,7 @@ pub(super) async fn watch(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let report = report.map(ReportFile::prepare).transpose()?;
+    let report = ReportFile::of_flag(report, screen)?;
     let run_id = interruptible(stop, history::resolve(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
     run::show(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, Logs, Operation};
+use switchyard_proto::v1::{ExecuteResponse, FollowUp, Logs, Operation, PlanStep};
 use tokio_util::sync::CancellationToken;
 
 use super::runs::ReportFile;
@@ -316,6 +316,19 @@ impl Session<'_> {
         Ran { events: live.finish(), followed }
     }
 
+    /// Prunes after a run, or reverts it. `steps` are those of its plan.
+    pub(super) async fn follow_up(&self, follow_up: FollowUp, steps: &[PlanStep]) -> Ran {
+        let call = RunCall {
+            follow_up: Some(follow_up),
+            ..self.call(&Plan::default(), Method::Execute, Hold::Nothing)
+        };
+        let source = EventSource::Start(Box::new(call));
+
+        let mut live = Live::new(steps, self.screen).format(self.format).diffs(self.shows_diff);
+        let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
+        Ran { events: live.finish(), followed }
+    }
+
     /// Does what comes after a run, and returns the exit code.
     pub(super) async fn end(&self, origin: &Origin<'_>, plan: &Plan, run: &Run<'_>) -> Exit {
         let exit = run.exit(self.stop.is_cancelled());
@@ -323,17 +336,21 @@ impl Session<'_> {
     }
 
     fn source(&self, plan: &Plan, method: Method, hold: Hold) -> EventSource {
+        EventSource::Start(Box::new(self.call(plan, method, hold)))
+    }
+
+    fn call(&self, plan: &Plan, method: Method, hold: Hold) -> RunCall {
         let labels = self.labels.iter().cloned().collect();
         let sources = plan.sources.clone();
-        let call = RunCall {
+        RunCall {
+            follow_up: None,
             method,
             parts: plan.parts.clone(),
             stored: plan.stored.clone(),
             labels,
             hold,
             sources,
-        };
-        EventSource::Start(Box::new(call))
+        }
     }
 }
 

@@ -39,6 +39,7 @@ impl Calls<'_> {
     ) -> Result<Vec<ExecuteResponse>, Error> {
         let parts = self.plan(request).await?.parts;
         let call = RunCall {
+            follow_up: None,
             method,
             parts,
             stored: None,

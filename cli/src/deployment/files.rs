@@ -58,6 +58,16 @@ fn name_by_cluster(groups: &mut [FileGroup]) {
     }
 }
 
+/// Leaves out the files that only other clusters than these get.
+pub(super) fn narrow(design: &mut v1::Design, clusters: &[String]) {
+    let Some(Source::FilesByCluster(files)) = &mut design.source else { return };
+    files.groups.retain_mut(|group| {
+        let is_for_all = group.clusters.is_empty();
+        group.clusters.retain(|cluster| clusters.contains(cluster));
+        is_for_all || !group.clusters.is_empty()
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

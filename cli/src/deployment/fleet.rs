@@ -94,6 +94,10 @@ impl<'a> Fleet<'a> {
         self.fleet.doubts()
     }
 
+    pub(crate) fn has_member(&self, cluster: &str) -> bool {
+        self.fleet.groups(&[cluster.to_owned()], true).is_ok()
+    }
+
     /// Fails if one of these clusters is not in the fleet.
     pub(crate) fn check_members(&self, clusters: &[String]) -> Result<(), Error> {
         self.fleet.groups(clusters, true).map(drop).map_err(|invalid| self.show(invalid))

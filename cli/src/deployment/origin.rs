@@ -4,12 +4,19 @@ use switchyard_proto::v1::{
     FleetInput, Logs, Operation, Outcome, PlanHeader, PlanRequest, Problem, Prune, StoredPlan,
 };
 
-use super::{chart::Rendered, problems::show_findings, request::PlannerRequest};
+use super::{
+    chart::Rendered,
+    files,
+    history::search_of,
+    problems::{refusal_of_mask, show_findings},
+    request::PlannerRequest,
+};
 use crate::{
     approval::Hold,
     args::Format,
     digest::Digest,
     error::{Error, Exit},
+    mask,
     model::{names::target_name, run::Run},
     plan::{self, Plan, Refusal},
     render::Screen,
@@ -55,15 +62,31 @@ impl Origin<'_> {
         }
     }
 
-    /// Returns the problems that the planner finds, without showing them.
-    pub(crate) async fn problems(&self) -> Vec<Problem> {
+    /// Returns the problems that the planner finds, without showing them. With `clusters`, it looks
+    /// only at those.
+    pub(crate) async fn problems(&self, clusters: Option<Vec<String>>) -> Vec<Problem> {
         let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else {
             return Vec::new();
         };
-        match plan::plan(request.planner, request.message.clone()).await {
+        let mut message = request.message.clone();
+        if let Some(mut clusters) = clusters {
+            clusters.retain(|cluster| message.clusters.contains(cluster));
+            files::narrow(message.design.get_or_insert_default(), &clusters);
+            message.clusters = clusters;
+        }
+
+        match plan::plan(request.planner, message).await {
             Err(Refusal::Problems(problems)) => problems,
             Ok(_) | Err(Refusal::Status(_)) => Vec::new(),
         }
+    }
+
+    /// Returns a request without objects, to which all that the deployment has is a left-over.
+    pub(crate) fn request_for_a_search(&self) -> Option<PlanRequest> {
+        let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else {
+            return None;
+        };
+        Some(PlanRequest { one_plan: false, ..search_of(&request.message) })
     }
 
     /// Makes the run only report its left-overs. Reports whether it would have deleted them.
@@ -92,6 +115,15 @@ impl Origin<'_> {
                 if let Some(setting) = request.namespace_setting {
                     check_namespace(&plan, setting, plan::default_namespace(&request.message))?;
                 }
+
+                // A template may have hashed or encoded the mask, so that no object shows it.
+                let mut charts = request.sources.iter().filter_map(|source| source.chart.as_ref());
+                if plan.header.operation() == Operation::Deploy
+                    && !plan.allows_mask
+                    && charts.any(|chart| mask::is_in_values(&chart.values))
+                {
+                    return Err(refusal_of_mask("the chart"));
+                }
                 Ok(Plan { sources: request.sources.clone(), ..plan })
             }
             Self::Stored(stored, header) => {
@@ -106,11 +138,8 @@ impl Origin<'_> {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 let message =
                     PlanRequest { dry_run: false, ..std::mem::take(&mut request.message) };
-                match plan::plan(request.planner, message).await {
-                    Ok(plan) => Ok(Plan { sources: request.sources.clone(), ..plan }),
-                    Err(Refusal::Status(status)) => Err(Error::Refused(status)),
-                    Err(Refusal::Problems(problems)) => Err(Error::Problems(problems.len())),
-                }
+                let plan = plan::plan(request.planner, message).await?;
+                Ok(Plan { sources: request.sources.clone(), ..plan })
             }
             Self::Stored(stored, header) => Ok(Plan::stored(stored.clone(), header.clone())),
         }

@@ -94,6 +94,8 @@ pub(crate) enum Ending {
     NotRolledBack,
     /// The deployment has left the project's file, and stays on its clusters.
     LeftOver,
+    /// An undeploy has left the deployment to another environment that shares it.
+    Shared,
 }
 
 impl ProjectVerb {
@@ -134,6 +136,7 @@ impl Ending {
             Self::RolledBack => ("rolled back", Tone::Info),
             Self::NotRolledBack => ("not rolled back", Tone::Bad),
             Self::LeftOver => ("left over", Tone::Warn),
+            Self::Shared => ("shared", Tone::Idle),
         };
         StateLabel::new(text, tone)
     }

@@ -71,6 +71,28 @@ impl DeploymentOverrides {
         self
     }
 
+    /// Returns the overrides of each group of clusters.
+    pub(crate) fn split(&self) -> Vec<Self> {
+        let of_one =
+            |group: &OverrideGroup| Self { groups: vec![group.clone()], ..self.without_groups() };
+        self.groups.iter().map(of_one).collect()
+    }
+
+    pub(crate) fn without_groups(&self) -> Self {
+        Self::new(&self.name, self.at)
+    }
+
+    /// Adds the overrides of further clusters.
+    pub(crate) fn join(&mut self, other: Self) {
+        for OverrideGroup { clusters, changes, .. } in other.groups {
+            self.add(&clusters, changes);
+        }
+    }
+
+    pub(crate) fn clusters(&self) -> Vec<String> {
+        self.groups.iter().flat_map(|group| group.clusters.clone()).collect()
+    }
+
     /// Removes the changes of the environment that hit nothing, according to the problems of
     /// [`Self::fleet`]. Returns these problems.
     pub(crate) fn drop_misses(&mut self, problems: Vec<Problem>) -> Vec<(At, Problem)> {

@@ -2,21 +2,41 @@
 
 use std::collections::HashMap;
 
-use switchyard_planner::document::{At, Map, Node};
+use switchyard_planner::document::{At, Map, Node, Value};
 use switchyard_proto::v1::Problem;
 
 use super::{
+    Extent,
     environment::check_quotes,
     options, order,
     reader::{MappingField, ProjectReader, field},
+    records::NamespacedName,
     source, suggestion,
+    variables::Trace,
 };
 
-pub(super) const KEYS: &[&str] = &["name", "needs", "environments", "select", "patches", "images"];
+pub(super) const KEYS: &[&str] =
+    &["name", "needs", "environments", "enabled", "select", "patches", "images"];
+const KEYS_OF_A_NEED: &[&str] = &["name", "until"];
+const UNTIL: [(&str, Until); 2] = [("ready", Until::Ready), ("applied", Until::Applied)];
 const MAX_DEPLOYMENTS: usize = 1_000;
 /// The default is never the namespace of a context, which differs between the people who deploy a
 /// project.
 const DEFAULT_NAMESPACE: &str = "default";
+
+/// How far a need has to get before its dependent starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    Ready,
+    Applied,
+}
+
+/// The names of the deployments that an environment does not have.
+#[derive(Default)]
+struct AbsentNames {
+    elsewhere: Vec<String>,
+    disabled: Vec<String>,
+}
 
 /// A deployment as the file declares it.
 pub(crate) struct Declared {
@@ -24,8 +44,14 @@ pub(crate) struct Declared {
     pub(crate) namespace: String,
     /// Positions of earlier deployments.
     pub(crate) needs: Vec<usize>,
-    /// Whether another deployment needs it.
-    pub(crate) is_needed: bool,
+    /// Those of its needs that must be ready, and not only applied.
+    pub(crate) ready_needs: Vec<usize>,
+    /// Whether another deployment waits until it is ready.
+    pub(crate) is_needed_ready: bool,
+    /// Whether another deployment starts once it is applied.
+    pub(crate) is_needed_applied: bool,
+    /// The variables in its name, its namespace and its selector.
+    pub(super) place_trace: Trace,
     /// Number of deployments in the longest chain of its needs.
     pub(crate) depth: usize,
     /// Where its name is written.
@@ -38,6 +64,10 @@ pub(crate) struct Declared {
 }
 
 impl Declared {
+    pub(crate) fn place(&self) -> NamespacedName<'_> {
+        NamespacedName { name: &self.name, namespace: &self.namespace }
+    }
+
     pub(crate) fn has_manifests(&self) -> bool {
         self.fields.get("manifests").is_some()
     }
@@ -88,27 +118,27 @@ pub(super) fn read(
     project: &Map<'static>,
     environments: &Map<'static>,
     environment: &str,
+    extent: Extent,
 ) -> Option<(Vec<Declared>, Vec<Problem>)> {
     let defaults = project.get("defaults").and_then(Node::as_map).cloned().unwrap_or_default();
     let all = project.get("deployments")?;
 
     let mut deployments = Vec::new();
-    let mut elsewhere = Vec::new();
+    let mut absent = AbsentNames::default();
     for written in all.as_list()?.iter().filter_map(Node::as_map) {
-        if is_in(reader, written, environments, environment) {
-            deployments.extend(declared(reader, written, &defaults));
+        let names = if !is_in(reader, written, environments, environment) {
+            &mut absent.elsewhere
+        } else if !is_enabled(reader, written, extent) {
+            &mut absent.disabled
         } else {
-            // Its name may have a variable that only its own environments set.
-            elsewhere.extend(
-                reader
-                    .scope
-                    .substitute(written.get("name")?)
-                    .as_ref()
-                    .and_then(Node::as_str)
-                    .map(str::to_owned),
-            );
-            reader.scope.mistakes.clear();
-        }
+            deployments.extend(declared(reader, written, &defaults));
+            continue;
+        };
+
+        // Its name may have a variable that is set only where it is deployed.
+        let name = reader.scope.substitute(written.get("name")?);
+        names.extend(name.as_ref().and_then(Node::as_str).map(str::to_owned));
+        reader.scope.mistakes.clear();
     }
 
     // Otherwise a need would be blamed for a mistake in a name.
@@ -119,13 +149,43 @@ pub(super) fn read(
         return reader.refuse(
             all.at,
             format!(
-                "no deployment is for the environment {environment}; check their `environments`"
+                "no deployment is for the environment {environment}; check their `environments` \
+                 and `enabled`"
             ),
         );
     }
 
-    let warnings = link(reader, &mut deployments, &elsewhere, environment);
-    Some((in_order(reader, deployments)?, warnings))
+    let mut warnings = link(reader, &mut deployments, &absent, environment);
+    let deployments = in_order(reader, deployments)?;
+    warnings.extend(deployments.iter().filter_map(|declared| ignored_wait(reader, declared)));
+    Some((deployments, warnings))
+}
+
+/// A command that needs only the names may lack the variable of the switch. It then counts as on,
+/// so that an undeploy leaves nothing behind.
+fn is_enabled(reader: &mut ProjectReader<'_>, written: &Map<'static>, extent: Extent) -> bool {
+    let Some(field) = field(written, "enabled") else { return true };
+    let problems_before = reader.problems.len();
+    let is_enabled = reader.flag(field);
+    if extent != Extent::All {
+        reader.problems.truncate(problems_before);
+    }
+    is_enabled.unwrap_or(true)
+}
+
+/// Returns a warning if a deployment has `wait: false`, and is waited for all the same.
+fn ignored_wait(reader: &ProjectReader<'_>, declared: &Declared) -> Option<Problem> {
+    let wait = declared.own.get("wait")?;
+    if !declared.is_needed_ready || wait.value != Value::Bool(false) {
+        return None;
+    }
+
+    let name = &declared.name;
+    let why = format!(
+        "`wait: false` has no effect, since another deployment needs {name}; write `needs: \
+         [{{name: {name}, until: applied}}]` there to start before it is ready"
+    );
+    Some(reader.map.problem("", wait.at, why))
 }
 
 fn is_in(
@@ -154,19 +214,25 @@ fn declared(
         fields.set(entry.key.clone(), entry.node.clone());
     }
 
-    let name = name(reader, field(own, "name")?, "-.");
-    let namespace = match field(&fields, "namespace") {
-        Some(field) => self::name(reader, field, "-"),
-        None => Some(DEFAULT_NAMESPACE.to_owned()),
-    };
-    let select = own.get("select").and_then(|select| reader.resolve(select));
+    let name_field = field(own, "name")?;
+    let ((name, namespace, select), place_trace) = reader.traced(|reader| {
+        let name = name(reader, name_field, "-.");
+        let namespace = match field(&fields, "namespace") {
+            Some(field) => self::name(reader, field, "-"),
+            None => Some(DEFAULT_NAMESPACE.to_owned()),
+        };
+        (name, namespace, own.get("select").and_then(|select| reader.resolve(select)))
+    });
     let at = own.get("name")?.at;
 
     Some(Declared {
         name: name?,
         namespace: namespace?,
         needs: Vec::new(),
-        is_needed: false,
+        ready_needs: Vec::new(),
+        is_needed_ready: false,
+        is_needed_applied: false,
+        place_trace,
         depth: 0,
         at,
         select,
@@ -198,7 +264,7 @@ fn is_plain(c: char) -> bool {
 fn link(
     reader: &mut ProjectReader<'_>,
     deployments: &mut [Declared],
-    elsewhere: &[String],
+    absent: &AbsentNames,
     environment: &str,
 ) -> Vec<Problem> {
     let mut positions = HashMap::new();
@@ -218,10 +284,17 @@ fn link(
 
     let mut warnings = Vec::new();
     for declared in deployments {
-        for (name, at) in reader.texts(field(&declared.own, "needs")) {
+        for item in reader.items(field(&declared.own, "needs")) {
+            let Some((name, until)) = need(reader, &item) else { continue };
+            let at = item.at;
             if let Some(&need) = positions.get(&name) {
                 declared.needs.push(need);
-            } else if elsewhere.contains(&name) {
+                if until == Until::Ready {
+                    declared.ready_needs.push(need);
+                }
+            } else if absent.disabled.contains(&name) {
+                continue;
+            } else if absent.elsewhere.contains(&name) {
                 let why = format!(
                     "{name} is not in environment {environment}, so {} does not wait for it there",
                     declared.name
@@ -242,6 +315,26 @@ fn link(
         declared.needs.dedup();
     }
     warnings
+}
+
+/// Reads an item of `needs`, whose variables have been replaced.
+fn need(reader: &mut ProjectReader<'_>, item: &Node<'static>) -> Option<(String, Until)> {
+    if item.as_map().is_none() {
+        let name = reader.plain_text(MappingField { key: "needs", node: item })?;
+        return Some((name, Until::Ready));
+    }
+
+    let fields = reader.fields(item, "a need", &[KEYS_OF_A_NEED])?;
+    let until = match field(&fields, "until") {
+        Some(field) => reader.choice(field, &UNTIL)?,
+        None => Until::Ready,
+    };
+    match field(&fields, "name") {
+        Some(field) => Some((reader.plain_text(field)?, until)),
+        None => {
+            reader.refuse(item.at, "a need must have a `name`, as in {name: db, until: applied}")
+        }
+    }
 }
 
 fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Option<Vec<Declared>> {
@@ -272,9 +365,14 @@ fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Optio
 
     let mut sorted = Vec::<Declared>::new();
     for (_, mut declared) in placed {
+        declared.ready_needs.iter_mut().for_each(|need| *need = places[need]);
         for need in &mut declared.needs {
             *need = places[need];
-            sorted[*need].is_needed = true;
+            if declared.ready_needs.contains(need) {
+                sorted[*need].is_needed_ready = true;
+            } else {
+                sorted[*need].is_needed_applied = true;
+            }
             declared.depth = declared.depth.max(sorted[*need].depth + 1);
         }
         sorted.push(declared);

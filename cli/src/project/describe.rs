@@ -2,23 +2,29 @@
 
 use std::{collections::HashMap, path::Path};
 
-use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
+use switchyard_planner::{
+    document::{At, Entry, Map, Node, Value, to_json},
+    encoding,
+};
 use switchyard_proto::{presentable, v1::File};
 
 use super::{
     Declared, Project, ProjectFiles,
     changes::{self, DeploymentOverrides, OverrideEntry},
+    doubts,
     environment::Override,
     files::beside,
     options::Options,
     reader::{MappingField, ProjectReader, field},
+    references::has_variable,
     source,
-    variables::{ClusterVariables, has_variable},
+    variables::{ClusterVariables, Variables},
 };
 use crate::{
     chart::values::Argument,
     deployment::{ClusterGroup, DeploymentSource},
     error::Error,
+    kustomize,
 };
 
 /// Stands for the `*` of a pattern whose clusters are not known.
@@ -30,6 +36,26 @@ pub(crate) struct Described {
     pub(crate) groups: Vec<ClusterGroup>,
     pub(crate) changes: DeploymentOverrides,
     pub(crate) options: Options,
+    /// Whether it depends on a variable on which the environment's names, namespaces or clusters
+    /// depend.
+    pub(crate) uses_values: bool,
+    /// Whether its run does not wait, so that the command has to do that afterwards.
+    pub(crate) is_awaited_later: bool,
+}
+
+/// What becomes of the variables in a deployment's manifests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Substitution {
+    On,
+    Off,
+    /// The deployment does not say, so its user may expect them to be replaced.
+    OffByDefault,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileRole {
+    Manifests,
+    Values,
 }
 
 /// Reads the input of one cluster.
@@ -38,6 +64,7 @@ struct ClusterInputReader<'r, 'f> {
     files: &'r mut ProjectFiles<'f>,
     group: ClusterGroup,
     changes: Vec<OverrideEntry>,
+    variables: &'r Variables,
 }
 
 impl Project<'_> {
@@ -50,12 +77,21 @@ impl Project<'_> {
         files: &mut ProjectFiles<'_>,
     ) -> Result<Described, Error> {
         let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
-        let options = Options::for_deploy(&mut reader, &declared.fields);
+        let mut options = Options::for_deploy(&mut reader, &declared.fields);
         let source = source::read(&mut reader, declared, resets_values, files);
-        let substitutes = field(&declared.fields, "substitute")
-            .and_then(|field| reader.flag(field))
-            == Some(true);
+        let substitution =
+            match field(&declared.fields, "substitute").and_then(|field| reader.flag(field)) {
+                Some(true) => Substitution::On,
+                Some(false) => Substitution::Off,
+                None => Substitution::OffByDefault,
+            };
+        let mut trace = declared.place_trace.clone();
+        trace.add(&reader.scope.trace);
+        files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
         let source = reader.finish(source).map_err(|problems| files.show(&problems))?;
+        // The clusters record the version in plain text, and show it to later commands.
+        options.app_version = options.app_version.map(|text| files.screen().masked(&text));
+        let own_secret_values = files.secret_values_with_variables();
 
         let mut groups = Vec::<(ClusterGroup, Vec<OverrideEntry>)>::new();
         // Clusters with the same overrides share a group, unless its input uses a cluster's
@@ -81,28 +117,37 @@ impl Project<'_> {
                 ClusterVariables::Known { name: &name, label: &label },
             );
             let group = ClusterGroup { clusters: vec![cluster.clone()], ..ClusterGroup::default() };
-            let mut input = ClusterInputReader { reader, files, group, changes: Vec::new() };
-            input.add_deployment(declared, substitutes).await?;
+            let variables = &self.variables;
+            let mut input =
+                ClusterInputReader { reader, files, group, changes: Vec::new(), variables };
+            let substituted = input.substituted_secret_values(&own_secret_values);
+            input.files.add_secret_values(substituted);
+            input.add_deployment(declared, substitution).await?;
             for (Override { fields, .. }, _) in
                 overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
             {
                 input.add_override(fields, &self.environment.file, declared.has_chart()).await?;
             }
 
-            let ClusterInputReader { reader, mut group, changes, .. } = input;
-            self.unused.borrow_mut().retain(|name| !reader.scope.used.contains(name));
+            let ClusterInputReader { mut reader, files, mut group, changes, .. } = input;
+            trace.add(&reader.scope.trace);
+            files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
             if !reader.scope.uses_cluster {
                 common.insert(selected, groups.len());
             }
             reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
 
             group.changes = changes::digest_of(&changes);
+            group.secret_values.extend_from_slice(&self.environment.secret_values);
             group.secret_values.sort();
             group.secret_values.dedup();
             groups.push((group, changes));
         }
 
+        self.unused.borrow_mut().retain(|name| !trace.used.contains(name));
         let mut described = Described {
+            is_awaited_later: false,
+            uses_values: !trace.used.is_disjoint(&self.place_variables),
             source,
             groups: Vec::new(),
             changes: DeploymentOverrides::new(&declared.name, declared.at),
@@ -135,6 +180,8 @@ impl Described {
             groups: Vec::new(),
             changes: DeploymentOverrides::default(),
             options: Options::default(),
+            uses_values: false,
+            is_awaited_later: false,
         }
     }
 }
@@ -143,12 +190,12 @@ impl ClusterInputReader<'_, '_> {
     async fn add_deployment(
         &mut self,
         declared: &Declared,
-        substitutes: bool,
+        substitution: Substitution,
     ) -> Result<(), Error> {
         let fields = &declared.fields;
         for key in ["manifests", "kustomize"] {
             for (name, at) in self.reader.texts(field(fields, key)) {
-                self.add_manifests(&name, at, key == "kustomize", substitutes).await?;
+                self.add_manifests(&name, at, key == "kustomize", substitution).await?;
             }
         }
 
@@ -214,7 +261,7 @@ impl ClusterInputReader<'_, '_> {
         name: &str,
         at: At,
         is_kustomization: bool,
-        substitutes: bool,
+        substitution: Substitution,
     ) -> Result<(), Error> {
         let mut path = self.files.path(Path::new(name));
         if is_kustomization && !path.exists() && name.starts_with("git@") {
@@ -235,8 +282,19 @@ impl ClusterInputReader<'_, '_> {
 
         let read = self.files.manifests(&path, is_kustomization, at).await?;
         self.group.secret_values.extend_from_slice(&read.secret_values);
+        if substitution == Substitution::On {
+            let substituted = self.substituted_secret_values(&read.secret_values);
+            self.group.secret_values.extend(substituted);
+        }
+
+        let is_built = is_kustomization || kustomize::is_kustomization(&path);
         for file in &read.content {
-            let file = if substitutes { self.substituted(file, false)? } else { file.clone() };
+            self.look_for_doubts(file, is_built, substitution);
+            let file = if substitution == Substitution::On {
+                self.substituted(file, FileRole::Manifests)?
+            } else {
+                file.clone()
+            };
             // A folder and one of its files may both be named.
             if !self.group.files.contains(&file) {
                 self.group.files.push(file);
@@ -251,7 +309,11 @@ impl ClusterInputReader<'_, '_> {
         values: Option<MappingField<'_>>,
         file: &Path,
     ) -> Result<(), Error> {
-        for node in self.reader.items(values) {
+        self.reader.scope.odd_values.clear();
+        let items = self.reader.items(values);
+        self.files.doubt_all(std::mem::take(&mut self.reader.scope.odd_values));
+
+        for node in items {
             let argument = match &node.value {
                 Value::Map(_) => {
                     let json = to_json(&node);
@@ -262,13 +324,16 @@ impl ClusterInputReader<'_, '_> {
                     let path = beside(file, Path::new(&**name));
                     let read = self.files.values(&path, node.at).await?;
                     self.group.secret_values.extend_from_slice(&read.secret_values);
+                    let substituted = self.substituted_secret_values(&read.secret_values);
+                    self.group.secret_values.extend(substituted);
+
                     let content = read.content.content().to_vec().into();
                     let plain = File {
                         name: presentable(&path.to_string_lossy()),
                         content,
                         ..File::default()
                     };
-                    let substituted = self.substituted(&plain, true)?;
+                    let substituted = self.substituted(&plain, FileRole::Values)?;
                     if substituted == plain {
                         read.content.clone()
                     } else {
@@ -310,19 +375,65 @@ impl ClusterInputReader<'_, '_> {
     }
 
     /// Returns the file itself if it has no variable.
-    fn substituted(&mut self, file: &File, may_repeat_keys: bool) -> Result<File, Error> {
-        if !switchyard_planner::encoding::decode(&file.content)
-            .is_ok_and(|text| has_variable(&text))
-        {
+    fn substituted(&mut self, file: &File, role: FileRole) -> Result<File, Error> {
+        let Ok(text) = encoding::decode(&file.content) else { return Ok(file.clone()) };
+        if !has_variable(&text) {
+            if self.variables.misspelling_in(&text).is_some() {
+                for document in self.files.parsed_if_valid(file).iter() {
+                    self.reader.resolve(document);
+                }
+            }
             return Ok(file.clone());
         }
 
-        let documents = self.files.parsed(file, may_repeat_keys)?;
-        let resolved: Vec<_> =
-            documents.iter().filter_map(|document| self.reader.resolve(document)).collect();
+        let mut resolved = Vec::new();
+        for document in self.files.parsed(file, role == FileRole::Values)?.iter() {
+            self.reader.scope.odd_values.clear();
+            resolved.extend(self.reader.resolve(document));
+
+            let is_secret = document.get(&["kind"]).and_then(Node::as_str) == Some("Secret");
+            if role == FileRole::Values || is_secret {
+                self.files.doubt_all(std::mem::take(&mut self.reader.scope.odd_values));
+            }
+        }
+
         let generated = self.reader.map.generate(&file.name, &resolved);
         self.add_secret_values_of(&generated.content);
         Ok(generated)
+    }
+
+    /// Notes the variables of a manifest that do not do what its user most likely expects.
+    fn look_for_doubts(&mut self, file: &File, is_built: bool, substitution: Substitution) {
+        let text = String::from_utf8_lossy(&file.content);
+        let may_have_variable = self.variables.first_in(&text).is_some()
+            || (is_built && text.contains("\nkind: Secret\n"));
+        let is_replaced = substitution == Substitution::On && !is_built;
+        if !may_have_variable || is_replaced || substitution == Substitution::Off {
+            return;
+        }
+
+        for document in self.files.parsed_if_valid(file).iter() {
+            let mut doubt = None;
+            if substitution == Substitution::OffByDefault {
+                doubt = doubts::unreplaced(document, self.variables);
+            }
+            if is_built && doubt.is_none() {
+                doubt = doubts::in_generated(document, self.variables);
+            }
+            if let Some((at, why)) = doubt {
+                self.files.doubt(at, why);
+            }
+        }
+    }
+
+    /// Returns what secret values become when their variables are replaced, and hides that too.
+    fn substituted_secret_values(&mut self, secret_values: &[String]) -> Vec<String> {
+        let mut substituted = Vec::new();
+        for secret in secret_values.iter().filter(|secret| has_variable(secret)) {
+            substituted.extend(self.reader.scope.try_substitute(secret));
+        }
+        self.files.screen().hide(&substituted);
+        substituted
     }
 
     fn add_secret_values_of(&mut self, json: &[u8]) {

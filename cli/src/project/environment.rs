@@ -1,14 +1,17 @@
 //! Reads the environments of a project. Each is a fleet with variables.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-use switchyard_planner::document::{At, Entry, Map, Node, Value};
+use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
 
 use super::{
     Declared, Extent, ProjectFiles, is_word,
-    reader::{MappingField, ProjectReader, field},
+    reader::{MappingField, ProjectReader, field, is_extension},
     suggestion,
-    variables::{ClusterVariables, Variables},
+    variables::{ClusterVariables, Trace, Variables},
 };
 use crate::{deployment::fleet::Fleet, error::Error};
 
@@ -26,6 +29,10 @@ pub(super) struct Environment<'a> {
     pub(super) file: PathBuf,
     /// The names of the variables that the fleet has.
     pub(super) used: Vec<String>,
+    /// The variables that decide which clusters it has.
+    pub(super) trace: Trace,
+    /// The encrypted values in its stages, which the executor has to mask.
+    pub(super) secret_values: Vec<String>,
 }
 
 pub(super) struct Override {
@@ -121,20 +128,20 @@ impl<'a> Environment<'a> {
         let mut file = files.project().to_owned();
         let mut root = node.clone();
         if let Value::Map(fields) = &mut root.value {
-            fields.remove("vars");
+            fields.0.retain(|entry| entry.key != "vars" && !is_extension(&entry.key));
         }
 
+        let mut trace = Trace::default();
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
             let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
             let name = reader.text(named);
+            trace.add(&reader.scope.trace);
             file = files
                 .path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
             root = files.document(&file, Some(named.node.at)).await?.root;
         }
 
-        let used = super::variables::names_in(&switchyard_planner::document::to_json(&root))
-            .map(str::to_owned)
-            .collect();
+        let used = super::references::names_in(&to_json(&root)).map(str::to_owned).collect();
 
         let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let mut overrides = Vec::new();
@@ -155,14 +162,30 @@ impl<'a> Environment<'a> {
                     check_quotes(&mut of_key, &entry.node);
                     entry.node = of_key.resolve(&entry.node).unwrap_or_else(|| entry.node.clone());
                 }
+                if entry.key == "clusters" {
+                    trace.add(&of_key.scope.trace);
+                }
+                files.doubt_all(of_key.scope.misspellings);
                 reader.problems.extend(of_key.problems);
             }
         }
         reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
 
+        let mut secret_values = BTreeSet::new();
+        for node in ["stages", "prometheus"].into_iter().filter_map(|key| root.get(&[key])) {
+            secret_values.extend(files.secret_values_in(to_json(node).as_bytes()));
+        }
+
         let generated = files.map().generate("the environment", &[root]);
         let fleet = Fleet::of(generated, &file, files.is_json(), files.screen())?;
-        Ok(Self { fleet, overrides, file, used })
+        Ok(Self {
+            fleet,
+            overrides,
+            file,
+            used,
+            trace,
+            secret_values: Vec::from_iter(secret_values),
+        })
     }
 }
 

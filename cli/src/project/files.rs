@@ -4,21 +4,26 @@ use std::{
     collections::{BTreeSet, HashMap},
     path::{Path, PathBuf},
     rc::Rc,
+    sync::Arc,
 };
 
 use switchyard_planner::document::{At, Node};
 use switchyard_proto::v1::{File, Problem};
 
+use super::{references::has_variable, variables::Mistake};
 use crate::{
     args::Tls,
-    chart::values::Argument,
+    chart::{Indexes, values::Argument},
     deployment::{read_manifests, show_problems},
     error::Error,
     input, kustomize,
     render::Screen,
     sops::Sops,
     source_map::SourceMap,
+    yaml,
 };
+
+const MOST_DOUBTS: usize = 20;
 
 pub(crate) struct ProjectFiles<'a> {
     project: PathBuf,
@@ -29,6 +34,9 @@ pub(crate) struct ProjectFiles<'a> {
     manifests: HashMap<PathBuf, Rc<DecryptedInput<Vec<File>>>>,
     values: HashMap<PathBuf, Rc<DecryptedInput<Argument>>>,
     parsed: HashMap<File, Rc<[Node<'static>]>>,
+    pub(super) indexes: Arc<Indexes>,
+    /// What is valid in the files, but most likely not meant.
+    doubts: Vec<Problem>,
     is_json: bool,
     screen: &'a Screen,
 }
@@ -42,6 +50,8 @@ pub(super) struct DecryptedInput<T> {
 pub(super) struct Document {
     pub(super) root: Node<'static>,
     pub(super) is_encrypted: bool,
+    /// The document as it is stored, if `root` has placeholders for its encrypted values.
+    pub(super) ciphertext: Option<serde_json::Value>,
 }
 
 impl<'a> ProjectFiles<'a> {
@@ -53,6 +63,8 @@ impl<'a> ProjectFiles<'a> {
             manifests: HashMap::new(),
             values: HashMap::new(),
             parsed: HashMap::new(),
+            indexes: Arc::default(),
+            doubts: Vec::new(),
             is_json,
             screen,
         }
@@ -74,6 +86,24 @@ impl<'a> ProjectFiles<'a> {
         show_problems(problems, &[], self.is_json, self.screen)
     }
 
+    /// Notes a warning, unless it is known already or there are many.
+    pub(super) fn doubt(&mut self, at: At, why: String) {
+        let problem = self.map().problem("PROJECT_INVALID", at, why);
+        if self.doubts.len() < MOST_DOUBTS && !self.doubts.contains(&problem) {
+            self.doubts.push(problem);
+        }
+    }
+
+    pub(super) fn doubt_all(&mut self, doubts: Vec<Mistake>) {
+        for Mistake { at, written, message } in doubts {
+            self.doubt(self.map().find(&written, at), message);
+        }
+    }
+
+    pub(super) fn take_doubts(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.doubts)
+    }
+
     pub(super) fn project(&self) -> &Path {
         &self.project
     }
@@ -88,17 +118,57 @@ impl<'a> ProjectFiles<'a> {
         self.secret_values.iter().filter(move |secret| occurs_in(secret, json)).cloned()
     }
 
-    /// Reads the project, a fleet or variables. `named_at` is where the project names the file.
+    /// Returns the project's own secret values that have variables.
+    pub(super) fn secret_values_with_variables(&self) -> Vec<String> {
+        self.secret_values.iter().filter(|secret| has_variable(secret)).cloned().collect()
+    }
+
+    pub(super) fn add_secret_values(&mut self, values: Vec<String>) {
+        self.secret_values.extend(values);
+    }
+
+    /// Returns the content of a file, decrypted if it is encrypted, or why it cannot be read.
+    pub(super) async fn text(&mut self, path: &Path) -> Result<Result<String, String>, Error> {
+        let file = match input::one_file(path).await {
+            Ok(file) => file,
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+
+        let content = self.sops.plain(&file.name, file.content).await?;
+        self.secret_values.extend(self.sops.take_secret_values());
+        Ok(String::from_utf8(content.into())
+            .map_err(|_| format!("{} is not UTF-8; keep it in base64", file.name)))
+    }
+
+    /// Reads the project or a fleet. `named_at` is where the project names the file.
     pub(super) async fn document(
         &mut self,
         path: &Path,
         named_at: Option<At>,
     ) -> Result<Document, Error> {
+        let document = self.optional_document(path, named_at).await?;
+        document.ok_or_else(|| Error::Usage(format!("{} is empty", path.display())))
+    }
+
+    /// Does the same for a file that may be empty.
+    pub(super) async fn optional_document(
+        &mut self,
+        path: &Path,
+        named_at: Option<At>,
+    ) -> Result<Option<Document>, Error> {
         let file =
             input::one_file(path).await.map_err(|error| self.at_its_name(error, named_at))?;
         let content = self.sops.plain(&file.name, file.content.clone()).await?;
         let is_encrypted = content != file.content;
         self.secret_values.extend(self.sops.take_secret_values());
+        if !is_encrypted {
+            self.screen.know_as_public(&String::from_utf8_lossy(&content));
+        }
+        let ciphertext = if self.sops.has_used_placeholders(&file.content) {
+            yaml::documents(&file.content).pop()
+        } else {
+            None
+        };
 
         let file = File { content, ..file };
         let mut documents =
@@ -107,9 +177,7 @@ impl<'a> ProjectFiles<'a> {
             let why = "there must be one document; remove the `---` before this one";
             return Err(self.show(&[self.map().problem("PROJECT_INVALID", second.at, why)]));
         }
-        let root =
-            documents.pop().ok_or_else(|| Error::Usage(format!("{} is empty", file.name)))?;
-        Ok(Document { root, is_encrypted })
+        Ok(documents.pop().map(|root| Document { root, is_encrypted, ciphertext }))
     }
 
     /// Reads a file, a folder or a URL. With `is_kustomization`, and for a folder that has one,
@@ -122,7 +190,9 @@ impl<'a> ProjectFiles<'a> {
     ) -> Result<Rc<DecryptedInput<Vec<File>>>, Error> {
         if !self.manifests.contains_key(path) {
             let read = if is_kustomization || kustomize::is_kustomization(path) {
-                kustomize::build(path, &mut self.sops).await.map(|built| vec![built])
+                // An environment's overlay may have nothing to deploy, as a chart may.
+                let built = kustomize::build_or_nothing(path, &mut self.sops).await;
+                built.map(|built| vec![built])
             } else {
                 read_manifests(vec![path.to_owned()], &Tls::default(), &mut self.sops).await
             };
@@ -165,6 +235,16 @@ impl<'a> ProjectFiles<'a> {
             self.parsed.insert(file.clone(), documents.into());
         }
         Ok(self.parsed[file].clone())
+    }
+
+    /// Returns the documents of a manifest that is only looked at. The planner reports its
+    /// problems.
+    pub(super) fn parsed_if_valid(&mut self, file: &File) -> Rc<[Node<'static>]> {
+        if !self.parsed.contains_key(file) {
+            let Ok(documents) = self.map().parse(file, false) else { return Rc::default() };
+            self.parsed.insert(file.clone(), documents.into());
+        }
+        self.parsed[file].clone()
     }
 
     /// Shows a file that is missing as a problem of the line that names it.

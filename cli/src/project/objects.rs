@@ -7,6 +7,7 @@ use prost::Message as _;
 use serde::Deserialize;
 use switchyard_proto::v1::{self, PlanPartKind, PlanStep, plan_step::Route};
 
+use super::declarations::{ClusterObject, group_of};
 use crate::{chart::output::Api, model::names::Label, plan::Plan};
 
 const CRD: &str = "CustomResourceDefinition";
@@ -86,8 +87,20 @@ fn clusters_of(step: &PlanStep) -> &[String] {
     }
 }
 
-fn group_of(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
+/// Returns each object of a plan on each of its clusters.
+pub(crate) fn of_plan(plan: &Plan) -> Vec<ClusterObject> {
+    let mut objects = Vec::new();
+    for step in &plan.steps {
+        let Some(object) = &step.object else { continue };
+        objects.extend(clusters_of(step).iter().map(|cluster| ClusterObject {
+            cluster: cluster.clone(),
+            api_version: object.api_version.clone(),
+            kind: object.kind.clone(),
+            namespace: object.namespace.clone(),
+            name: object.name.clone(),
+        }));
+    }
+    objects
 }
 
 fn is_crd(step: &PlanStep) -> bool {
@@ -190,13 +203,6 @@ impl Crd {
     }
 }
 
-impl ClusterObjectKey {
-    fn equals_without_namespace(&self, other: &Self) -> bool {
-        (&self.cluster, &self.group, &self.label.kind, &self.label.name)
-            == (&other.cluster, &other.group, &other.label.kind, &other.label.name)
-    }
-}
-
 impl ObjectOwners {
     /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the
     /// CRDs that are `provided`.
@@ -230,22 +236,6 @@ impl ObjectOwners {
             clashes.extend(clash);
         }
         clashes
-    }
-
-    /// Returns the position of the deployment that holds an object.
-    pub(crate) fn of(&self, cluster: &str, object: &v1::ObjectRef) -> Option<usize> {
-        let mut key = self.key(cluster, &object.api_version, Label::of_object(object));
-        if let Some(&holder) = self.by_object.get(&key) {
-            return Some(holder);
-        }
-
-        // If the object's CRD is not in the project, the plan has given a namespace even to a
-        // cluster-scoped object.
-        let is_cluster_scoped = std::mem::take(&mut key.label.namespace).is_empty();
-        self.by_object
-            .iter()
-            .find(|(other, _)| is_cluster_scoped && other.equals_without_namespace(&key))
-            .map(|(_, &holder)| holder)
     }
 
     fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> ClusterObjectKey {

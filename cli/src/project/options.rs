@@ -48,7 +48,7 @@ pub(crate) struct Options {
     recreate_immutable: bool,
     keep_crds_in_use: bool,
     pub(crate) history_max: Option<u32>,
-    app_version: Option<String>,
+    pub(super) app_version: Option<String>,
 }
 
 impl Options {
@@ -86,13 +86,14 @@ impl Options {
     }
 
     /// Adds these options to the options of the flags, which take precedence.
-    pub(crate) fn add_to(&self, options: &mut RunOptions) {
+    /// `has_existing` says whether `existing` comes from a flag, and is not just the default.
+    pub(crate) fn add_to(&self, options: &mut RunOptions, has_existing: bool) {
         options.step_timeout = options.step_timeout.or(self.timeout.map(step_timeout));
         if options.hooks() == Hooks::Unspecified && !options.keep_objects {
             options.set_hooks(self.hooks.unwrap_or_default());
         }
-        if let (Existing::Refuse | Existing::Unspecified, Some(existing)) =
-            (options.existing(), self.existing)
+        if let Some(existing) = self.existing
+            && !has_existing
         {
             options.set_existing(existing);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use switchyard_planner::document::{At, Map, Node, Value};
 use switchyard_proto::v1::Problem;
 
-use super::variables::{ClusterVariables, Mistake, Scope, Variables};
+use super::variables::{ClusterVariables, Mistake, Scope, Trace, Variables};
 use crate::source_map::SourceMap;
 
 const MAX_PROBLEMS: usize = 100;
@@ -26,6 +26,11 @@ pub(super) struct MappingField<'n> {
 /// Returns `None` if the key is absent.
 pub(super) fn field<'n>(map: &'n Map<'static>, key: &'n str) -> Option<MappingField<'n>> {
     map.get(key).map(|node| MappingField { key, node })
+}
+
+/// Reports whether a key is free for the user, who may keep anchors there.
+pub(super) fn is_extension(key: &str) -> bool {
+    key.starts_with("x-")
 }
 
 impl<'a> ProjectReader<'a> {
@@ -56,6 +61,10 @@ impl<'a> ProjectReader<'a> {
         let mut accepted = Map::default();
         for entry in map.iter() {
             let key = &*entry.key;
+            if is_extension(key) {
+                continue;
+            }
+
             if !keys.contains(&key) {
                 let advice = super::suggestion(key, keys.iter().copied());
                 let advice = advice.unwrap_or_else(|| format!("its keys are {}", keys.join(", ")));
@@ -84,6 +93,16 @@ impl<'a> ProjectReader<'a> {
             self.add(self.map.problem("VARIABLE_INVALID", self.map.find(&written, at), message));
         }
         resolved
+    }
+
+    /// Returns the variables that `read` uses, beside its result.
+    pub(super) fn traced<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> (T, Trace) {
+        let earlier = std::mem::take(&mut self.scope.trace);
+        let result = read(self);
+        let trace = self.scope.trace.clone();
+        self.scope.trace = earlier;
+        self.scope.trace.add(&trace);
+        (result, trace)
     }
 
     pub(super) fn text(&mut self, field: MappingField<'_>) -> Option<String> {

@@ -31,11 +31,17 @@ pub(super) const KEYS_OF_A_CHART: &[&str] = &[
     "passCredentials",
     "plainHttp",
     "caFile",
+    "postRenderer",
+    "postRendererArgs",
 ];
 
 /// Keys that mean nothing without another.
-const REQUIRED: [(&str, &str); 3] =
-    [("password", "username"), ("keyring", "verify"), ("passCredentials", "repo")];
+const REQUIRED: [(&str, &str); 4] = [
+    ("password", "username"),
+    ("keyring", "verify"),
+    ("passCredentials", "repo"),
+    ("postRendererArgs", "postRenderer"),
+];
 
 /// Checks that a deployment has one kind of source, and no key of the other.
 pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, at: At) {
@@ -81,11 +87,14 @@ pub(super) fn read(
         return Some(DeploymentSource::Files { files: Vec::new(), namespace_setting });
     };
 
-    let [repo, username, password, keyring, ca_file] =
-        ["repo", "username", "password", "keyring", "caFile"]
+    let [repo, username, password, keyring, ca_file, post_renderer] =
+        ["repo", "username", "password", "keyring", "caFile", "postRenderer"]
             .map(|key| reader.text(field(fields, key)?));
     let version = field(fields, "version").and_then(|field| reader.version(field));
+    let arguments = reader.texts(field(fields, "postRendererArgs"));
     let flags = args::ChartArgs {
+        post_renderer: post_renderer.map(|name| program(&name, files)),
+        post_renderer_args: arguments.into_iter().map(|(argument, _)| argument).collect(),
         version,
         repo,
         username,
@@ -112,7 +121,14 @@ pub(super) fn read(
     } else {
         reference(reader, &name, chart.node.at, files)?
     };
-    Some(DeploymentSource::Chart(Box::new(ChartSource::without_values(&reference, flags))))
+    let mut source = ChartSource::without_values(&reference, flags);
+    source.indexes = Some(files.indexes.clone());
+    Some(DeploymentSource::Chart(Box::new(source)))
+}
+
+/// Returns the path of a program that is beside the project, or else its name on `PATH`.
+fn program(name: &str, files: &ProjectFiles<'_>) -> PathBuf {
+    if name.contains('/') { files.path(Path::new(name)) } else { name.into() }
 }
 
 /// Returns the path of a chart that is beside the project, or else its name for helm.

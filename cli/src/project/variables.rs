@@ -1,18 +1,23 @@
 //! Replaces variables in the scalars of a parsed file. Pure.
 
-use std::collections::HashMap;
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+};
 
-use switchyard_planner::document::{At, Entry, Map, Node, Value};
+use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
 
-const OPEN: &str = "${{";
-const CLOSE: &str = "}}";
-/// Maximum length of the text between these delimiters.
-const LONGEST: usize = 400;
+use super::references::{CLOSE, LONGEST, OPEN, Piece, Reference, pieces, reference_at};
+
 /// Maximum size of all that the variables of one scope expand to, in bytes. Variables that repeat
 /// each other grow exponentially.
 const MOST_BYTES: usize = 64 << 20;
+/// The same for all scopes of a command, which has one for each deployment and cluster.
+const MOST_BYTES_IN_ALL: usize = 1 << 30;
 /// Maximum number of variables of which each uses the next.
-const DEEPEST: usize = 32;
+const DEEPEST: usize = 100;
+/// The value of a variable that has none, in a project that is only looked at.
+const PLACEHOLDER: &str = "unset";
 /// What a value costs beside its text.
 const BYTES_OF_NODE: usize = 64;
 
@@ -20,16 +25,28 @@ const BYTES_OF_NODE: usize = 64;
 #[derive(Clone, Default)]
 pub(super) struct Variables {
     pub(super) environment: String,
-    pub(super) declared: HashMap<String, Variable>,
+    pub(super) declared: HashMap<String, Node<'static>>,
     /// The variables of the process.
     pub(super) of_process: HashMap<String, String>,
+    /// The paths of the variables whose values come from outside the files.
+    pub(super) from_outside: BTreeSet<String>,
+    /// The paths of those that are text only because nothing gives them a type.
+    pub(super) untyped: HashSet<String>,
+    /// Why an input has no value.
+    pub(super) unset: HashMap<String, String>,
+    /// Whether a variable without a value gets a placeholder, and is no mistake.
+    pub(super) has_placeholders: bool,
+    /// Number of bytes that all scopes have expanded to.
+    pub(super) expanded: Cell<usize>,
 }
 
-#[derive(Clone)]
-pub(super) struct Variable {
-    pub(super) value: Node<'static>,
-    /// Whether the value comes from a flag or an encrypted file, in which `${{` is plain text.
-    pub(super) is_literal: bool,
+/// The variables that some values have used.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Trace {
+    /// Their names, without the keys within them. Those of the process begin with `env.`.
+    pub(super) used: BTreeSet<String>,
+    /// The value of each reference that depends on `--var` or on the process, as JSON.
+    pub(super) from_outside: BTreeMap<String, String>,
 }
 
 /// What the variables of a cluster stand for.
@@ -59,99 +76,92 @@ pub(super) struct Scope<'a> {
     variables: &'a Variables,
     cluster: ClusterVariables<'a>,
     pub(super) uses_cluster: bool,
-    pub(super) used: Vec<String>,
+    pub(super) trace: Trace,
     pub(super) mistakes: Vec<Mistake>,
+    /// Texts that nearly are variables.
+    pub(super) misspellings: Vec<Mistake>,
+    /// Values from outside that are empty, or the text `false`.
+    pub(super) odd_values: Vec<Mistake>,
+    /// Whether the reference that is being read has met a value from outside.
+    is_from_outside: bool,
     /// The variables whose values are being read.
     open: Vec<String>,
     bytes: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reference<'t> {
-    Var(&'t str),
-    Env(&'t str),
-    Environment,
-    ClusterName,
-    ClusterLabel(&'t str),
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Piece<'t> {
-    Text(&'t str),
-    Variable { reference: Reference<'t>, written: &'t str },
-}
-
 /// Why a variable has no value.
 enum Unset {
+    /// The command was not given it.
+    Missing(String),
     Because(String),
     /// Its value has a mistake of its own.
     Reported,
 }
 
-/// Reports whether a name can be that of a variable.
-pub(super) fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
-}
+impl Variables {
+    /// Returns the first variable in a text that can only be meant for this project. Workflows have
+    /// `${{ env.NAME }}` and `${{ vars.NAME }}` too.
+    pub(super) fn first_in<'t>(&self, text: &'t str) -> Option<&'t str> {
+        pieces(text).into_iter().find_map(|piece| match piece {
+            Piece::Variable { reference: Reference::Var(path), .. } if !self.has(path) => None,
+            Piece::Variable { reference: Reference::Env(_), .. } | Piece::Text(_) => None,
+            Piece::Variable { written, .. } => Some(written),
+        })
+    }
 
-/// Reports whether replacing variables would change a text.
-pub(super) fn has_variable(text: &str) -> bool {
-    !matches!(pieces(text)[..], [] | [Piece::Text(_)])
-}
+    /// Reports whether a text begins with the name of a variable.
+    fn has(&self, text: &str) -> bool {
+        self.declared.contains_key(leading_name(text))
+    }
 
-/// Returns the names of the project's variables that a text has.
-pub(super) fn names_in(text: &str) -> impl Iterator<Item = &str> {
-    pieces(text).into_iter().filter_map(|piece| match piece {
-        Piece::Variable { reference: Reference::Var(path), .. } => path.split('.').next(),
-        Piece::Variable { .. } | Piece::Text(_) => None,
-    })
-}
-
-impl<'t> Reference<'t> {
-    fn parse(text: &'t str) -> Option<Self> {
-        match text.split_once('.') {
-            None if text == "environment" => Some(Self::Environment),
-            Some(("vars", path)) if path.split('.').all(is_name) => Some(Self::Var(path)),
-            Some(("env", name)) if is_name(name) => Some(Self::Env(name)),
-            Some(("cluster", "name")) => Some(Self::ClusterName),
-            Some(("cluster", rest)) => {
-                rest.strip_prefix("labels.").filter(|key| is_label_key(key)).map(Self::ClusterLabel)
+    /// Returns a part of a text that is no variable, but looks like one of this project.
+    pub(super) fn misspelling_in<'t>(&self, text: &'t str) -> Option<&'t str> {
+        text.match_indices('{').find_map(|(brace, _)| {
+            let has_dollar = text[..brace].ends_with('$');
+            let start = brace - usize::from(has_dollar);
+            let is_variable =
+                text[start..].starts_with(OPEN) && reference_at(text, start).is_some();
+            if is_variable || text[..brace].ends_with('{') {
+                return None;
             }
-            _ => None,
-        }
+
+            let rest = &text[brace..];
+            let length = rest[..rest.floor_char_boundary(LONGEST)].find('}')?;
+            let inner = rest[..length].trim_start_matches('{').trim_start();
+            let has_delimiters = text[start..].starts_with(OPEN);
+            let is_near = match inner.split_once('.') {
+                Some(("vars", path)) => self.has(path),
+                Some(("var", path)) => has_delimiters && self.has(path),
+                Some(("cluster", _)) => has_delimiters,
+                _ => has_delimiters && (leading_name(inner) == "environment" || self.has(inner)),
+            };
+            let end = brace + length + if rest[length..].starts_with(CLOSE) { 2 } else { 1 };
+            is_near.then(|| &text[start..end])
+        })
+    }
+
+    /// Reports whether the value at a path comes from outside, in whole or in part.
+    fn is_from_outside(&self, path: &str) -> bool {
+        let parents = path.match_indices('.').map(|(end, _)| &path[..end]);
+        let within = format!("{path}.");
+        parents.chain([path]).any(|whole| self.from_outside.contains(whole))
+            || self
+                .from_outside
+                .range(within.clone()..)
+                .next()
+                .is_some_and(|part| part.starts_with(&within))
     }
 }
 
-fn is_label_key(key: &str) -> bool {
-    !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
+fn leading_name(text: &str) -> &str {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c)).next().unwrap_or_default()
 }
 
-/// Splits a text at its variables. A second `$` before one makes it plain text.
-fn pieces(text: &str) -> Vec<Piece<'_>> {
-    let mut pieces = Vec::new();
-    let mut done = 0;
-    for (start, _) in text.match_indices(OPEN) {
-        let inside = &text[start + OPEN.len()..];
-        let Some((inner, _)) = inside[..inside.floor_char_boundary(LONGEST)].split_once(CLOSE)
-        else {
-            continue;
-        };
-        let Some(reference) = Reference::parse(inner.trim()) else { continue };
-
-        let end = start + OPEN.len() + inner.len() + CLOSE.len();
-        let written = &text[start..end];
-        match text[done..start].strip_suffix('$') {
-            Some(before) => pieces.extend([Piece::Text(before), Piece::Text(written)]),
-            None if done == start => pieces.push(Piece::Variable { reference, written }),
-            None => pieces
-                .extend([Piece::Text(&text[done..start]), Piece::Variable { reference, written }]),
-        }
-        done = end;
+impl Trace {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.used.extend(other.used.iter().cloned());
+        self.from_outside.extend(other.from_outside.clone());
     }
-
-    if done < text.len() {
-        pieces.push(Piece::Text(&text[done..]));
-    }
-    pieces
 }
 
 impl<'a> Scope<'a> {
@@ -160,8 +170,11 @@ impl<'a> Scope<'a> {
             variables,
             cluster,
             uses_cluster: false,
-            used: Vec::new(),
+            trace: Trace::default(),
             mistakes: Vec::new(),
+            misspellings: Vec::new(),
+            odd_values: Vec::new(),
+            is_from_outside: false,
             open: Vec::new(),
             bytes: 0,
         }
@@ -182,6 +195,17 @@ impl<'a> Scope<'a> {
             plain @ (Value::Null | Value::Bool(_) | Value::Number(_)) => plain.clone(),
         };
         Some(Node::new(node.at, value))
+    }
+
+    /// Returns what a text would become, without noting its variables or its mistakes.
+    pub(super) fn try_substitute(&mut self, text: &str) -> Option<String> {
+        let mut scope = Scope::new(self.variables, self.cluster);
+        let value = scope.scalar(text, At::START);
+        self.uses_cluster |= scope.uses_cluster;
+        match value? {
+            Value::String(text) | Value::Number(text) => Some(text.into_owned()),
+            Value::Null | Value::Bool(_) | Value::List(_) | Value::Map(_) => None,
+        }
     }
 
     fn entry(&mut self, entry: &Entry<'static>) -> Option<Entry<'static>> {
@@ -206,9 +230,24 @@ impl<'a> Scope<'a> {
     }
 
     fn scalar(&mut self, text: &str, at: At) -> Option<Value<'static>> {
+        if let Some(written) = self.variables.misspelling_in(text) {
+            let message = format!(
+                "{written} is no variable, and stays this text; the forms are ${{{{ vars.NAME \
+                 }}}}, ${{{{ env.NAME }}}}, ${{{{ environment }}}}, ${{{{ cluster.name }}}} and \
+                 ${{{{ cluster.labels.KEY }}}}, without functions or operators"
+            );
+            self.misspellings.push(Mistake { at, written: written.to_owned(), message });
+        }
+
         let pieces = pieces(text);
         if let [Piece::Variable { reference, written }] = pieces[..] {
-            return self.value(reference, written, at);
+            let value = self.value(reference, written, at)?;
+            if matches!(&value, Value::String(text) if text == "false") {
+                let why = "is the text `false`, which counts as true in a template; declare it in \
+                           `inputs` with `type: boolean`";
+                self.note_if_untyped(reference, written, at, why);
+            }
+            return Some(value);
         }
         let texts: Vec<_> = pieces.into_iter().map(|piece| self.text(piece, at)).collect();
         Some(Value::String(texts.into_iter().collect::<Option<String>>()?.into()))
@@ -236,15 +275,16 @@ impl<'a> Scope<'a> {
             return None;
         }
 
+        self.is_from_outside &= !self.open.is_empty();
         let message = match self.look_up(reference, written) {
-            Ok(value) => {
-                self.bytes += bytes(&value);
-                if self.bytes <= MOST_BYTES {
-                    return Some(value);
-                }
-                format!("with {written}, the variables expand to more than 64 MiB")
+            Ok(value) => match self.charge(&value) {
+                Ok(()) => return Some(self.noted(value, reference, written, at)),
+                Err(limit) => format!("with {written}, the variables expand to more than {limit}"),
+            },
+            Err(Unset::Missing(_)) if self.variables.has_placeholders => {
+                return Some(string(PLACEHOLDER));
             }
-            Err(Unset::Because(why)) => why,
+            Err(Unset::Missing(why) | Unset::Because(why)) => why,
             Err(Unset::Reported) => return None,
         };
 
@@ -252,6 +292,56 @@ impl<'a> Scope<'a> {
         // A mistake in a variable that others repeat would be found again exponentially often.
         self.bytes += MOST_BYTES / 1_000;
         None
+    }
+
+    /// Counts the size of a value. The error is the limit that it exceeds.
+    fn charge(&mut self, value: &Value<'_>) -> Result<(), &'static str> {
+        let size = bytes(value);
+        self.bytes += size;
+        self.variables.expanded.set(self.variables.expanded.get() + size);
+
+        if self.bytes > MOST_BYTES {
+            Err("64 MiB")
+        } else if self.variables.expanded.get() > MOST_BYTES_IN_ALL {
+            Err("1 GiB over all deployments and clusters")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Notes what is to be known of the value of a reference, and returns the value.
+    fn noted(
+        &mut self,
+        value: Value<'static>,
+        reference: Reference<'_>,
+        written: &str,
+        at: At,
+    ) -> Value<'static> {
+        if matches!(&value, Value::String(text) if text.is_empty()) {
+            let why = "is empty, as a secret is that a CI job lacks; set it, or declare it in \
+                       `inputs` with `default: \"\"` if it may be empty";
+            self.note_if_untyped(reference, written, at, why);
+        }
+
+        let node = Node::new(at, value);
+        if self.open.is_empty() && self.is_from_outside {
+            self.trace
+                .from_outside
+                .insert(written.replace(char::is_whitespace, ""), to_json(&node));
+        }
+        node.value
+    }
+
+    fn note_if_untyped(&mut self, reference: Reference<'_>, written: &str, at: At, why: &str) {
+        let is_untyped = match reference {
+            Reference::Env(_) => true,
+            Reference::Var(path) => self.variables.untyped.contains(path),
+            Reference::Environment | Reference::ClusterName | Reference::ClusterLabel(_) => false,
+        };
+        if is_untyped {
+            let message = format!("{written} {why}");
+            self.odd_values.push(Mistake { at, written: written.to_owned(), message });
+        }
     }
 
     fn look_up(
@@ -266,8 +356,10 @@ impl<'a> Scope<'a> {
             (Reference::Var(path), _) => self.var(path),
             (Reference::Environment, _) => Ok(string(&self.variables.environment)),
             (Reference::Env(name), _) => {
+                self.is_from_outside = true;
+                self.trace.used.insert(format!("env.{name}"));
                 self.variables.of_process.get(name).map(|value| string(value)).ok_or_else(|| {
-                    Unset::Because(format!(
+                    Unset::Missing(format!(
                         "the environment variable {name} is not set; export it before the command"
                     ))
                 })
@@ -296,39 +388,42 @@ impl<'a> Scope<'a> {
     fn var(&mut self, path: &str) -> Result<Value<'static>, Unset> {
         let keys: Vec<_> = path.split('.').collect();
         let name = keys[0];
-        self.used.push(name.to_owned());
-
         let variables = self.variables;
+        self.trace.used.insert(name.to_owned());
+        self.is_from_outside |= variables.is_from_outside(path);
+
         let Some(variable) = variables.declared.get(name) else {
             let advice = super::suggestion(name, variables.declared.keys().map(String::as_str));
             let advice = advice
                 .unwrap_or_else(|| format!("add it to `vars`, or give it with --var {name}=VALUE"));
-            return Err(Unset::Because(format!("there is no variable {name}; {advice}")));
+            return Err(Unset::Missing(format!("there is no variable {name}; {advice}")));
         };
 
-        if self.open.iter().any(|open| open == path) || self.open.len() >= DEEPEST {
+        if self.open.len() >= DEEPEST {
+            return Err(Unset::Because(format!(
+                "more than {DEEPEST} variables use one another here; give {path} a plain value"
+            )));
+        }
+        if self.open.iter().any(|open| open == path) {
             let chain = self.open.join(" → ");
             return Err(Unset::Because(format!(
                 "the variable {path} is part of its own value: {chain} → {path}"
             )));
         }
 
-        let node = match variable.value.get(&keys[1..]) {
+        let node = match variable.get(&keys[1..]) {
             Some(node) if !node.is_null() => node,
             _ if keys.len() == 1 => {
-                return Err(Unset::Because(format!(
-                    "the variable {name} has no value; give it with --var {name}=VALUE"
+                return Err(Unset::Missing(variables.unset.get(name).cloned().unwrap_or_else(
+                    || format!("the variable {name} has no value; give it with --var {name}=VALUE"),
                 )));
             }
             _ => {
-                return Err(Unset::Because(format!(
+                return Err(Unset::Missing(format!(
                     "the variable {name} has no value for {path}; add one in `vars`"
                 )));
             }
         };
-        if variable.is_literal {
-            return Ok(node.value.clone());
-        }
 
         self.open.push(path.to_owned());
         let substituted = self.substitute(node);
@@ -356,9 +451,10 @@ fn bytes(value: &Value<'_>) -> usize {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use switchyard_planner::document::{read_as_kubectl, to_json};
+    use switchyard_planner::document::read_as_kubectl;
 
     use super::*;
+    use crate::project::references::literal;
 
     fn parsed(text: &str) -> Node<'static> {
         read_as_kubectl(text, 0, false).unwrap().remove(0)
@@ -366,12 +462,10 @@ mod tests {
 
     fn variables(text: &str) -> Variables {
         let Value::Map(map) = parsed(text).value else { panic!("{text}") };
-        let declared = map
-            .0
-            .into_iter()
-            .map(|entry| (entry.key.into(), Variable { value: entry.node, is_literal: false }));
+        let declared = map.0.into_iter().map(|entry| (entry.key.into(), entry.node));
         let of_process = [("HOME".to_owned(), "/root".to_owned())].into();
-        Variables { environment: "prod".into(), declared: declared.collect(), of_process }
+        let declared = declared.collect();
+        Variables { environment: "prod".into(), declared, of_process, ..Variables::default() }
     }
 
     fn substituted(variables: &Variables, node: &Node<'static>) -> Result<String, String> {
@@ -435,13 +529,42 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_text_that_nearly_is_a_variable_of_the_project_is_a_misspelling() {
+        let variables = variables("{tag: 1}");
+        for written in [
+            "${{ vars.tag | lower }}",
+            "${{ var.tag }}",
+            "${{ tag }}",
+            "{{ vars.tag }}",
+            "${vars.tag}",
+            "${{ cluster.label.region }}",
+            "${{ environment.name }}",
+        ] {
+            assert_eq!(variables.misspelling_in(&format!("a {written} b")), Some(written));
+        }
+        for text in [
+            "${{ vars.tag }} $${{ vars.tag }}",
+            "${{ vars.other || 1 }} ${{ github.sha }}",
+            "${var.tag} ${tag} {{ cluster.name }} {{ tag }} {",
+        ] {
+            assert_eq!(variables.misspelling_in(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn long_chain_of_variables_is_no_cycle() {
+        let levels = (1..=40).map(|level| format!("v{level}: ${{{{ vars.v{} }}}}\n", level - 1));
+        let variables = variables(&format!("v0: 7\n{}", levels.collect::<String>()));
+        assert_eq!(substituted(&variables, &parsed("${{ vars.v40 }}")).as_deref(), Ok("7"));
+    }
+
     proptest! {
         #[test]
         fn no_value_adds_a_key_or_is_read_again(
-            value in r#"([a:"'\n{}\[\],#&* -]|\$\{\{ vars\.v \}\}|\PC){0,30}"#
+            value in r#"([a:"'\n{}\[\],#&* $-]|\$\{\{ vars\.v \}\}|\PC){0,30}"#
         ) {
-            let variable =
-                Variable { value: Node::string(At::START, value.clone()), is_literal: true };
+            let variable = literal(Node::string(At::START, value.clone()));
             let variables =
                 Variables { declared: [("v".to_owned(), variable)].into(), ..Variables::default() };
 

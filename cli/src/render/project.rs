@@ -44,6 +44,8 @@ pub(crate) struct Status {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) has_left_the_file: bool,
+    /// Whether it may have been deployed with other variables, and has not left the file at all.
+    pub(crate) may_be_anothers: bool,
     pub(crate) responses: Vec<GetStatusResponse>,
 }
 
@@ -347,6 +349,15 @@ impl Status {
             .any(|response| response.health() == health && response.error.is_empty())
     }
 
+    fn details(&self) -> String {
+        let absent = self.responses.iter().filter(|response| is_absent(response));
+        let mut details: Vec<_> = absent.flat_map(|response| response.warnings.clone()).collect();
+        details.dedup();
+        details.insert(0, self.versions());
+        details.retain(|detail| !detail.is_empty());
+        details.join("; ")
+    }
+
     /// Returns each version and revision with its clusters. The clusters are left out if all of
     /// them have the same version and revision.
     fn versions(&self) -> String {
@@ -424,10 +435,12 @@ pub(crate) fn status(all: &[Status]) -> String {
     }
 
     let rows = all.iter().map(|status| {
-        let details = if status.has_left_the_file {
+        let details = if status.may_be_anothers {
+            "an earlier release has deployed it, perhaps with other variables".into()
+        } else if status.has_left_the_file {
             "the file no longer has it; `deploy --prune` undeploys it".into()
         } else {
-            status.versions()
+            status.details()
         };
         ([status.name.clone(), status.namespace.clone()], status.state(), details)
     });

@@ -7,10 +7,12 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use switchyard_executor::embedded::Masker;
 use tokio::time::{Instant, sleep_until};
 
-use super::board::{Board, Tag};
+use super::{
+    board::{Board, Tag},
+    hidden::Hidden,
+};
 use crate::source_map::SourceMap;
 
 /// Time without output after which a log gets a reminder. CI systems end a job that is silent, so
@@ -57,21 +59,13 @@ struct ScreenState {
     error: Option<io::Error>,
     noted: std::collections::HashSet<String>,
     hidden: Hidden,
+    shows_secrets: bool,
+    is_muted: bool,
     /// When standard error was last written to. Standard output does not count, since it may go to
     /// a file.
     last_note: Option<Instant>,
     board: Board,
     held_back: Option<HeldBack>,
-}
-
-/// The values that the command has decrypted.
-#[derive(Default)]
-struct Hidden(Vec<String>);
-
-impl std::fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} values", self.0.len())
-    }
 }
 
 impl Screen {
@@ -80,14 +74,26 @@ impl Screen {
         Self::default()
     }
 
+    /// Returns a screen that shows nothing, for reading files that the command is not about.
+    pub(crate) fn muted() -> Self {
+        let screen = Self::default();
+        screen.state().is_muted = true;
+        screen
+    }
+
     /// Returns the same screen for one deployment of a project. Its lines name the deployment, and
     /// it has no progress bar of its own.
     pub(crate) fn tagged(&self, tag: Tag) -> Self {
+        Self { tag: Some(tag), ..self.shared() }
+    }
+
+    /// Returns another handle to this screen.
+    pub(crate) fn shared(&self) -> Self {
         Self {
             state: self.state.clone(),
             source_map: self.source_map.clone(),
             turn: self.turn.clone(),
-            tag: Some(tag),
+            tag: self.tag.clone(),
         }
     }
 
@@ -100,24 +106,34 @@ impl Screen {
         &self.source_map
     }
 
-    /// Notes values that were encrypted, for [`masked`](Self::masked).
+    /// Notes values that were encrypted. No later output has them.
     pub(crate) fn hide(&self, values: &[String]) {
-        self.state().hidden.0.extend_from_slice(values);
+        self.state().hidden.add(values);
+    }
+
+    /// Notes a text that was not encrypted, such as the project's file.
+    pub(crate) fn know_as_public(&self, text: &str) {
+        self.state().hidden.add_public(text);
+    }
+
+    /// Lets the results have secret values from now on, as `--show-secrets` asks.
+    pub(crate) fn show_secrets(&self) {
+        self.state().shows_secrets = true;
     }
 
     pub(crate) fn hides_values(&self) -> bool {
-        !self.state().hidden.0.is_empty()
+        !self.state().hidden.is_empty()
     }
 
-    /// Returns a text without the values that were encrypted. This is for the output of other
-    /// programs and for lines of files; the executor masks its own texts.
+    /// Returns a text without the values that were encrypted, short ones included. This is for
+    /// lines of files and the output of other programs, before they are cut or wrapped.
     pub(crate) fn masked(&self, text: &str) -> String {
-        let hidden = self.state().hidden.0.clone();
-        if hidden.is_empty() {
-            text.to_owned()
-        } else {
-            Masker::new([], &hidden).without_encrypted(text)
-        }
+        self.state().hidden.mask_quotation(text)
+    }
+
+    /// Returns a text as it may leave the process.
+    pub(crate) fn for_output(&self, text: &str) -> String {
+        self.state().hidden.mask_output(text)
     }
 
     /// Writes lines to standard output.
@@ -177,6 +193,9 @@ impl Screen {
     }
 
     fn write(&self, stream: Stream, text: String) {
+        if self.state().is_muted {
+            return;
+        }
         if let Some(held_back) = &mut self.state().held_back
             && self.is_tagged()
             && held_back.asking != self.tag
@@ -185,6 +204,8 @@ impl Screen {
             return;
         }
 
+        let is_asked_for = matches!(stream, Stream::Output) && self.state().shows_secrets;
+        let text = if is_asked_for { text } else { self.for_output(&text) };
         match stream {
             Stream::Output => {
                 let written = self.above_progress(|| anstream::stdout().write_all(text.as_bytes()));
@@ -239,7 +260,7 @@ impl Screen {
 
     /// Starts a progress bar below the output, if there is a terminal for it.
     pub(crate) fn begin_progress(&self, length: u64) -> Option<ProgressBar> {
-        if self.is_tagged() {
+        if self.is_tagged() || self.state().is_muted {
             return None;
         }
 
@@ -270,7 +291,8 @@ impl Screen {
 
     /// Shows below the progress bar of a project what the deployment of this screen does.
     pub(crate) fn show_activity(&self, activity: &str) {
-        self.change_board(|board, tag| board.set(tag, activity));
+        let activity = self.for_output(activity);
+        self.change_board(|board, tag| board.set(tag, &activity));
     }
 
     /// Removes the deployment of this screen from the list below the progress bar, and counts it as

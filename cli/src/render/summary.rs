@@ -307,9 +307,9 @@ pub(super) fn counts(run: &Run<'_>) -> String {
         }
     }
 
-    // A rollout's rollback has no results on targets, which are in the run that has deployed. So
-    // the results of its reverts are counted.
-    if run.summary_of_rollback().is_some() {
+    // A rollout's rollback and a revert have no results on targets, which are in the run that has
+    // deployed. So the results of their reverts are counted.
+    if run.summary_of_rollback().is_some() || run.targets.is_empty() {
         for _ in run.rolled_back().filter(|reverted| is_reverted(reverted)) {
             count(Outcome::RolledBack, Change::Unspecified, None);
         }

@@ -1,8 +1,10 @@
 //! Recognizes a file that SOPS has encrypted, and finds out which of its values were. Pure.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use memchr::memmem;
-use serde_json::{Value, json};
+use serde_json::{Number, Value, json};
 
 use super::{CIPHERTEXT, DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
 use crate::yaml;
@@ -54,11 +56,58 @@ impl SopsFormat {
         }
     }
 
+    /// Returns `None` unless each encrypted value is found in the plain text. A value that is not
+    /// known could not be masked.
+    pub(super) fn decrypted(self, encrypted: &[u8], plain: Bytes) -> Option<DecryptedFile> {
+        let is_aligned =
+            self != Self::Ini || self.settings(encrypted).len() == self.settings(&plain).len();
+        let decrypted = self.compare(encrypted, plain);
+        let paired: HashSet<_> = decrypted.values.iter().map(|(text, _)| text.as_str()).collect();
+        let text = String::from_utf8_lossy(encrypted);
+        let is_complete = self.ciphertexts(&text).iter().all(|found| paired.contains(found));
+        if is_aligned && is_complete { Some(decrypted) } else { None }
+    }
+
+    pub(super) fn without_key(self, encrypted: &[u8]) -> DecryptedFile {
+        let placeholders = self.compare(encrypted, self.with_placeholders(encrypted));
+        DecryptedFile { secret_values: Vec::new(), has_placeholders: true, ..placeholders }
+    }
+
+    /// Returns the encrypted values of a file, without its comments and its checksums.
+    fn ciphertexts(self, text: &str) -> Vec<&str> {
+        let (parts, documents): (Vec<_>, _) = match self {
+            Self::Dotenv | Self::Ini => (own_lines(text).collect(), Vec::new()),
+            Self::Yaml | Self::Json | Self::Binary => {
+                (vec![text], yaml::documents(text.as_bytes()))
+            }
+        };
+
+        let mut found = Vec::new();
+        for part in parts {
+            let rests = part.match_indices(CIPHERTEXT).map(|(start, _)| &part[start..]);
+            found.extend(rests.filter_map(|rest| Some(&rest[..=rest.find(']')?])));
+        }
+        found.retain(|ciphertext| {
+            !ciphertext.ends_with("type:comment]")
+                && documents.iter().all(|document| document["sops"]["mac"] != *ciphertext)
+        });
+        found
+    }
+
+    /// Returns the values of a dotenv or INI file, in their order. Spaces around a value are part
+    /// of it only in a dotenv file.
+    fn settings(self, content: &[u8]) -> Vec<Value> {
+        let text = String::from_utf8_lossy(content);
+        let lines = own_lines(&text).filter(|line| !line.trim_start().starts_with(['#', ';']));
+        let values = lines.filter_map(|line| Some(line.split_once('=')?.1));
+        values.map(|value| if self == Self::Ini { value.trim() } else { value }.into()).collect()
+    }
+
     /// Pairs the values of a file with those of its plain text.
-    pub(super) fn compare(self, encrypted: &[u8], plain: Bytes) -> DecryptedFile {
+    fn compare(self, encrypted: &[u8], plain: Bytes) -> DecryptedFile {
         let [before, after] = match self {
             Self::Yaml | Self::Json => [encrypted, &plain].map(yaml::documents),
-            Self::Dotenv | Self::Ini => [encrypted, &plain].map(settings),
+            Self::Dotenv | Self::Ini => [encrypted, &plain].map(|file| self.settings(file)),
             Self::Binary => {
                 [yaml::documents(encrypted), vec![json!({"data": String::from_utf8_lossy(&plain)})]]
             }
@@ -73,18 +122,18 @@ impl SopsFormat {
                 after["kind"].is_string() && fields.any(|field| field == ciphertext)
             };
             let secret = values[first..].iter().filter(|(ciphertext, _)| !is_identity(ciphertext));
-            secret_values.extend(secret.filter_map(|(_, value)| match value {
-                Value::String(text) => Some(text.clone()),
-                Value::Number(number) => Some(number.to_string()),
-                _ => None,
+            secret_values.extend(secret.flat_map(|(_, value)| match value {
+                Value::String(text) => vec![text.clone()],
+                Value::Number(number) => spellings(number),
+                _ => Vec::new(),
             }));
         }
-        DecryptedFile { content: plain, values, secret_values }
+        DecryptedFile { content: plain, values, secret_values, has_placeholders: false }
     }
 
     /// Returns a file of the same shape, in which each encrypted value is replaced by a harmless
     /// one of its type.
-    pub(super) fn with_placeholders(self, encrypted: &[u8]) -> Bytes {
+    fn with_placeholders(self, encrypted: &[u8]) -> Bytes {
         let mut count = 0;
         let text = match self {
             Self::Yaml | Self::Json => {
@@ -140,11 +189,25 @@ fn own_lines(text: &str) -> impl Iterator<Item = &str> {
         .filter(|line| !line.starts_with("sops_"))
 }
 
-/// Returns the values of a dotenv or INI file, in their order.
-fn settings(content: &[u8]) -> Vec<Value> {
-    let text = String::from_utf8_lossy(content);
-    let lines = own_lines(&text).filter(|line| !line.trim_start().starts_with(['#', ';']));
-    lines.filter_map(|line| Some(line.split_once('=')?.1.trim().into())).collect()
+/// Returns the forms in which a number can come out of a template. Helm reads every number as a
+/// float, and Go prints one of a million or more with an exponent.
+fn spellings(number: &Number) -> Vec<String> {
+    let mut spellings = vec![number.to_string()];
+    let Some(float) = number.as_f64() else { return spellings };
+    spellings.push(float.to_string());
+
+    if let Some((digits, exponent)) = format!("{float:e}").split_once('e')
+        && let Ok(exponent) = exponent.parse::<i32>()
+        && !(-4..6).contains(&exponent)
+    {
+        spellings.push(format!("{digits}e{exponent:+03}"));
+        if exponent > 0 {
+            spellings.push(format!("{float:.0}"));
+        }
+    }
+    spellings.sort();
+    spellings.dedup();
+    spellings
 }
 
 fn replace_all(value: &mut Value, count: &mut u32) {

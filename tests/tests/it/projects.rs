@@ -2,11 +2,16 @@
 
 mod applications;
 mod approval;
+mod charts;
 mod files;
 mod helmfile;
+mod histories;
 mod lives;
+mod losses;
+mod masking;
 mod schemas;
 mod stages;
+mod variables;
 
 use futures::future::join_all;
 use switchyard_tests::sandbox::{Cluster, Kubeconfig, Sandbox, Tool};
@@ -106,6 +111,15 @@ impl Team {
              {items}{extra}\n"
         );
         self.write("switchyard.yaml", &text);
+    }
+
+    /// Writes a project whose environments staging and prod have the same clusters.
+    fn project_with_staging(&self, deployments: &[&str], extra: &str) {
+        self.project(deployments, extra);
+        let path = self.user.folder.path().join("switchyard.yaml");
+        let text = std::fs::read_to_string(&path).unwrap();
+        let both = format!("environments: {{staging: {{{}}}, ", self.environment);
+        std::fs::write(path, text.replacen("environments: {", &both, 1)).unwrap();
     }
 
     async fn run(&self, arguments: &str) -> Ran {

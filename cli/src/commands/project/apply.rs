@@ -1,20 +1,23 @@
-//! Deploys and undeploys the deployments of a project, each as soon as its turn has come.
+//! Deploys or undeploys one deployment of a project.
 
-use std::{ops::Range, pin::pin};
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use futures::TryStreamExt as _;
-use switchyard_proto::v1::{ListRolloutsRequest, UnplannedCluster};
+use switchyard_proto::v1::{DeploymentState, ListRolloutsRequest, UnplannedCluster};
+use switchyard_service::status::{Reason, reason_of};
+use tonic_types::StatusExt as _;
 
 use super::{
-    drive::drive,
     prepare::{Assumed, Prepared},
-    task::{self, DeploymentTask},
-    work::{ProjectContext, Prune},
+    task::DeploymentTask,
+    work::{ProjectContext, has_passed},
 };
 use crate::{
     args::Format,
-    commands::rollout::RolledOut,
-    commands::session::Session,
+    commands::{rollout::RolledOut, session::Session},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
@@ -22,149 +25,59 @@ use crate::{
         project::{DeploymentRollout, Ending, RecordedRun},
     },
     plan::Plan,
-    project::{
-        order::reversed,
-        records::Records,
-        schedule::{ProjectFailurePolicy, Schedule, Skipped},
-    },
+    project::machine::{Deployed, Progress},
     render, rollout,
     run::Method,
 };
 
+/// The Lease of a command that was killed expires within this time.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(40);
+/// A run that takes longer without writing anything has waited for its objects.
+const LONGEST_IDLE_RUN: Duration = Duration::from_secs(2);
+
 impl<'a> ProjectContext<'a> {
-    /// Deploys the tasks of the file in the order of their needs, and then deletes what has left
-    /// the file.
-    pub(super) async fn deploy_all(&self) -> Result<(), Error> {
-        let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
-        let removed = in_file..self.tasks.len();
-        self.in_order(0..in_file, &self.needs[..in_file], None).await;
+    /// With `prunes`, the run itself deletes the left-overs.
+    pub(super) async fn deploy(&self, position: usize, prunes: bool) -> Deployed {
+        let task = &self.tasks[position];
+        let began = Instant::now();
+        self.carry_out(position, &task.clusters, prunes).await;
 
-        let exits: Vec<_> = (0..in_file).map(|position| self.row(position).exit).collect();
-        let is_interrupted = self.online.stop.is_cancelled();
-        if self.subcommand.apply.is_atomic() && (is_interrupted || exits.iter().any(has_failed)) {
-            self.roll_back_all(in_file).await;
-        }
-
-        // Nothing is deleted after a failure, since the failed deployment may have been about to
-        // take the objects over, or may still use them.
-        if is_interrupted || exits.iter().any(|exit| has_failed(exit) || *exit == Exit::Waiting) {
-            for position in removed {
-                self.skip(
-                    position,
-                    Ending::LeftOver,
-                    "it is undeployed only once all other deployments have succeeded".into(),
-                );
-            }
-            self.note_postponed_prunes();
-            return Ok(());
-        }
-
-        if !removed.is_empty() {
-            let records = self.read_records().await?;
-            let after = reversed(&self.needs_of_removed(removed.clone(), 0));
-            self.in_order(removed, &after, Some(&records)).await;
-        }
-        self.prune_all(in_file).await
-    }
-
-    /// Undeploys each task once the tasks that need it are gone. Deployments that have left the
-    /// file go first.
-    pub(super) async fn undeploy_all(&self) {
-        let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
-        let mut needs = self.needs[..in_file].to_vec();
-        for of_removed in self.needs_of_removed(in_file..self.tasks.len(), in_file) {
-            needs.push((0..in_file).chain(of_removed).collect());
-        }
-        self.in_order(0..self.tasks.len(), &reversed(&needs), None).await;
-    }
-
-    pub(super) async fn read_records(&self) -> Result<Records, Error> {
-        let mut clusters: Vec<_> =
-            self.tasks.iter().flat_map(|task| task.clusters.clone()).collect();
-        clusters.sort();
-        clusters.dedup();
-        task::read_records(self.preparer.project, &clusters, self.online.executor).await
-    }
-
-    /// Returns for each removed deployment the other removed deployments that it may have needed,
-    /// which are those with a lower depth. The positions count from `first`.
-    fn needs_of_removed(&self, removed: Range<usize>, first: usize) -> Vec<Vec<usize>> {
-        let tasks = &self.tasks[removed];
-        tasks
-            .iter()
-            .map(|task| {
-                let lower = (0..tasks.len()).filter(|&other| tasks[other].depth < task.depth);
-                lower.map(|other| first + other).collect()
-            })
-            .collect()
-    }
-
-    /// Carries out a range of tasks. The positions in `after` count from the start of the range.
-    /// With `records`, a deployment is left alone unless the records still show it as removed.
-    async fn in_order(&self, range: Range<usize>, after: &[Vec<usize>], records: Option<&Records>) {
-        let stops = self.subcommand.apply.is_atomic() || self.subcommand.flags.stops_on_failure();
-        let on_failure = if stops && !self.online.rolls_out {
-            ProjectFailurePolicy::Stop
-        } else {
-            ProjectFailurePolicy::Continue
+        let passed = self.passed_clusters(position);
+        let row = self.row(position);
+        let has_waited =
+            task.options().require_ready && (!row.runs.is_empty() || row.rollout.is_some());
+        let progress = match row.exit {
+            Exit::Done | Exit::WithinBudget if has_waited => Progress::Ready,
+            Exit::Done | Exit::WithinBudget => Progress::Applied,
+            Exit::Waiting => Progress::Waiting,
+            _ => Progress::Failed,
         };
 
-        self.preparer.screen.begin_progress(range.len() as u64);
-        drive(
-            Schedule::new(after, self.at_once, on_failure),
-            self.online.stop,
-            async |offset| self.carry_out_unless_replaced(range.start + offset, records).await,
-            |offset, why| self.record_skipped(range.start, offset, why),
-        )
-        .await;
-        self.preparer.screen.end_progress();
-    }
-
-    /// Reports whether the tasks that wait for the deployment can go on.
-    async fn carry_out_unless_replaced(&self, position: usize, records: Option<&Records>) -> bool {
-        if records.is_some_and(|records| !self.is_still_removed(position, records)) {
-            self.skip(position, Ending::Absent, "another deployment has its objects now".into());
-            return true;
-        }
-        self.carry_out(position).await
-    }
-
-    /// Ends a task that the schedule has skipped. The schedule counts its positions from `first`.
-    fn record_skipped(&self, first: usize, offset: usize, why: Skipped) {
-        match why {
-            Skipped::Withheld { because } => {
-                let why = format!("because of {}", self.tasks[first + because].name);
-                self.skip(first + offset, Ending::Withheld, why);
-            }
-            Skipped::Stopped => self.skip(first + offset, Ending::NotStarted, String::new()),
+        Deployed {
+            progress,
+            has_written: row.has_written(),
+            has_taken_time: row.has_written() || began.elapsed() > LONGEST_IDLE_RUN,
+            missed: task.clusters.iter().filter(|name| !passed.contains(name)).cloned().collect(),
         }
     }
 
-    /// Reports whether a deployment still has to be undeployed. A deployment whose `namespace` has
-    /// changed may have the same objects as before, and its new run has then taken the old record
-    /// over.
-    fn is_still_removed(&self, position: usize, records: &Records) -> bool {
-        let task = &self.tasks[position];
-        let removed = task::removed(self.preparer.project, &task.clusters, records);
-        let is_unread = task.clusters.iter().any(|cluster| records.unread.contains_key(cluster));
-        is_unread
-            || removed.iter().any(|other| {
-                other.name == task.name
-                    && other.namespace == task.namespace
-                    && other.clusters == task.clusters
-            })
-    }
-
     /// Reports whether the tasks that wait for the deployment can go on.
-    async fn carry_out(&self, position: usize) -> bool {
+    pub(super) async fn carry_out(
+        &self,
+        position: usize,
+        clusters: &[String],
+        prunes: bool,
+    ) -> bool {
         let screen = &self.tasks[position].screen;
         screen.show_activity("starting");
 
         // A deployment that was refused earlier would be refused again for the same reason.
         if self.row(position).ending != Ending::Refused {
             self.row(position).error = None;
-            self.row(position).notes.clear();
-            match Box::pin(self.try_to_carry_out(position)).await {
+            if !self.undeploys(position) {
+                self.row(position).notes.clear();
+            }
+            match self.carry_out_once_unlocked(position, clusters, prunes).await {
                 Ok(exit) => self.set_ending(position, exit),
                 Err(error) => self.row(position).fail(render::masked(error, screen)),
             }
@@ -176,6 +89,35 @@ impl<'a> ProjectContext<'a> {
             screen.note(&render::project::ended(&row));
         }
         row.has_succeeded()
+    }
+
+    /// Repeats a run that the executor refuses because of a lock. It is prepared anew each time,
+    /// since the run that has the lock may change what a chart renders.
+    async fn carry_out_once_unlocked(
+        &self,
+        position: usize,
+        clusters: &[String],
+        prunes: bool,
+    ) -> Result<Exit, Error> {
+        let began = Instant::now();
+        loop {
+            let ended = Box::pin(self.try_to_carry_out(position, clusters, prunes)).await;
+            let Some((run_id, pause)) = ended.as_ref().err().and_then(lock_of) else {
+                return ended;
+            };
+            if began.elapsed() >= LOCK_TIMEOUT {
+                return ended;
+            }
+
+            let task = &self.tasks[position];
+            task.screen.say_once(&format!(
+                "{} is locked by run {run_id}; waiting up to {} seconds, within which the lock of \
+                 a command that was killed expires",
+                task.name,
+                LOCK_TIMEOUT.as_secs()
+            ));
+            self.online.stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        }
     }
 
     fn set_ending(&self, position: usize, exit: Exit) {
@@ -194,37 +136,43 @@ impl<'a> ProjectContext<'a> {
         row.ending = Ending::of(exit, of_success);
     }
 
-    async fn try_to_carry_out(&self, position: usize) -> Result<Exit, Error> {
+    async fn try_to_carry_out(
+        &self,
+        position: usize,
+        clusters: &[String],
+        prunes: bool,
+    ) -> Result<Exit, Error> {
         let stop = self.online.stop;
         let session = self.session(position, stop);
         let (prepared, is_as_previewed) =
-            interruptible(stop, self.current_preparation(position)).await?;
+            interruptible(stop, self.current_preparation(position, clusters)).await?;
         let Prepared { mut origin, mut plan, staged, .. } = prepared;
+        if origin.takes_over() {
+            self.takeovers.borrow_mut().insert(position);
+        }
+
+        if !prunes && !self.undeploys(position) && origin.withhold_prune() {
+            self.prunes_later.borrow_mut().insert(position);
+            plan = session.plan(&mut origin, self.asks).await?;
+        }
+        self.plans.borrow_mut()[position] = Some(plan.clone());
+        if self.is_done_by_killed_command(position, &session, &plan).await {
+            return Ok(Exit::Done);
+        }
 
         let mut preview = None;
         if self.asks {
-            let approved = self.row(position).preview.clone();
             // The deployments before this one may have changed what it deletes.
-            let deletes = self.undeploys(position)
-                || approved.iter().any(|seen| seen.run().deletions().next().is_some());
-            preview = if is_as_previewed && !deletes { approved } else { None };
+            if is_as_previewed && !plan.deletes() {
+                preview.clone_from(&self.row(position).preview);
+            }
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
             if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {
-                let mut now = self.dry_run(&session, &plan).await?;
-                let unforeseen = now.clone();
-                if !self.undeploys(position) {
-                    self.foresee_other_deployments(position, &mut now);
-                }
+                let now = self.dry_run(&session, &plan).await?;
                 self.confirm(position, &session, &now.run()).await?;
-                preview = Some(unforeseen);
+                preview = Some(now);
             }
         }
-
-        let postpones =
-            self.subcommand.apply.is_atomic() || self.prunes.borrow()[position] == Prune::Postponed;
-        let is_postponed = postpones && !self.undeploys(position) && origin.withhold_prune();
-        self.prunes.borrow_mut()[position] =
-            if is_postponed { Prune::Postponed } else { Prune::AsPlanned };
 
         if let Some(staged) = staged {
             if let Some(unchanged) =
@@ -238,10 +186,30 @@ impl<'a> ProjectContext<'a> {
             return Ok(exit);
         }
 
-        if is_postponed && preview.is_none() {
-            plan = session.plan(&mut origin, false).await?;
-        }
         self.execute(position, &session, origin, plan, preview.as_ref()).await
+    }
+
+    /// Reports whether the same command has deployed a task in full before it was killed. Another
+    /// run would change nothing, but the executor could then no longer revert the first one.
+    async fn is_done_by_killed_command(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        plan: &Plan,
+    ) -> bool {
+        let is_deployed = self.tasks[position].clusters.iter().all(|cluster| {
+            self.left_by_killed_command(position, cluster)
+                .is_some_and(|record| record.state() == DeploymentState::Deployed)
+        });
+        if !self.members[position].is_resumed || !is_deployed {
+            return false;
+        }
+
+        let Ok(events) = session.preview(plan, Method::Compare, Format::Text).await else {
+            return false;
+        };
+        let compared = RecordedRun { steps: plan.steps.clone(), events };
+        !MergedChanges::of(&compared.run()).needs_approval()
     }
 
     /// Returns a preview if it shows that all clusters have this version and have passed with it. A
@@ -294,8 +262,16 @@ impl<'a> ProjectContext<'a> {
     }
 
     /// Returns the preparation of a task whose needs have run, and whether its preview still holds.
-    async fn current_preparation(&self, position: usize) -> Result<(Prepared<'a>, bool), Error> {
+    async fn current_preparation(
+        &self,
+        position: usize,
+        clusters: &[String],
+    ) -> Result<(Prepared<'a>, bool), Error> {
         let mut assumed = Assumed::default();
+        if clusters.len() < self.tasks[position].clusters.len() {
+            assumed.clusters = Some(clusters.to_vec());
+        }
+
         let mut has_changed_need = false;
         for need in self.deployed_before(position) {
             let task = &self.tasks[need];
@@ -308,7 +284,7 @@ impl<'a> ProjectContext<'a> {
             has_changed_need |= row.has_written() || !was_deployed;
 
             for cluster in row.rollout.iter().flat_map(|rollout| &rollout.view.clusters) {
-                if cluster.failed || cluster.unknown || cluster.skipped {
+                if !has_passed(cluster) {
                     let cause = format!("it needs {}, which has not passed there", task.name);
                     assumed.unplanned.push(UnplannedCluster { name: cluster.name.clone(), cause });
                 }
@@ -319,7 +295,8 @@ impl<'a> ProjectContext<'a> {
         if let Some(prepared) = first {
             let may_render_differently =
                 has_changed_need && (prepared.questions.for_apis || prepared.questions.for_objects);
-            if !may_render_differently && assumed.unplanned.is_empty() {
+            if !may_render_differently && assumed.unplanned.is_empty() && assumed.clusters.is_none()
+            {
                 return Ok((prepared, !has_changed_need));
             }
         }
@@ -327,8 +304,15 @@ impl<'a> ProjectContext<'a> {
     }
 }
 
-fn has_failed(exit: &Exit) -> bool {
-    !matches!(exit, Exit::Done | Exit::WithinBudget | Exit::Waiting)
+/// Returns the run that has the lock and the time after which to try again, if an error says so.
+fn lock_of(error: &Error) -> Option<(String, Duration)> {
+    let Error::Refused(status) = error else { return None };
+    if reason_of(status) != Some(Reason::RunConflict) {
+        return None;
+    }
+
+    let run_id = status.get_details_error_info()?.metadata.remove("run_id")?;
+    Some((run_id, status.get_details_retry_info()?.retry_delay?))
 }
 
 fn has_results(recorded: &RecordedRun) -> bool {

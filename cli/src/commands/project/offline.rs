@@ -213,7 +213,7 @@ impl<'a> OfflineCommand<'a> {
             },
             |_, described, request| {
                 request.check_schemas = self.purpose == OfflineVerb::Validate;
-                described.options.add_to(request.options.get_or_insert_default());
+                described.options.add_to(request.options.get_or_insert_default(), false);
                 if let DeploymentSource::Chart(chart) = &mut described.source {
                     chart.helm.clone_from(&self.offline.helm);
                     chart.kubeconfig = self.kubeconfig.map(Path::to_owned);
@@ -222,7 +222,7 @@ impl<'a> OfflineCommand<'a> {
         );
 
         let tasks = tasks.await?;
-        project.check_vars()?;
+        project.check_vars(input.is_strict(), &mut files)?;
         Ok(LoadedProject { project, clusters, tasks })
     }
 
@@ -267,6 +267,7 @@ impl<'a> OfflineCommand<'a> {
         for preparation in preparer.all(&read.tasks, |_| None, is_whole).await?.each {
             match preparation {
                 Preparation::Ready(prepared) => plans.push(prepared.plan),
+                Preparation::Idle => {}
                 Preparation::Deferred(error) | Preparation::Refused(error) => return Err(error),
             }
         }

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Number of deployments that are prepared at once. Each has pipes open while it waits for helm.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
 pub(super) struct Preparer<'a> {
     pub(super) project: &'a Project<'a>,
@@ -79,13 +79,14 @@ pub(super) enum Preparation<'a> {
     Deferred(Error),
     /// A cluster is in the way. Deployments that do not need this one can go on.
     Refused(Error),
+    /// An undeploy leaves it on all of its clusters.
+    Idle,
 }
 
 /// The result for all tasks of a command.
 pub(super) struct Preparations<'a> {
     pub(super) each: Vec<Preparation<'a>>,
     pub(super) provided: Vec<Provided>,
-    pub(super) owners: ObjectOwners,
 }
 
 /// What a chart is told beside what its clusters say.
@@ -96,6 +97,8 @@ pub(super) struct Assumed {
     has_current_records: bool,
     /// The clusters that a rollout has to do without.
     pub(super) unplanned: Vec<UnplannedCluster>,
+    /// The clusters to plan for, if these are not all of the task's.
+    pub(super) clusters: Option<Vec<String>>,
 }
 
 impl<'a> Preparation<'a> {
@@ -151,7 +154,7 @@ impl<'a> Preparer<'a> {
         }
 
         if problems.is_empty() {
-            Ok(Preparations { each: preparations, provided, owners })
+            Ok(Preparations { each: preparations, provided })
         } else {
             Err(show_problems(&problems, &[], self.is_json, self.screen))
         }
@@ -174,6 +177,7 @@ impl<'a> Preparer<'a> {
         task.screen.show_activity("planning");
         let preparation = match refusal(task) {
             Some(error) => Ok(Preparation::Refused(error)),
+            None if task.clusters.is_empty() => Ok(Preparation::Idle),
             None => self.first(task, earlier.collect()).await,
         };
         task.screen.end_activity();
@@ -233,6 +237,9 @@ impl<'a> Preparer<'a> {
         let map = self.screen.source_map();
         let mut inputs = task.inputs.clone();
         let questions = questions(&inputs).await?;
+        if let Some(clusters) = &assumed.clusters {
+            inputs.narrow(clusters);
+        }
 
         let mut staged = None;
         if let RenderTarget::Clusters(online) = self.target {
@@ -315,26 +322,36 @@ impl<'a> Preparer<'a> {
         task: &DeploymentTask,
         origin: &mut Origin<'_>,
     ) -> Vec<(At, Problem)> {
-        let mut changes = task.changes.clone();
+        let map = self.screen.source_map();
         let mut misses = Vec::new();
-        if changes.of_environment().next().is_none() {
+        if task.changes.of_environment().next().is_none() {
             return misses;
         }
 
-        loop {
-            origin.set_fleet(changes.fleet(self.screen.source_map()));
-            if changes.of_environment().next().is_none() {
-                break;
-            }
-            // The planner stops at the first group of clusters that has a problem.
-            let dropped = changes.drop_misses(origin.problems().await);
-            if dropped.is_empty() {
-                break;
-            }
-            misses.extend(dropped);
+        origin.set_fleet(task.changes.fleet(map));
+        if !origin.problems(None).await.iter().any(|problem| problem.hits_nothing) {
+            return misses;
         }
 
-        misses.retain(|(at, _)| changes.of_environment().all(|kept| kept != *at));
+        // The planner stops at the first group of clusters that has a problem. To ask it again
+        // about all groups after each would take quadratic time.
+        let mut changes = task.changes.without_groups();
+        for mut of_group in task.changes.split() {
+            while of_group.of_environment().next().is_some() {
+                origin.set_fleet(of_group.fleet(map));
+                let dropped =
+                    of_group.drop_misses(origin.problems(Some(of_group.clusters())).await);
+                if dropped.is_empty() {
+                    break;
+                }
+                misses.extend(dropped);
+            }
+            changes.join(of_group);
+        }
+        origin.set_fleet(changes.fleet(map));
+
+        let kept: BTreeSet<_> = changes.of_environment().collect();
+        misses.retain(|(at, _)| !kept.contains(at));
         misses
     }
 

@@ -1,6 +1,6 @@
 //! Previews all deployments of a project, each as its needs will have left its clusters.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -11,18 +11,24 @@ use switchyard_proto::v1::{
 use tokio::sync::SetOnce;
 
 use super::{
+    delete::{found, found_in, why_spared},
     prepare::{self, Assumed},
-    work::{ProjectContext, Prune},
+    work::ProjectContext,
 };
 use crate::{
     args::Format,
-    error::Error,
+    error::{Error, Exit},
+    interrupt::interruptible,
     model::{
         names::target_name,
         project::{Ending, RecordedRun},
     },
     plan::Plan,
-    project::objects::Provided,
+    project::{
+        declarations::ClusterObject,
+        objects::Provided,
+        removal::{self, Decision, Findings, Found, KeepCause},
+    },
     run::Method,
 };
 
@@ -43,13 +49,16 @@ impl ProjectContext<'_> {
         // Previews start in their order, so a preview that waits for a need never keeps the need's
         // preview from starting.
         stream::iter(0..self.tasks.len())
-            .for_each_concurrent(self.at_once, |position| {
+            .for_each_concurrent(self.rules.at_once, |position| {
                 self.preview_row(position, provided, &written, method, format)
             })
             .await;
         self.preparer.screen.end_progress();
 
-        if self.online.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
+        if self.online.stop.is_cancelled() {
+            return Err(Error::Interrupted);
+        }
+        interruptible(self.online.stop, self.foresee_removals()).await
     }
 
     /// Previews one deployment, and fills its cell of `written`, for which the previews of its
@@ -74,48 +83,8 @@ impl ProjectContext<'_> {
         written[position].set(writes.collect()).ok();
 
         match previewed {
-            Ok(Some(mut preview)) => {
-                self.foresee_other_deployments(position, &mut preview);
-                self.row(position).set_preview(preview, self.ending_of_a_change(position));
-            }
-            Ok(None) => {}
+            Ok(preview) => self.row(position).preview = preview,
             Err(error) => self.row(position).fail(error),
-        }
-    }
-
-    /// Compares the deployments without showing the result, only to find the left-overs whose fate
-    /// depends on another deployment.
-    pub(super) async fn find_prunes_to_postpone(&self) -> Result<(), Error> {
-        let in_file = (0..self.tasks.len()).filter(|&position| !self.undeploys(position));
-        stream::iter(in_file)
-            .for_each_concurrent(self.at_once, |position| self.postpone_prune_if_needed(position))
-            .await;
-        if self.online.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
-    }
-
-    /// Compares one deployment. Its prune is also postponed if the comparison fails.
-    async fn postpone_prune_if_needed(&self, position: usize) {
-        let task = &self.tasks[position];
-        if task
-            .clusters
-            .iter()
-            .all(|cluster| self.online.records.find(task.place(), cluster).is_none())
-        {
-            return;
-        }
-
-        let comparing = async {
-            let plan = self.plan_for_preview(position).await.ok()??;
-            let events = self
-                .session(position, self.online.stop)
-                .preview(&plan, Method::Compare, Format::Text)
-                .await
-                .ok()?;
-            Some(RecordedRun { steps: Vec::new(), events })
-        };
-        match comparing.await {
-            Some(mut compared) => self.foresee_other_deployments(position, &mut compared),
-            None => self.prunes.borrow_mut()[position] = Prune::Postponed,
         }
     }
 
@@ -190,36 +159,133 @@ impl ProjectContext<'_> {
         Ok(Some(plan))
     }
 
-    /// Corrects what a preview says of left-overs whose fate depends on another deployment, and
-    /// postpones their prune.
-    pub(super) fn foresee_other_deployments(&self, position: usize, preview: &mut RecordedRun) {
-        // Removed deployments and the dependents of this one delete their objects before this one
-        // does, if need be by postponing its prune.
-        let others_delete = (0..self.tasks.len()).any(|other| {
-            other != position
-                && (self.tasks[other].at.is_none() || self.needs[other].contains(&position))
-        });
+    /// Corrects what the previews say of left-overs whose fate depends on other deployments, and
+    /// ends each row as its preview does.
+    async fn foresee_removals(&self) -> Result<(), Error> {
+        let mut previews: Vec<_> =
+            (0..self.tasks.len()).map(|position| self.row(position).preview.take()).collect();
+        self.foresee_moves(&mut previews);
 
-        for response in &mut preview.events {
-            let Some(Event::LeftOver(left_over)) = &mut response.event else { continue };
-            let holder = left_over
-                .object
-                .as_ref()
-                .and_then(|object| self.owners.of(&left_over.cluster, object));
-            // A preview in which another object would fail deletes nothing, but the run may get
-            // further.
-            if let Some(holder) = holder.filter(|&holder| holder != position) {
-                keep_for(left_over, &self.tasks[holder].name);
-            } else if others_delete
-                && left_over.kept.as_ref().is_some_and(|kept| kept.reason == "FOREIGN_CONTENTS")
-            {
-                delete_once_empty(left_over);
-            } else {
-                continue;
+        let mut all = Vec::new();
+        for (position, preview) in previews.iter().enumerate() {
+            let deletes = self.undeploys(position)
+                || self.first_plan(position).is_some_and(|plan| plan.deletes());
+            all.push(Some(match preview {
+                Some(preview) if deletes && !self.tasks[position].options().keep_objects => {
+                    found_in(&preview.run())
+                }
+                _ => Vec::new(),
+            }));
+        }
+
+        let mut decisions = BTreeMap::new();
+        if all.iter().flatten().flatten().any(|found| !found.is_kept) {
+            decisions = removal::decide(&Findings {
+                members: &self.members,
+                found: &all,
+                unsettled: BTreeSet::new(),
+                declarations: &self.declarations().await,
+                prune_at_most: self.rules.prune_at_most,
+            });
+        }
+
+        for (position, preview) in previews.into_iter().enumerate() {
+            let Some(preview) = preview else { continue };
+            self.end_preview(position, preview, decisions.get(&position), &all);
+        }
+        Ok(())
+    }
+
+    /// Shows the objects as kept that another deployment of the command is to take.
+    fn foresee_moves(&self, previews: &mut [Option<RecordedRun>]) {
+        if previews.iter_mut().flatten().flat_map(left_overs).next().is_none() {
+            return;
+        }
+
+        let declarations = self.own_declarations();
+        for (position, preview) in previews.iter_mut().enumerate() {
+            for left_over in preview.iter_mut().flat_map(left_overs) {
+                let object = found(left_over).object;
+                let mut declarers = declarations.of(&object);
+                if let Some(other) = declarers.find(|declarer| declarer.member != Some(position)) {
+                    keep(
+                        left_over,
+                        format!("it has moved to {other}, which takes it with --take-ownership"),
+                    );
+                }
             }
-            self.prunes.borrow_mut()[position] = Prune::Postponed;
         }
     }
+
+    /// `all` has what the previews of all deployments would delete.
+    fn end_preview(
+        &self,
+        position: usize,
+        mut preview: RecordedRun,
+        decision: Option<&Decision>,
+        all: &[Option<Vec<Found>>],
+    ) {
+        let refusal = match decision {
+            Some(Decision::Keep(cause)) => self.why_kept(position, cause),
+            Some(Decision::Remove(_)) | None => None,
+        };
+        // A deployment of the command may get its plan later, once its needs are deployed.
+        let is_undecided = matches!(
+            decision,
+            Some(Decision::Keep(KeepCause::Unplanned(declarer))) if declarer.member.is_some()
+        );
+        let spare: HashMap<_, _> = match decision {
+            Some(Decision::Remove(removal)) => removal.spare.iter().cloned().collect(),
+            Some(Decision::Keep(_)) | None => HashMap::new(),
+        };
+
+        for left_over in left_overs(&mut preview) {
+            let Found { object, is_kept } = found(left_over);
+            let is_full =
+                left_over.kept.as_ref().is_some_and(|kept| kept.reason == "FOREIGN_CONTENTS");
+            if is_kept {
+                continue;
+            } else if is_undecided {
+                keep(left_over, "it is deleted only once all deployments have a plan".into());
+            } else if refusal.is_some() {
+                keep(left_over, "nothing of this deployment is deleted".into());
+            } else if let Some(cause) = spare.get(&object) {
+                keep(left_over, why_spared(cause));
+            } else if is_full && is_emptied_by_others(&object, position, all) {
+                delete_once_empty(left_over);
+            }
+        }
+
+        let of_change = self.ending_of_a_change(position);
+        let mut row = self.row(position);
+        row.set_preview(preview, of_change);
+        if let Some(why) = refusal
+            && !is_undecided
+        {
+            row.notes.push(why);
+            row.ending = Ending::WouldFail;
+            row.exit = Exit::Failed;
+        }
+    }
+}
+
+fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> {
+    preview.events.iter_mut().filter_map(|response| match &mut response.event {
+        Some(Event::LeftOver(left_over)) => Some(left_over),
+        _ => None,
+    })
+}
+
+/// Reports whether other deployments delete objects in a Namespace, or of a CRD.
+fn is_emptied_by_others(
+    container: &ClusterObject,
+    position: usize,
+    all: &[Option<Vec<Found>>],
+) -> bool {
+    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
+    others
+        .flat_map(|(_, found)| found.iter().flatten())
+        .any(|found| container.contains(&found.object))
 }
 
 fn would_write(result: &TargetResult) -> bool {
@@ -227,11 +293,9 @@ fn would_write(result: &TargetResult) -> bool {
         || matches!(result.standing(), Standing::Absent | Standing::Differs)
 }
 
-/// Shows a left-over as kept. An object that has moved to another deployment must not be deleted on
-/// its way there, since it may be a PersistentVolumeClaim with data.
-fn keep_for(left_over: &mut LeftOver, holder: &str) {
-    let message =
-        format!("it has moved to deployment {holder}, which takes it with --take-ownership");
+/// Shows a left-over as kept.
+fn keep(left_over: &mut LeftOver, message: String) {
+    left_over.error = None;
     left_over.kept = Some(KeptObject { message, ..KeptObject::default() });
     left_over.set_outcome(Outcome::Unspecified);
     left_over.set_change(Change::Unspecified);

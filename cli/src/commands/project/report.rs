@@ -23,7 +23,7 @@ pub(super) async fn write(
         let mut row_links = Vec::new();
         if let Some(rollout) = &row.rollout {
             let id = &rollout.view.info.rollout_id;
-            let (page, url) = Folder::beside(&file.path)?.page("rollout", id)?;
+            let (page, url) = Folder::beside(&file.path)?.page("rollout", id, screen)?;
             write_report(executor, screen, id, page).await?;
             row_links.push(Link { text: "Rollout", url });
         }
@@ -35,7 +35,8 @@ pub(super) async fn write(
                 Some(preview) if is_first => preview.run(),
                 _ => Run::default(),
             };
-            let (page, url) = Folder::beside(&file.path)?.page("run", &run.started.run_id)?;
+            let (page, url) =
+                Folder::beside(&file.path)?.page("run", &run.started.run_id, screen)?;
             page.write(&run, &preview)?;
 
             let text = if is_first {

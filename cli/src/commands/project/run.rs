@@ -1,16 +1,20 @@
 //! `diff`, `deploy` and `undeploy` of a project: from its file to one preview, one question and one
 //! summary.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::{Duration, Instant},
+};
 
-use switchyard_proto::v1::{OnFailure, Operation, PlanRequest};
+use switchyard_proto::v1::{Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    prepare::{Online, Preparation, Preparations, Preparer, RenderTarget},
-    report,
+    others::OtherDeployments,
+    prepare::{Online, Preparation, Preparations, Prepared, Preparer, RenderTarget},
+    report, scope,
     task::{self, DeploymentTask, Tasks},
-    work::{ProjectContext, Prune},
+    work::ProjectContext,
 };
 use crate::{
     args::{self, Format},
@@ -31,7 +35,8 @@ use crate::{
     project::{
         Declared, Described, Extent, Project, ProjectFiles, SelectedDeployment,
         objects::Provided,
-        records::{Owner, Records, Removed},
+        order::{all_needs, reversed},
+        ownership::{Ownership, Removed},
     },
     render::{self, Screen},
     run::Method,
@@ -39,21 +44,19 @@ use crate::{
     store::Need,
 };
 
-/// The Lease of a command that was killed expires within this time.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(40);
-const LOCK_POLL: Duration = Duration::from_secs(1);
-
-struct ProjectCommand<'a> {
-    subcommand: &'a Subcommand,
-    project: &'a Project<'a>,
+pub(super) struct ProjectCommand<'a> {
+    pub(super) subcommand: &'a Subcommand,
+    pub(super) project: &'a Project<'a>,
     planner: &'a Planner,
     executor: &'a Executor,
     /// The clusters of the environment that the command is about.
-    clusters: Vec<String>,
-    rolls_out: bool,
-    at_once: usize,
+    pub(super) clusters: Vec<String>,
+    pub(super) rolls_out: bool,
+    pub(super) flags: &'a args::ProjectArgs,
+    /// Whether the executor can prune after a run, and revert it.
+    has_follow_ups: bool,
     began: Instant,
-    screen: &'a Screen,
+    pub(super) screen: &'a Screen,
     stop: &'a CancellationToken,
 }
 
@@ -83,7 +86,7 @@ pub(super) async fn run(
     let project = interruptible(stop, Project::read(flags, extent, &mut files)).await?;
     project.check_selectors(input.is_strict(), &files)?;
     let mode = subcommand.mode()?;
-    let report = run.report.as_deref().map(ReportFile::prepare).transpose()?;
+    let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
 
     let planner = interruptible(stop, connect::planner(input)).await?;
     for (feature, is_needed) in
@@ -104,9 +107,10 @@ pub(super) async fn run(
 
     let webhooks = subcommand.webhooks(rolls_out && !mode.only_shows(), screen);
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
+    let executor_flags = with_health_rules(&run.executor, &project, screen);
     let executor = interruptible(
         stop,
-        Executor::start(&run.executor, &input.credentials, need, webhooks, screen),
+        Executor::start(&executor_flags, &input.credentials, need, webhooks, screen),
     )
     .await?;
     if mode.only_shows() {
@@ -118,7 +122,10 @@ pub(super) async fn run(
     let working = async {
         let clusters =
             interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
-        let at_once = flags.concurrency();
+        let has_follow_ups = subcommand.deploys()
+            && (run.prune || subcommand.apply.is_atomic())
+            && interruptible(stop, executor.has_feature("follow_up")).await?
+            && interruptible(stop, planner.has_feature("follow_up")).await?;
         let command = ProjectCommand {
             subcommand,
             project: &project,
@@ -126,7 +133,8 @@ pub(super) async fn run(
             executor: &executor,
             clusters,
             rolls_out,
-            at_once,
+            flags,
+            has_follow_ups,
             began,
             screen,
             stop,
@@ -146,17 +154,31 @@ pub(super) async fn run(
     executor.finish(ended).await
 }
 
+/// Returns the flags with the project's `healthRules`, unless they have rules of their own.
+fn with_health_rules(
+    flags: &args::ExecutorArgs,
+    project: &Project<'_>,
+    screen: &Screen,
+) -> args::ExecutorArgs {
+    if flags.url.is_some() && project.health_rules.is_some() {
+        let why = "`healthRules` has no effect with --executor; give that server --health-rules";
+        screen.note(&render::caution(why));
+    }
+    let health_rules = flags.health_rules.clone().or_else(|| project.health_rules.clone());
+    args::ExecutorArgs { health_rules, ..flags.clone() }
+}
+
 /// Only an adapter knows how to remove its components, and it needs the design for that.
 fn may_have_adapters(input: &args::Input) -> bool {
     input.registry.is_some() || input.planner.is_some()
 }
 
 impl ProjectCommand<'_> {
-    fn undeploys(&self) -> bool {
+    pub(super) fn undeploys(&self) -> bool {
         self.subcommand.operation() == Operation::Undeploy
     }
 
-    fn tasks(&self) -> Tasks<'_> {
+    pub(super) fn tasks(&self) -> Tasks<'_> {
         let flags = &self.subcommand.flags;
         Tasks { input: &flags.input, screen: self.screen, is_json: flags.output.is_json() }
     }
@@ -166,6 +188,7 @@ impl ProjectCommand<'_> {
         let Self { project, executor, .. } = self;
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;
+        self.warn_of_order(&chosen);
         if let Some(chart) = chosen.iter().find(|selected| selected.declared.has_chart())
             && !self.undeploys()
             && !takes_charts(executor).await?
@@ -202,7 +225,7 @@ impl ProjectCommand<'_> {
             .await?;
 
         if !self.undeploys() {
-            project.check_vars()?;
+            project.check_vars(input.is_strict(), files)?;
         }
         if self.subcommand.apply.is_atomic()
             && self.subcommand.deploys()
@@ -215,6 +238,41 @@ impl ProjectCommand<'_> {
             )));
         }
         Ok(tasks)
+    }
+
+    /// Warns if the command cannot keep the order that the file asks for.
+    fn warn_of_order(&self, chosen: &[SelectedDeployment<'_>]) {
+        let all = &self.project.deployments;
+        if self.rolls_out
+            && let Some(early) = chosen.iter().find(|selected| selected.declared.is_needed_applied)
+        {
+            self.screen.note(&render::caution(&format!(
+                "`until: applied` has no effect with stages, since the rollout of {} passes a \
+                 stage only when it is ready",
+                early.declared.name
+            )));
+        }
+        if !self.undeploys() || chosen.len() == all.len() {
+            return;
+        }
+
+        let names: BTreeSet<_> = chosen.iter().map(|selected| &selected.declared.name).collect();
+        let positions: Vec<_> =
+            (0..all.len()).filter(|&position| names.contains(&all[position].name)).collect();
+        let needs: Vec<_> = all.iter().map(|declared| declared.needs.clone()).collect();
+        let dependents: Vec<_> = all_needs(&reversed(&needs), &positions)
+            .into_iter()
+            .map(|position| &all[position])
+            .filter(|declared| !names.contains(&declared.name))
+            .filter(|declared| !self.project.clusters_of(declared, &self.clusters).is_empty())
+            .map(|declared| &declared.name)
+            .collect();
+        if !dependents.is_empty() {
+            self.screen.note(&render::caution(&format!(
+                "what this command undeploys is needed by {}; --with-dependents undeploys that too",
+                some_of(&dependents, 8)
+            )));
+        }
     }
 
     async fn describe(
@@ -237,9 +295,11 @@ impl ProjectCommand<'_> {
         flags.configure(request, apply, remove, self.undeploys());
 
         let options = request.options.get_or_insert_default();
-        described.options.add_to(options);
-        options.require_ready |= (declared.is_needed || self.rolls_out) && !self.undeploys();
-        options.wait_until_ready &= !options.require_ready;
+        described.options.add_to(options, apply.has_existing(flags));
+        options.require_ready |= (declared.is_needed_ready || self.rolls_out) && !self.undeploys();
+        options.revertible = apply.is_atomic() && self.has_follow_ups && !self.rolls_out;
+        described.is_awaited_later = declared.is_needed_applied && !self.rolls_out;
+        options.wait_until_ready &= !options.require_ready && !described.is_awaited_later;
 
         if let DeploymentSource::Chart(chart) = &mut described.source {
             chart.helm.clone_from(&flags.executor.helm);
@@ -265,15 +325,25 @@ impl ProjectCommand<'_> {
             interruptible(stop, Staged::check(strategy, &input.contexts, executor)).await?;
         }
 
-        let records = interruptible(stop, self.read_records(&tasks, &mode)).await?;
+        let records =
+            interruptible(stop, task::read_records(project, &self.clusters, executor)).await?;
+        let others = OtherDeployments {
+            flags: self.flags,
+            input,
+            planner,
+            helm: subcommand.flags.executor.helm.as_deref(),
+            kubeconfig: subcommand.flags.executor.kubeconfig.as_deref(),
+        };
+        let ownership =
+            Ownership { owner: project.owner(), records: &records, likenesses: &HashMap::new() };
+        let open = ownership.open_questions(&self.clusters, |cluster| project.places_on(cluster));
+        let comparing =
+            Box::pin(others.likenesses(project.environment(), &project.environments, open));
+        let likenesses = stop.run_until_cancelled(comparing).await.ok_or(Error::Interrupted)?;
+        let ownership = Ownership { likenesses: &likenesses, ..ownership };
+
         let mut outcome = self.outcome(&mode);
-        let mut removed = self.removed(&records, &mut outcome)?;
-        if subcommand.flags.prune {
-            let width = tasks.iter().map(|task| task.name.len()).max().unwrap_or_default();
-            tasks.extend(
-                removed.drain(..).map(|deployment| self.task_of_removed(deployment, width, &mode)),
-            );
-        }
+        let left_over = self.set_scope(&mut tasks, &ownership, &mode, &mut outcome)?;
 
         let recording =
             subcommand.session(executor, screen, stop).recording(has_report, &mode).await;
@@ -298,45 +368,45 @@ impl ProjectCommand<'_> {
             input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
         let preparing = preparer.all(&tasks, |task| self.refusal(task, &records), is_whole);
         let preparing = screen.reminding(preparing, async || "still preparing the plans".into());
-        let Preparations { each, provided, owners } = interruptible(stop, preparing).await?;
+        let Preparations { each, provided } = interruptible(stop, preparing).await?;
 
         let mut preparations = Vec::new();
         for (task, preparation) in tasks.iter().zip(each) {
             let mut row = row_of(task);
-            preparations.push(match preparation {
-                Preparation::Refused(error) => {
-                    row.fail(error);
-                    None
-                }
-                Preparation::Deferred(error) => {
-                    row.error = Some(render::masked(error, screen));
-                    row.ending = Ending::Unknown;
-                    row.exit = Exit::Indeterminate;
-                    row.notes.push(
-                        "its chart is rendered again once its needs are deployed, whose objects \
-                         it may look up"
-                            .into(),
-                    );
-                    None
-                }
-                Preparation::Ready(prepared) => Some(*prepared),
-            });
+            preparations.push(self.take_preparation(preparation, &mut row));
             outcome.rows.push(row);
         }
-        outcome.rows.extend(removed.into_iter().map(row_of_left_over));
+        outcome.rows.extend(left_over.into_iter().map(row_of_left_over));
 
+        let prepared = || preparations.iter().map(Option::as_ref);
+        let plans: Vec<_> = prepared().map(|prepared| Some(prepared?.plan.clone())).collect();
+        let takeovers: BTreeSet<_> = prepared()
+            .enumerate()
+            .filter(|(_, prepared)| prepared.is_some_and(|prepared| prepared.origin.takes_over()))
+            .map(|(position, _)| position)
+            .collect();
+        let attempt = self.attempt(&tasks, &records);
         let work = ProjectContext {
             subcommand,
             preparer: &preparer,
             online,
             tasks: &tasks,
+            members: self.members(&tasks, &records, attempt.as_deref()),
             needs: tasks.iter().map(|task| task.needs.clone()).collect(),
+            rules: self.rules(&tasks),
+            clusters: &self.clusters,
+            others,
+            likenesses: &likenesses,
+            attempt,
+            has_follow_ups: self.has_follow_ups,
             preparations: preparations.into(),
-            owners,
+            plans: plans.into(),
             outcome: outcome.into(),
-            prunes: vec![Prune::AsPlanned; tasks.len()].into(),
+            prunes_later: Default::default(),
+            takeovers: takeovers.into(),
+            other_deployments: Default::default(),
+            later_records: Default::default(),
             asks: matches!(mode, Mode::Ask(_)),
-            at_once: self.at_once,
         };
 
         if dry_run && let Some(strategy) = strategy {
@@ -344,6 +414,30 @@ impl ProjectCommand<'_> {
         }
         self.work(&work, &provided, mode).await?;
         Ok(Outcome { elapsed: self.began.elapsed(), ..work.outcome.into_inner() })
+    }
+
+    /// Returns the plan of a task, or else ends its row.
+    fn take_preparation<'p>(
+        &self,
+        preparation: Preparation<'p>,
+        row: &mut DeploymentRow,
+    ) -> Option<Prepared<'p>> {
+        match preparation {
+            Preparation::Ready(prepared) => return Some(*prepared),
+            Preparation::Refused(error) => row.fail(error),
+            Preparation::Idle => row.ending = Ending::Shared,
+            Preparation::Deferred(error) => {
+                row.error = Some(render::masked(error, self.screen));
+                row.ending = Ending::Unknown;
+                row.exit = Exit::Indeterminate;
+                row.notes.push(
+                    "its chart is rendered again once its needs are deployed, whose objects it \
+                     may look up"
+                        .into(),
+                );
+            }
+        }
+        None
     }
 
     async fn work(
@@ -366,22 +460,16 @@ impl ProjectCommand<'_> {
                     interruptible(self.stop, terminal.ask(&question, self.screen)).await?;
                 }
             }
-            // Only a preview shows an object that has moved to another deployment, and that a prune
-            // would delete.
-            Mode::Run if flags.prune && !self.undeploys() => work.find_prunes_to_postpone().await?,
             Mode::Run => {}
         }
 
-        if self.undeploys() {
-            work.undeploy_all().await;
-        } else if self.subcommand.apply.is_atomic()
-            && work.outcome.borrow().rows.iter().any(|row| row.ending == Ending::Refused)
-        {
+        let has_refusal =
+            work.outcome.borrow().rows.iter().any(|row| row.ending == Ending::Refused);
+        if work.rules.is_atomic && has_refusal {
             (0..work.tasks.len())
                 .for_each(|position| work.skip(position, Ending::NotStarted, String::new()));
-        } else if let Err(error) = work.deploy_all().await {
-            self.screen.note(&render::caution(&format!("nothing more is deleted: {error}")));
-            work.outcome.borrow_mut().exit_of_project = Exit::Indeterminate;
+        } else {
+            work.drive().await;
         }
 
         let mut outcome = work.outcome.borrow_mut();
@@ -400,49 +488,9 @@ impl ProjectCommand<'_> {
             .show_before_question(&render::project::text(&outcome));
         outcome.verb = verb;
 
-        let takes_over = work
-            .preparations
-            .borrow()
-            .iter()
-            .flatten()
-            .any(|prepared| prepared.origin.takes_over());
+        let takes_over = !work.takeovers.borrow().is_empty();
         let needs_approval = takes_over || outcome.rows.iter().any(may_write);
         needs_approval.then(|| render::project::question(&outcome, verb, &self.clusters))
-    }
-
-    /// Reads the records. Before a run, it waits for the locks of a command that was killed.
-    async fn read_records(&self, tasks: &[DeploymentTask], mode: &Mode) -> Result<Records, Error> {
-        let began = Instant::now();
-        loop {
-            let records = task::read_records(self.project, &self.clusters, self.executor).await?;
-            let of_tasks = tasks.iter().flat_map(|task| {
-                task.clusters.iter().filter_map(|cluster| records.find(task.place(), cluster))
-            });
-            let removed = self
-                .clusters
-                .iter()
-                .flat_map(|cluster| records.of_owner(task::owner(self.project), cluster));
-            let may_prune =
-                self.subcommand.flags.prune && self.subcommand.flags.input.selection().is_whole();
-            let locked = of_tasks
-                .chain(may_prune.then_some(removed).into_iter().flatten())
-                .find(|deployment| deployment.in_progress);
-            let Some(locked) = locked else { return Ok(records) };
-
-            // A rollout does not wait for the lock, since it joins the rollout that is in progress.
-            if mode.only_shows() || self.rolls_out || began.elapsed() >= LOCK_TIMEOUT {
-                return Ok(records);
-            }
-
-            self.screen.say_once(&format!(
-                "{} is locked by run {}; waiting up to {} seconds, within which the lock of a \
-                 command that was killed expires",
-                locked.name,
-                locked.run_id,
-                LOCK_TIMEOUT.as_secs()
-            ));
-            tokio::time::sleep(LOCK_POLL).await;
-        }
     }
 
     fn outcome(&self, mode: &Mode) -> Outcome {
@@ -463,108 +511,6 @@ impl ProjectCommand<'_> {
             exit_of_project: Exit::Done,
         }
     }
-
-    /// Returns the deployments that have left the file; none for a part of the project.
-    fn removed(&self, records: &Records, outcome: &mut Outcome) -> Result<Vec<Removed>, Error> {
-        let flags = &self.subcommand.flags;
-        if !flags.input.selection().is_whole() {
-            return Ok(Vec::new());
-        }
-        let removed = task::removed(self.project, &self.clusters, records);
-        if !flags.prune {
-            return Ok(removed);
-        }
-
-        for (cluster, why) in records.unread.iter().chain(&records.limited) {
-            let text = format!(
-                "on cluster {cluster}, deployments that have left the file may not be found: {why}"
-            );
-            self.screen.note(&render::caution(&text));
-        }
-        // A rollout has a budget for clusters that are down.
-        if !records.unread.is_empty() && !self.rolls_out {
-            outcome.exit_of_project = Exit::Refused;
-        }
-
-        let owner = task::owner(self.project);
-        let recorded: usize =
-            self.clusters.iter().map(|cluster| records.of_owner(owner, cluster).count()).sum();
-        let keeps_none = recorded
-            == removed.iter().map(|deployment| deployment.clusters.len()).sum::<usize>()
-            && !removed.iter().any(|deployment| self.declares(&deployment.name));
-        if keeps_none && recorded > 0 && !flags.allow_prune_all && !self.undeploys() {
-            let names: Vec<_> = removed.iter().map(|deployment| deployment.name.as_str()).collect();
-            return Err(Error::Cluster(format!(
-                "--prune would undeploy all that project {} has in environment {} ({}), so this \
-                 may be the file of another project with that name; if it is not, add \
-                 --allow-prune-all",
-                owner.project,
-                owner.environment,
-                some_of(&names, 8)
-            )));
-        }
-        Ok(removed)
-    }
-
-    fn declares(&self, name: &str) -> bool {
-        self.project.deployments.iter().any(|declared| declared.name == name)
-    }
-
-    fn task_of_removed(&self, removed: Removed, width: usize, mode: &Mode) -> DeploymentTask {
-        let Subcommand { flags, remove, .. } = self.subcommand;
-        let mut task = self.tasks().removed(removed, width);
-        let request = &mut task.inputs.request;
-        // A comparison needs no permission to delete, so it is planned as a deployment without
-        // objects, to which all objects are left-overs.
-        request.set_operation(if matches!(mode, Mode::Compare) {
-            Operation::Deploy
-        } else {
-            Operation::Undeploy
-        });
-        flags.configure(request, &args::Apply::default(), remove, true);
-        request.options.get_or_insert_default().set_on_failure(OnFailure::Continue);
-        task
-    }
-
-    /// Returns why a deployment is left alone, whatever its plan says.
-    fn refusal(&self, task: &DeploymentTask, records: &Records) -> Option<Error> {
-        let Subcommand { flags, apply, .. } = self.subcommand;
-        let owner = task::owner(self.project);
-        for cluster in &task.clusters {
-            if let Some(why) = records.unread.get(cluster)
-                && (!self.rolls_out || task.at.is_none())
-            {
-                return Some(Error::Cluster(format!("cluster {cluster} cannot be read: {why}")));
-            }
-            let Some(other) = records.find(task.place(), cluster).and_then(Owner::of) else {
-                continue;
-            };
-            if other == owner || apply.takes_ownership(flags) {
-                continue;
-            }
-
-            let whose = format!(
-                "on cluster {cluster}, it belongs to project {} in environment {}",
-                other.project, other.environment
-            );
-            if self.undeploys() {
-                let advice = format!(
-                    "`switchyard undeploy {} -n {} --context {cluster}` removes it all the same",
-                    task.name, task.namespace
-                );
-                return Some(Error::Cluster(format!("{whose}; {advice}")));
-            }
-            if other.project != owner.project {
-                return Some(Error::Cluster(format!(
-                    "{whose}; rename it, or move it to this project with --take-ownership"
-                )));
-            }
-            task.screen.note_once(render::caution(&format!(
-                "{whose}, and deploying it here replaces that"
-            )));
-        }
-        None
-    }
 }
 
 fn keeps_no_former_revision(task: &DeploymentTask) -> bool {
@@ -580,16 +526,27 @@ fn may_write(row: &DeploymentRow) -> bool {
 }
 
 fn row_of(task: &DeploymentTask) -> DeploymentRow {
+    let shared = task.departures.iter().map(|(cluster, _)| cluster.clone());
+    let clusters = if task.clusters.is_empty() { shared.collect() } else { task.clusters.clone() };
     DeploymentRow {
         needs: task.needs.clone(),
         has_left_the_file: task.at.is_none(),
-        ..DeploymentRow::new(&task.name, &task.namespace, &task.clusters)
+        notes: Vec::from_iter(scope::note_on_sharing(task)),
+        ..DeploymentRow::new(&task.name, &task.namespace, &clusters)
     }
 }
 
-fn row_of_left_over(Removed { name, namespace, clusters, .. }: Removed) -> DeploymentRow {
-    let note =
-        format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4));
+fn row_of_left_over(removed: Removed) -> DeploymentRow {
+    let Removed { name, namespace, clusters, may_be_anothers, .. } = removed;
+    let note = if may_be_anothers {
+        format!(
+            "an earlier release has deployed it, perhaps with other variables, so --prune leaves \
+             it; `switchyard undeploy {name} -n {namespace} --context {}` removes it",
+            clusters.join(",")
+        )
+    } else {
+        format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4))
+    };
     DeploymentRow {
         has_left_the_file: true,
         ending: Ending::LeftOver,

@@ -3,20 +3,17 @@
 use std::time::Instant;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest};
+use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse};
 use tokio_util::sync::CancellationToken;
 
-use super::task;
+use super::{scope, task};
 use crate::{
     args::{self, DeploymentArgs, Selection},
     commands::records::{PAUSE, StatusView, exit},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    project::{
-        Extent, Project, ProjectFiles,
-        records::{NamespacedName, Records},
-    },
+    project::{Extent, Project, ProjectFiles, ownership::Ownership, records::NamespacedName},
     records::refused,
     render::{self, Screen, project::Status},
     sops::{Sops, WithoutKey},
@@ -41,7 +38,8 @@ pub(super) async fn run(
     );
     let project = interruptible(stop, Project::read(flags, Extent::Names, &mut files)).await?;
 
-    let executor = interruptible(stop, Executor::reading(&named.clusters)).await?;
+    let connecting = Executor::reading_with(&named.clusters, project.health_rules.as_deref());
+    let executor = interruptible(stop, connecting).await?;
     executor.keep_connections();
     let ended = match interruptible(stop, show(&project, named, watches, &executor, screen)).await {
         // An interrupt is the usual end of a watch, and needs no message.
@@ -89,22 +87,21 @@ async fn read(
 ) -> Result<Vec<Status>, Error> {
     let chosen = project.choose(selection, clusters)?;
     let records = task::read_records(project, clusters, executor).await?;
+    let likenesses = &Default::default();
+    let ownership = Ownership { owner: project.owner(), records: &records, likenesses };
 
     let reads = stream::iter(&chosen).map(|selected| {
-        let place = NamespacedName {
-            name: &selected.declared.name,
-            namespace: &selected.declared.namespace,
-        };
-        of_one(place, &selected.clusters, &records, executor)
+        of_one(selected.declared.place(), &selected.clusters, &ownership, executor)
     });
     let mut statuses: Vec<_> = reads.buffered(AT_ONCE).try_collect().await?;
 
     if selection.is_whole() {
-        for removed in task::removed(project, clusters, &records) {
+        for removed in ownership.removed(clusters, |cluster| project.places_on(cluster)) {
             statuses.push(Status {
                 name: removed.name,
                 namespace: removed.namespace,
                 has_left_the_file: true,
+                may_be_anothers: removed.may_be_anothers,
                 responses: Vec::new(),
             });
         }
@@ -115,45 +112,60 @@ async fn read(
 async fn of_one(
     place: NamespacedName<'_>,
     clusters: &[String],
-    records: &Records,
+    ownership: &Ownership<'_>,
     executor: &Executor,
 ) -> Result<Status, Error> {
-    let recorded = clusters.iter().find_map(|cluster| records.find(place, cluster));
-    // Each further request to a cluster that is down would wait for its timeout again.
-    let (down, clusters): (Vec<_>, Vec<_>) =
-        clusters.iter().cloned().partition(|name| records.unread.contains_key(name));
-
+    let records = ownership.records;
     let mut responses = Vec::new();
-    if !clusters.is_empty() {
-        let filter = DeploymentFilter {
-            clusters,
-            name: recorded.map_or(place.name, |deployment| &deployment.design_id).to_owned(),
-            instance: Some(String::new()),
-            namespace: place.namespace.to_owned(),
-            ..DeploymentFilter::default()
-        };
-        let stream = executor
-            .deployments
-            .clone()
-            .get_status(GetStatusRequest { filter: Some(filter), ..Default::default() })
-            .await;
-        responses = stream.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
+    let mut own = Vec::new();
+    for cluster in clusters {
+        let absent = GetStatusResponse { cluster: cluster.clone(), ..Default::default() };
+        // Each further request to a cluster that is down would wait for its timeout again.
+        if let Some(error) = records.unread.get(cluster) {
+            responses.push(GetStatusResponse { error: error.clone(), ..absent });
+        } else if let Some(holder) = ownership.holder(place, cluster) {
+            let holder = scope::in_words(&holder);
+            let warnings = vec![format!("the deployment with this name belongs to {holder}")];
+            responses.push(GetStatusResponse { warnings, ..absent });
+        } else {
+            own.push(cluster.clone());
+        }
     }
 
-    for cluster in down {
-        let error = records.unread[&cluster].clone();
-        responses.push(switchyard_proto::v1::GetStatusResponse {
-            cluster,
-            error,
-            ..Default::default()
-        });
-    }
+    let recorded = own.iter().find_map(|cluster| records.find(place, cluster));
+    let name = recorded.map_or(place.name, |deployment| &deployment.design_id);
+    responses.extend(get(executor, name, place.namespace, own).await?);
 
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {
         name: place.name.to_owned(),
         namespace: place.namespace.to_owned(),
         has_left_the_file: false,
+        may_be_anothers: false,
         responses,
     })
+}
+
+/// Returns the status of a deployment, which `name` names or identifies, on some clusters.
+pub(super) async fn get(
+    executor: &Executor,
+    name: &str,
+    namespace: &str,
+    clusters: Vec<String>,
+) -> Result<Vec<GetStatusResponse>, Error> {
+    // A filter without clusters stands for all of them.
+    if clusters.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let filter = DeploymentFilter {
+        clusters,
+        name: name.to_owned(),
+        instance: Some(String::new()),
+        namespace: namespace.to_owned(),
+        ..DeploymentFilter::default()
+    };
+    let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
+    let responses = executor.deployments.clone().get_status(request).await;
+    responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)
 }

@@ -1,10 +1,10 @@
 //! A deployment of a project as a command works on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use switchyard_planner::document::At;
-use switchyard_proto::v1::{DeploymentFilter, ListDeploymentsResponse, PlanRequest};
+use switchyard_proto::v1::{DeploymentFilter, ListDeploymentsResponse, PlanRequest, RunOptions};
 
 use crate::{
     args::Input,
@@ -14,7 +14,8 @@ use crate::{
     project::{
         Declared, Described, Project, ProjectFiles, SelectedDeployment,
         changes::DeploymentOverrides,
-        records::{NamespacedName, Owner, Records, Removed},
+        ownership::{Departure, Removed},
+        records::{NamespacedName, Records},
     },
     records,
     render::{self, Screen, Tag},
@@ -26,7 +27,19 @@ pub(super) struct DeploymentTask {
     pub(super) clusters: Vec<String>,
     /// Positions of earlier tasks.
     pub(super) needs: Vec<usize>,
+    /// Those of them that must be ready, and not only applied.
+    pub(super) ready_needs: Vec<usize>,
+    /// Whether the command succeeds only if it is ready.
+    pub(super) must_be_ready: bool,
     pub(super) depth: usize,
+    /// See [`Described::uses_values`].
+    pub(super) uses_values: bool,
+    /// The labels that record who owns it.
+    pub(super) labels: BTreeMap<String, String>,
+    /// Why it is left alone, whatever its plan says.
+    pub(super) refusal: Option<String>,
+    /// The clusters from which it is not undeployed, since others have it too.
+    pub(super) departures: Vec<(String, Departure)>,
     /// Where the file has its name; `None` if it has left the file.
     pub(super) at: Option<At>,
     pub(super) inputs: Inputs,
@@ -45,6 +58,10 @@ pub(super) struct Tasks<'a> {
 impl DeploymentTask {
     pub(super) fn place(&self) -> NamespacedName<'_> {
         NamespacedName { name: &self.name, namespace: &self.namespace }
+    }
+
+    pub(super) fn options(&self) -> RunOptions {
+        self.inputs.request.options.clone().unwrap_or_default()
     }
 }
 
@@ -79,8 +96,13 @@ impl Tasks<'_> {
             let mut request = self.request(name, namespace, &selected.clusters);
             configure(selected.declared, &mut described, &mut request);
 
-            let Described { source, groups, changes, .. } = described;
-            let SelectedDeployment { clusters, needs, .. } = selected;
+            // A run that waited would keep the dependents from starting that it may wait for.
+            let options = request.options.get_or_insert_default();
+            let must_be_ready = options.require_ready;
+            options.require_ready &= !described.is_awaited_later;
+
+            let Described { source, groups, changes, uses_values, .. } = described;
+            let SelectedDeployment { clusters, needs, ready_needs, .. } = selected;
             let inputs = Inputs { source, request, groups };
             let name = name.clone();
             tasks.push(DeploymentTask {
@@ -88,7 +110,13 @@ impl Tasks<'_> {
                 namespace: namespace.clone(),
                 clusters,
                 needs,
+                ready_needs,
+                must_be_ready,
                 depth: *depth,
+                uses_values,
+                labels: BTreeMap::new(),
+                refusal: None,
+                departures: Vec::new(),
                 at: Some(*at),
                 inputs,
                 changes,
@@ -102,7 +130,7 @@ impl Tasks<'_> {
     /// options.
     pub(super) fn removed(
         &self,
-        Removed { name, namespace, clusters, depth }: Removed,
+        Removed { name, namespace, clusters, depth, .. }: Removed,
         width: usize,
     ) -> DeploymentTask {
         let Described { source, groups, changes, .. } = Described::by_name();
@@ -113,7 +141,13 @@ impl Tasks<'_> {
             namespace,
             clusters,
             needs: Vec::new(),
+            ready_needs: Vec::new(),
+            must_be_ready: false,
             depth,
+            uses_values: false,
+            labels: BTreeMap::new(),
+            refusal: None,
+            departures: Vec::new(),
             at: None,
             inputs,
             changes,
@@ -194,24 +228,4 @@ async fn list_in_namespace(
     let filter =
         DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() };
     records::list(executor, filter).await
-}
-
-pub(super) fn owner<'p>(project: &'p Project<'_>) -> Owner<'p> {
-    Owner { project: &project.name, environment: project.environment() }
-}
-
-/// Returns the deployments that have left the file, each before the deployments that may have
-/// needed it.
-pub(super) fn removed(
-    project: &Project<'_>,
-    clusters: &[String],
-    records: &Records,
-) -> Vec<Removed> {
-    records.removed(owner(project), clusters, |cluster| {
-        let wanted = project
-            .deployments
-            .iter()
-            .filter(|declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty());
-        wanted.map(|Declared { name, namespace, .. }| NamespacedName { name, namespace }).collect()
-    })
 }

@@ -1,11 +1,16 @@
 //! What the phases of `diff`, `deploy` and `undeploy` of a project have in common.
 
-use std::cell::{RefCell, RefMut};
+use std::{
+    cell::{RefCell, RefMut},
+    collections::{BTreeSet, HashMap},
+};
 
-use switchyard_proto::v1::{DeploymentState, Operation};
+use switchyard_proto::v1::{self, Hooks, Operation, StoredPlan, follow_up::Action};
+use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    others::{OtherDeployment, OtherDeployments},
     prepare::{Online, Prepared, Preparer},
     task::{self, DeploymentTask},
 };
@@ -22,7 +27,13 @@ use crate::{
         run::Run,
     },
     plan::Plan,
-    project::{objects::ObjectOwners, order::all_needs},
+    project::{
+        former::{self, ATTEMPT_LABEL, Former},
+        machine::{Member, Role, Rules},
+        order::all_needs,
+        ownership::{Counterpart, Likeness},
+        records::Records,
+    },
     render,
     run::Method,
 };
@@ -34,27 +45,33 @@ pub(super) struct ProjectContext<'a> {
     /// The tasks of the file, followed by the deployments that have left the file and are to be
     /// undeployed.
     pub(super) tasks: &'a [DeploymentTask],
+    /// The tasks as the machine knows them.
+    pub(super) members: Vec<Member>,
     /// The needs of each task.
     pub(super) needs: Vec<Vec<usize>>,
+    pub(super) rules: Rules,
+    /// The clusters of the environment that the command is about.
+    pub(super) clusters: &'a [String],
+    pub(super) others: OtherDeployments<'a>,
+    pub(super) likenesses: &'a HashMap<Counterpart, Likeness>,
+    /// The value of [`ATTEMPT_LABEL`], if the command is atomic and has no stages.
+    pub(super) attempt: Option<String>,
+    pub(super) has_follow_ups: bool,
     /// Each task takes its preparation out when it starts. A task that was refused or deferred has
     /// none.
     pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
-    pub(super) owners: ObjectOwners,
+    /// The latest plan of each task.
+    pub(super) plans: RefCell<Vec<Option<Plan>>>,
     /// Has a row for each task, in the same position.
     pub(super) outcome: RefCell<Outcome>,
-    pub(super) prunes: RefCell<Vec<Prune>>,
+    /// The tasks whose runs have only reported the left-overs that are to be pruned.
+    pub(super) prunes_later: RefCell<BTreeSet<usize>>,
+    /// The tasks that take a release of Helm over.
+    pub(super) takeovers: RefCell<BTreeSet<usize>>,
+    pub(super) other_deployments: OnceCell<Vec<(String, OtherDeployment)>>,
+    pub(super) later_records: OnceCell<Records>,
     /// Whether the user approves the changes.
     pub(super) asks: bool,
-    pub(super) at_once: usize,
-}
-
-/// When the left-overs of a deployment are deleted.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Prune {
-    /// In its own run, if at all.
-    AsPlanned,
-    /// Once all deployments have succeeded.
-    Postponed,
 }
 
 impl<'a> ProjectContext<'a> {
@@ -63,23 +80,76 @@ impl<'a> ProjectContext<'a> {
     }
 
     pub(super) fn undeploys(&self, position: usize) -> bool {
-        self.subcommand.operation() == Operation::Undeploy || self.tasks[position].at.is_none()
+        self.members[position].role == Role::Undeploy
     }
 
-    /// Reports whether a cluster had a working version of the deployment before this command.
-    pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
-        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|deployment| {
-            let has_worked = deployment
-                .revisions
-                .iter()
-                .any(|revision| revision.state() == DeploymentState::Deployed);
-            deployment.state() == DeploymentState::Deployed
-                || (has_worked && deployment.state() != DeploymentState::Undeployed)
-        })
-    }
-
+    /// Reports whether no cluster had a working version of the deployment before this command.
     pub(super) fn is_new(&self, position: usize) -> bool {
-        !self.tasks[position].clusters.iter().any(|cluster| self.was_installed(position, cluster))
+        let task = &self.tasks[position];
+        let records = task.clusters.iter().map(|name| self.online.records.find(task.place(), name));
+        !self.takeovers.borrow().contains(&position)
+            && records.map(former::before_command).all(|former| former == Former::Nothing)
+    }
+
+    /// Returns the record of a cluster, if the same command has left it so and was killed.
+    pub(super) fn left_by_killed_command(
+        &self,
+        position: usize,
+        cluster: &str,
+    ) -> Option<&'a v1::Deployment> {
+        let record = self.online.records.find(self.tasks[position].place(), cluster)?;
+        if former::is_left_by(record, self.attempt.as_ref()?) { Some(record) } else { None }
+    }
+
+    /// Returns the clusters of a task without those on which its rollout has not passed.
+    pub(super) fn passed_clusters(&self, position: usize) -> Vec<String> {
+        let row = self.row(position);
+        let mut clusters = self.tasks[position].clusters.clone();
+        if let Some(rollout) = &row.rollout {
+            clusters.retain(|name| rollout.view.cluster(name).is_some_and(has_passed));
+        }
+        clusters
+    }
+
+    pub(super) fn design_id(&self, position: usize) -> String {
+        let plans = self.plans.borrow();
+        let design = plans[position].as_ref().and_then(|plan| plan.header.design.as_ref());
+        design.map_or(&self.tasks[position].name, |design| &design.id).clone()
+    }
+
+    /// Returns the records as they were when the first caller asked. Call this only after the last
+    /// deployment has ended.
+    pub(super) async fn records_after_deploying(&self) -> Result<&Records, Error> {
+        let reading =
+            || task::read_records(self.preparer.project, self.clusters, self.online.executor);
+        self.later_records.get_or_try_init(reading).await
+    }
+
+    /// Returns the options for a run of a revision. It may do what the run of the deployment was
+    /// allowed to.
+    pub(super) fn options_for_a_revision(
+        &self,
+        position: usize,
+        is_repair: bool,
+        prune: v1::Prune,
+    ) -> StoredPlan {
+        let options = self.tasks[position].options();
+        let hooks = if is_repair || options.hooks() == Hooks::Never {
+            Hooks::Never
+        } else {
+            Hooks::OnChange
+        };
+        StoredPlan {
+            hooks: hooks.into(),
+            force_conflicts: Some(options.force_conflicts),
+            recreate_immutable: Some(options.recreate_immutable),
+            prune: prune.into(),
+            prune_at_most: Some(0),
+            on_failure: v1::OnFailure::Continue.into(),
+            history_max: Some(options.history_max),
+            step_timeout: options.step_timeout,
+            ..self.subcommand.flags.for_current_revision(&self.subcommand.apply, is_repair)
+        }
     }
 
     pub(super) fn all_needs(&self, position: usize) -> impl Iterator<Item = usize> + use<> {
@@ -94,12 +164,9 @@ impl<'a> ProjectContext<'a> {
     pub(super) fn session(&self, position: usize, stop: &'a CancellationToken) -> Session<'a> {
         let task = &self.tasks[position];
         let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
-        // The record keeps the labels of a project through an undeploy.
-        if !self.undeploys(position) {
-            session
-                .labels
-                .extend(task::owner(self.preparer.project).labels(&task.name, task.depth));
-        }
+        // An undeploy has none, since the record keeps the labels of a project through it.
+        session.labels.extend(task.labels.clone());
+        session.labels.extend(self.attempt.clone().map(|attempt| (ATTEMPT_LABEL.into(), attempt)));
         session
     }
 
@@ -128,13 +195,23 @@ impl<'a> ProjectContext<'a> {
             return Ok(());
         }
 
+        self.ask_again(position, session, &render::changes_of(now)).await
+    }
+
+    /// Asks whether a deployment may make `changes` that its preview has not shown.
+    pub(super) async fn ask_again(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        changes: &str,
+    ) -> Result<(), Error> {
         let screen = session.screen;
         let asking = async {
             let _turn = screen.turn().await;
             screen.note(&render::caution(
                 "what it would do is no longer what the preview has shown:",
             ));
-            session.show_before_question(&render::changes_of(now));
+            session.show_before_question(changes);
             let question =
                 render::rollout::question(&format!("Go on with {}?", self.tasks[position].name));
             Terminal::open(Stdin::Free)?.ask(&question, screen).await
@@ -181,6 +258,25 @@ impl<'a> ProjectContext<'a> {
         exit
     }
 
+    /// Has the executor prune after a run or revert it, and adds the new run to the row.
+    pub(super) async fn follow_up(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        run_id: String,
+        action: Action,
+    ) -> Result<Exit, Error> {
+        let steps = self.plans.borrow()[position].clone().unwrap_or_default().steps;
+        let ran = session.follow_up(v1::FollowUp { run_id, action: Some(action) }, &steps).await;
+        let recorded = RecordedRun { steps, events: ran.events };
+        let exit = ran.followed.map(|()| recorded.run().exit(session.stop.is_cancelled()));
+
+        if !recorded.events.is_empty() {
+            self.row(position).runs.push(recorded);
+        }
+        exit
+    }
+
     /// Ends a deployment that has not started.
     pub(super) fn skip(&self, position: usize, ending: Ending, why: String) {
         let mut row = self.row(position);
@@ -193,4 +289,8 @@ impl<'a> ProjectContext<'a> {
         }
         self.tasks[position].screen.end_activity();
     }
+}
+
+pub(super) fn has_passed(cluster: &v1::RolloutCluster) -> bool {
+    !cluster.failed && !cluster.unknown && !cluster.skipped
 }

@@ -40,9 +40,10 @@ impl Folder {
         &self,
         what: &str,
         id: &str,
+        screen: &Screen,
     ) -> Result<(ReportFile, String), Error> {
         let name = page_name(what, id);
-        Ok((ReportFile::prepare(&self.path.join(&name))?, format!("{}/{name}", self.url)))
+        Ok((ReportFile::prepare(&self.path.join(&name), screen)?, format!("{}/{name}", self.url)))
     }
 }
 
@@ -104,7 +105,7 @@ async fn write_runs(
             } else {
                 Run::default()
             };
-            let (page, link) = folder.page("run", &listed.run_id)?;
+            let (page, link) = folder.page("run", &listed.run_id, screen)?;
             page.write(&run, &preview)?;
             report.links.insert(listed.run_id.clone(), link);
             report.histories.take_run(&cluster.name, &run);

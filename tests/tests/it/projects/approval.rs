@@ -72,3 +72,44 @@ async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
     going.end().await.ends(3, &["1 refused"]);
     assert_eq!(team.modes(0, "a").await, "hotfix");
 }
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn prune_deletes_what_was_approved_and_asks_about_what_its_preview_could_not_show() {
+    let team = Team::scripted("project-ask-prune", &["east"]).await;
+    let with_dropped = config_map("a", "1") + &config_map("dropped", "1");
+    team.write("b.yaml", &config_map("b", "1"));
+    team.write("c.yaml", &config_map("c", "1"));
+    let looked_up = "{{ (lookup `v1` `ConfigMap` .Release.Namespace `c`).data.mode }}";
+    team.user.chart(&[("templates/d.yaml", &config_map("d", looked_up))]);
+    let all = [
+        "name: ID-a, manifests: a.yaml",
+        "name: ID-b, manifests: b.yaml",
+        "name: ID-c, manifests: c.yaml",
+        "name: ID-d, chart: chart, needs: [ID-c]",
+    ];
+
+    for (count, further_questions, code, dropped) in [
+        (2, &[][..], 0, "-"),
+        (
+            4,
+            &[("Go on with project-ask-prune-d", "y\n"), ("Go on with project-ask-prune-a", "n\n")],
+            4,
+            "1",
+        ),
+    ] {
+        team.write("a.yaml", &with_dropped);
+        team.project(&all[..2], "");
+        team.run("deploy -y").await.ends(0, &[]);
+        team.write("a.yaml", &config_map("a", "1"));
+        team.project(&all[..count], "");
+
+        let mut going = team.on_terminal("deploy --prune").await;
+        for (question, answer) in [(ASKS, "y\n")].iter().chain(further_questions) {
+            going.until(question).await;
+            going.types(answer).await;
+        }
+        going.end().await.ends(code, &[]);
+        assert_eq!(team.modes(0, "dropped").await, dropped);
+    }
+}

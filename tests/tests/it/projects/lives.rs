@@ -160,6 +160,7 @@ async fn atomic_takes_back_what_was_upgraded_and_deletes_nothing_before_all_have
     let failed = team.run("deploy -y --atomic --prune").await;
 
     failed.ends(4, &["where it stays", "1 installed, 1 failed, 2 rolled back"]);
+    failed.ends(4, &["rollback: 2 rolled back"]);
     assert!(
         failed.err.find("ID-b | rolling back").unwrap()
             < failed.err.find("ID-a | rolling back").unwrap()
@@ -267,10 +268,10 @@ async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
             team.user.write(".kube/config", &proxy.kubeconfig().to_string());
             let path = format!("/configmaps/{name}");
             let gate = Gate::shut();
-            proxy.add(rule(&path, Fault::Hold(gate.clone())).after(u32::from(name == "b")));
+            proxy.add(rule(&path, Fault::Hold(gate.clone())));
             let mut going = team.user.start("switchyard deploy -y --prune").await;
             let is_held = |seen: &Seen| seen.path.ends_with(&path) && seen.method == method;
-            proxy.wait_for(if name == "b" { 2 } else { 1 }, is_held).await.unwrap();
+            proxy.wait_for(1, is_held).await.unwrap();
             going.kill().await;
             gate.open();
 
@@ -282,7 +283,6 @@ async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
             assert_eq!(team.modes(0, "a b c d").await, "2 2 2 -");
             team.run("diff --prune --kubeconfig direct").await.ends(0, &["; 3 unchanged\n"]);
         };
-    // The first request for b is that of a comparison.
     tokio::join!(
         killed_at(1, Rule::patch, "PATCH", "b"),
         killed_at(2, Rule::patch, "PATCH", "c"),

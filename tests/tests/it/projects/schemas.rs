@@ -63,6 +63,12 @@ fn project() -> Value {
     json!({
         "name": "platform",
         "vars": {"tag": "1"},
+        "mergeVars": true,
+        "healthRules": "rules.yaml",
+        "inputs": {
+            "wipe": {"type": "boolean", "default": false, "env": "WIPE", "description": "Wipes."},
+            "ca": {"file": "ca.pem"},
+        },
         "environments": {"prod": environment},
         "defaults": {
             "namespace": "shop",
@@ -90,7 +96,10 @@ fn project() -> Value {
             },
             {
                 "name": "chart",
-                "needs": ["web"],
+                "needs": ["web", {"name": "web", "until": "applied"}],
+                "enabled": true,
+                "postRenderer": "cat",
+                "postRendererArgs": ["-"],
                 "chart": "chart",
                 "version": "1.0.0",
                 "values": [{}],
@@ -121,7 +130,7 @@ fn add_maps(value: &Value, pointer: &str, maps: &mut Vec<String>) {
         add_maps(item, &format!("{pointer}/{position}"), maps);
     }
     let Some(fields) = value.as_object() else { return };
-    if pointer != "/environments" {
+    if !["/environments", "/inputs"].contains(&pointer) {
         maps.push(pointer.to_owned());
     }
     for (key, field) in fields.iter().filter(|(key, _)| !FREE.contains(&key.as_str())) {

@@ -1,0 +1,135 @@
+//! Commands for one deployment by its name, which a project may have.
+
+use std::path::Path;
+
+use super::{scope, task};
+use crate::{
+    args::{self, Command, NamedDeployment},
+    connect::Executor,
+    error::Error,
+    model::names::some_of,
+    project::{Extent, Project, ProjectFiles, ownership::Ownership},
+    render::{self, Screen},
+    sops::{Sops, WithoutKey},
+};
+
+/// Points `history`, `get`, `rollback` or `test` at the place that the project gives its
+/// deployment. Any other command that has only a name keeps its meaning, but says so if the project
+/// in the current folder has that name.
+pub(in crate::commands) async fn place(
+    command: &mut Command,
+    screen: &Screen,
+) -> Result<(), Error> {
+    let is_json = command.is_json();
+    let Some(named) = command.named_deployment() else { return Ok(()) };
+    if !named.project.is_given() {
+        return check_without_project(&named, screen).await;
+    }
+
+    let sops = Sops::new(WithoutKey::UsePlaceholders, screen);
+    let mut files = ProjectFiles::new(named.project.file(), sops, is_json, screen);
+    let project = Project::read(&named.project, Extent::Names, &mut files).await?;
+    let executor = connect(&named).await?;
+    let found = find(&project, &named, &executor).await;
+    let (namespace, clusters) = executor.finish(found).await?;
+    command.place(namespace, clusters).map_err(Error::Usage)
+}
+
+async fn connect(named: &NamedDeployment<'_>) -> Result<Executor, Error> {
+    Executor::for_revisions(named.server, named.kubeconfig, named.lock_namespace).await
+}
+
+/// Returns the namespace and the clusters of the deployment.
+async fn find(
+    project: &Project<'_>,
+    named: &NamedDeployment<'_>,
+    executor: &Executor,
+) -> Result<(String, Vec<String>), Error> {
+    if named.name.is_empty() {
+        let names: Vec<_> = project.deployments.iter().map(|declared| &declared.name).collect();
+        let names = some_of(&names, 8);
+        return Err(Error::Usage(format!("name one of the project's deployments: {names}")));
+    }
+
+    let clusters = task::clusters(project, &named.contexts, executor).await?;
+    let only = args::Selection { only: vec![named.name.to_owned()], ..args::Selection::default() };
+    let selected = project.choose(&only, &clusters)?.remove(0);
+
+    let records = task::read_records(project, &selected.clusters, executor).await?;
+    let likenesses = &Default::default();
+    let ownership = Ownership { owner: project.owner(), records: &records, likenesses };
+    for cluster in &selected.clusters {
+        if let Some(holder) = ownership.holder(selected.declared.place(), cluster) {
+            return Err(Error::Cluster(format!(
+                "on cluster {cluster}, {} belongs to {}",
+                named.name,
+                scope::in_words(&holder)
+            )));
+        }
+    }
+    Ok((selected.declared.namespace.clone(), selected.clusters))
+}
+
+/// Fails if the command would write to the current context, and the project has the deployment only
+/// on other clusters.
+async fn check_without_project(named: &NamedDeployment<'_>, screen: &Screen) -> Result<(), Error> {
+    let file = named.project.file();
+    if named.name.is_empty() || !file.is_file() {
+        return Ok(());
+    }
+
+    let current = if named.writes && named.contexts.is_empty() && named.server.is_none() {
+        current_context(named.kubeconfig).await
+    } else {
+        None
+    };
+    let declarations = environments_with(named, current.as_deref()).await;
+    let Some((first, _)) = declarations.first() else { return Ok(()) };
+
+    let name = named.name;
+    let file = file.display();
+    if let Some(current) = current
+        && declarations.iter().all(|(_, is_on_current)| !is_on_current)
+    {
+        return Err(Error::Usage(format!(
+            "{file} has {name}, but not on the current context {current}; add `-e {first}` to use \
+             the file, or `--context {current}` to ignore it"
+        )));
+    }
+    screen.note(&render::caution(&format!(
+        "this command ignores {file}, which has {name}; add `-e {first}` to use the file"
+    )));
+    Ok(())
+}
+
+async fn current_context(kubeconfig: Option<&Path>) -> Option<String> {
+    let executor = Executor::connecting(kubeconfig).await.ok()?;
+    let contexts = executor.contexts(&[]);
+    executor.finish(contexts).await.ok()?.pop()
+}
+
+/// Returns the environments that have the deployment, and whether each has it on `context`.
+async fn environments_with(
+    named: &NamedDeployment<'_>,
+    context: Option<&str>,
+) -> Vec<(String, bool)> {
+    let screen = Screen::muted();
+    let sops = Sops::new(WithoutKey::NeverDecrypt, &screen);
+    let mut files = ProjectFiles::new(named.project.file(), sops, false, &screen);
+
+    let mut found = Vec::new();
+    for environment in Project::environments_in(&mut files).await.unwrap_or_default() {
+        let flags = named.project.in_environment(&environment);
+        let Ok(project) = Project::read(&flags, Extent::Objects, &mut files).await else {
+            continue;
+        };
+        if project.deployments.iter().any(|declared| declared.name == named.name) {
+            let is_on_context = context.is_some_and(|context| {
+                project.fleet().has_member(context)
+                    && project.places_on(context).iter().any(|place| place.name == named.name)
+            });
+            found.push((environment, is_on_context));
+        }
+    }
+    found
+}

@@ -1,0 +1,296 @@
+//! What a project's command must not delete, overwrite or call a success.
+
+use serde_json::json;
+
+use super::{INVALID, Team, crd, issuer};
+use crate::command::{NEVER_READY, config_map};
+
+const TWO: [&str; 2] = ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml"];
+
+impl Team {
+    async fn uid(&self, name: &str) -> serde_json::Value {
+        self.config_map(0, name).await.expect(name)["metadata"]["uid"].clone()
+    }
+}
+
+#[tokio::test]
+async fn environments_on_one_cluster_share_what_is_equal_and_refuse_what_differs() {
+    let team = Team::scripted("project-share", &["east"]).await;
+    team.write("a.yaml", &config_map("common", "1"));
+    for environment in ["staging", "prod"] {
+        team.write(&format!("{environment}.yaml"), &config_map(environment, "1"));
+    }
+    team.project_with_staging(&[TWO[0], "name: ID-b, manifests: '${{ environment }}.yaml'"], "");
+    team.run("deploy -e prod -y").await.ends(0, &["2 installed"]);
+
+    team.run("deploy -e staging -y").await.ends(4, &["belongs to environment prod", "1 unchanged"]);
+    team.run("status -e staging").await.ends(4, &["ID-b ID not deployed", "environment prod"]);
+    team.run("rollback ID-b -e staging -y").await.ends(3, &[]).notes(&["environment prod"]);
+    team.run("undeploy -e staging -y").await.ends(3, &["1 refused", "1 shared"]);
+    assert_eq!(team.modes(0, "common prod staging").await, "1 1 -");
+
+    // The deployment now holds the object of prod as a left-over.
+    team.run("deploy -e staging --only ID-b --take-ownership --prune -y")
+        .await
+        .ends(0, &["deployment ID-b of environment prod has it"]);
+    team.run("undeploy -e staging --only ID-b -y").await.ends(3, &["holds ConfigMap ID/prod"]);
+    team.run("undeploy -e prod --only ID-a -y").await.ends(0, &["1 undeployed"]);
+    assert_eq!(team.modes(0, "common prod staging").await, "- 1 1");
+}
+
+#[tokio::test]
+async fn previews_do_not_see_each_other_and_the_last_one_removes_what_they_share() {
+    let team = Team::scripted("project-previews", &["east"]).await;
+    team.write("a.yaml", &config_map("common", "1"));
+    team.write("b.yaml", &config_map("pr-${{ vars.pr }}", "1"));
+    let preview = "name: 'ID-${{ vars.pr }}', manifests: b.yaml, substitute: true";
+    team.project(&[TWO[0], preview], "inputs: {pr: {type: integer}}");
+
+    for pr in [1, 2] {
+        let ran = team.run(&format!("deploy --var pr={pr} --prune -y")).await;
+        assert!(!ran.ends(0, &[]).out.contains("left over"), "{}", ran.out);
+    }
+    team.run("undeploy --var pr=2 --prune -y").await.ends(0, &["1 undeployed", "1 shared"]);
+    assert_eq!(team.modes(0, "common pr-1 pr-2").await, "1 1 -");
+
+    team.run("undeploy --var pr=1 -y").await.ends(0, &["2 undeployed"]);
+    assert_eq!(team.modes(0, "common pr-1").await, "- -");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn object_survives_its_move_to_a_deployment_that_is_left_out_refused_or_rendered_late() {
+    let team = Team::new("project-late").await;
+    team.write("a.yaml", &["a", "moving", "old"].map(|name| config_map(name, "1")).concat());
+    team.project(&TWO[..1], "");
+    team.run("deploy -y").await.ends(0, &[]);
+    let before = team.uid("moving").await;
+
+    team.write("a.yaml", &config_map("a", "1"));
+    team.write("db.yaml", &config_map("db", "1"));
+    let looked_up = "{{ (lookup `v1` `ConfigMap` .Release.Namespace `db`).data.mode }}";
+    team.user.chart(&[("templates/moving.yaml", &config_map("moving", looked_up))]);
+    let late = ["name: ID-db, manifests: db.yaml", "name: ID-b, chart: chart, needs: [ID-db]"];
+    team.project(&[TWO[0], late[0], late[1]], "");
+
+    team.run("deploy -y --prune --only ID-a").await.ends(4, &["ID-b cannot be planned"]);
+    team.run("deploy -y --prune").await.ends(4, &["only once all deployments have succeeded"]);
+    assert_eq!(team.modes(0, "old").await, "1");
+    team.run("deploy -y --prune --only ID-a").await.ends(0, &["deployment ID-b has it"]);
+    assert_eq!(team.modes(0, "old").await, "-");
+    team.run("deploy -y --prune --take-ownership").await.ends(0, &[]);
+
+    assert_eq!(team.uid("moving").await, before);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn flag_overrides_the_file_also_with_its_default_value() {
+    let team = Team::new("project-existing").await;
+    team.write("a.yaml", &config_map("a", "1"));
+    team.given("switchyard deploy ID-a -f a.yaml -y").await;
+
+    team.write("c.yaml", &config_map("a", "taken"));
+    team.project(&["name: ID-c, manifests: c.yaml, existing: take-over"], "");
+    team.run("deploy -y --existing refuse").await.ends(4, &[]);
+    assert_eq!(team.modes(0, "a").await, "1");
+}
+
+#[tokio::test]
+async fn limit_counts_the_whole_command() {
+    let team = Team::scripted("project-limit", &["east"]).await;
+    team.project(&TWO, "");
+    for name in ["a", "b"] {
+        let two = config_map(name, "1") + &config_map(&format!("{name}2"), "1");
+        team.write(&format!("{name}.yaml"), &two);
+    }
+    team.run("deploy -y").await.ends(0, &[]);
+    for name in ["a", "b"] {
+        team.write(&format!("{name}.yaml"), &config_map(name, "1"));
+    }
+
+    for verb in ["diff", "deploy -y"] {
+        team.run(&format!("{verb} --prune --prune-at-most 1"))
+            .await
+            .ends(4, &["would delete 2 objects"]);
+    }
+    assert_eq!(team.modes(0, "a2 b2").await, "1 1");
+    team.run("deploy -y --prune --prune-at-most 2 --store none").await.ends(0, &["2 upgraded"]);
+    assert_eq!(team.modes(0, "a2 b2").await, "- -");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn former_deployment_stays_on_a_cluster_where_its_successor_has_failed_within_the_budget() {
+    let mut team = Team::scripted("project-renamed", &["east", "west"]).await;
+    team.environment += ", stages: [{name: all, maxFailures: 1}]";
+    team.write("a.yaml", &config_map("a", "1"));
+    team.write("b.yaml", &config_map("b", "1"));
+    team.project(&TWO, "");
+    team.run("deploy -y").await.ends(0, &[]);
+
+    team.write("c.yaml", &(config_map("c", "1") + &INVALID.replace("web", "other")));
+    team.clusters[1].refuse_service("other");
+    team.project(&[TWO[0], "name: ID-c, manifests: c.yaml"], "");
+    team.run("deploy -y --prune").await.ends(7, &["it stays on west"]);
+
+    assert_eq!([team.modes(0, "b c").await, team.modes(1, "b c").await], ["- 1", "1 -"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn atomic_command_that_is_repeated_after_a_kill_goes_back_to_what_the_first_has_found() {
+    let team = Team::scripted("project-resumed", &["east"]).await;
+    team.write("a.yaml", &config_map("a", "1"));
+    team.write("b.yaml", &config_map("b", "1"));
+    team.project(&[TWO[0], &format!("{}, needs: [ID-a]", TWO[1])], "");
+    team.run("deploy -y").await.ends(0, &[]);
+
+    team.write("a.yaml", &(config_map("a", "2") + &config_map("added", "2")));
+    team.write("b.yaml", &(config_map("b", "2") + NEVER_READY));
+    let mut going = team.user.start("switchyard deploy -y --atomic --timeout 1h").await;
+    going.until("/web on ").await;
+    going.kill().await;
+    team.run("deploy -y --atomic --timeout 1s").await.ends(4, &["1 rolled back"]);
+
+    assert_eq!(team.modes(0, "a added b").await, "1 - 1");
+    let history = team.run("history ID-a -e prod -o json").await.json();
+    assert_ne!(history[0]["deployment"]["lastGoodRevision"], 2, "{history:?}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn atomic_takes_a_release_of_helm_back_to_its_former_version() {
+    let team = Team::new("project-helm-back").await;
+    team.user.chart(&[("templates/a.yaml", &config_map("a", "{{ .Values.mode }}"))]);
+    team.given("helm install ID-a ./chart --set mode=old").await;
+    team.write("b.yaml", INVALID);
+    let upgraded = "name: ID-a, chart: chart, values: [{mode: new}]";
+    team.project(&[upgraded, &format!("{}, needs: [ID-a]", TWO[1])], "");
+
+    team.run("deploy -y --from-helm --atomic").await.ends(4, &["1 rolled back"]);
+
+    assert_eq!(team.modes(0, "a").await, "old");
+    let history = team.run("history ID-a -e prod -o json").await.json();
+    assert_eq!(history[0]["deployment"]["revisions"][1]["state"], "DEPLOYMENT_STATE_ROLLED_BACK");
+}
+
+#[tokio::test]
+async fn need_may_be_only_applied_and_a_command_that_waits_fails_unless_it_is_ready_at_the_end() {
+    let team = Team::scripted("project-applied", &["east"]).await;
+    team.write("a.yaml", NEVER_READY);
+    team.write("b.yaml", &config_map("b", "1"));
+    let dependent = format!("{}, needs: [{{name: ID-a, until: applied}}]", TWO[1]);
+    team.project(&[TWO[0], &dependent], "");
+    team.run("deploy -y").await.ends(0, &["2 installed"]);
+
+    team.write("b.yaml", &config_map("b", "2"));
+    team.run("deploy -y --wait --timeout 1s")
+        .await
+        .ends(4, &["is not ready: Deployment ID/web on east", "1 upgraded"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn undeploy_empties_a_namespace_first_and_names_the_deployments_that_it_leaves_in_need() {
+    let team = Team::new("project-inner").await;
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ID-in"}});
+    team.write("a.yaml", &namespace.to_string());
+    team.write("b.yaml", &config_map("b", "1"));
+    team.user.chart(&[("templates/nothing.yaml", "")]);
+    let inside = format!("{}, namespace: ID-in", TWO[1]);
+    team.project(&[TWO[0], &inside, "name: ID-c, chart: chart, needs: [ID-b]"], "");
+    team.run("deploy -y --concurrency 1").await.ends(0, &[]);
+    team.run("status").await.ends(0, &["ID-c ID healthy"]);
+
+    team.run("undeploy --only ID-b --dry-run").await.ends(0, &[]).notes(&["needed by ID-c"]);
+    team.run("undeploy --dry-run").await.ends(0, &["only if it is empty"]);
+    team.run("undeploy -y").await.ends(0, &["2 undeployed"]);
+}
+
+#[tokio::test]
+async fn name_without_an_environment_says_that_it_ignores_the_file() {
+    let mut team = Team::scripted("project-name", &["east", "west"]).await;
+    team.given("kubectl config use-context east").await;
+    team.environment = "clusters: [{name: west}]".into();
+    team.user.chart(&[("templates/a.yaml", &config_map("a", "{{ .Values.password }}"))]);
+    team.project(&["name: ID-a, chart: chart, values: [{password: correct-horse}]"], "");
+    team.run("deploy -y").await.ends(0, &[]);
+
+    for verb in ["deploy", "undeploy", "rollback"] {
+        team.run(&format!("{verb} ID-a -y"))
+            .await
+            .ends(2, &[])
+            .notes(&["not on the current context"]);
+    }
+    team.run("history ID-a --context west").await.ends(0, &[]).notes(&["ignores switchyard.yaml"]);
+    team.run("test -e prod").await.ends(2, &[]).notes(&["deployments: ID-a"]);
+    team.run("test ID-a -e prod").await.ends(4, &[]).notes(&["no test hook was found on west"]);
+
+    let values = team.run("get values ID-a -e prod").await;
+    values.ends(0, &["[redacted]"]).notes(&["cannot be deployed"]);
+    team.write("values.yaml", &values.out);
+    team.project(&["name: ID-a, chart: chart, values: [values.yaml]"], "");
+    team.run("deploy -y").await.ends(2, &[]).notes(&["--show-secrets"]);
+    assert_eq!(team.modes(1, "a").await, "correct-horse");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn command_fails_if_a_need_has_died_while_its_dependent_started() {
+    let team = Team::scripted("project-died", &["east"]).await;
+    team.write("a.yaml", NEVER_READY);
+    team.write("b.yaml", &NEVER_READY.replace("web", "app"));
+    team.project(&[TWO[0], &format!("{}, needs: [ID-a]", TWO[1])], "");
+    let set_ready = |name: &str, count: u32| {
+        let path = format!("/apis/apps/v1/namespaces/{}/deployments/{name}", team.id);
+        let available = if count > 0 { "True" } else { "False" };
+        team.clusters[0].proxy().scripted().edit(&path, |workload| {
+            workload["status"] = json!({
+                "observedGeneration": 1,
+                "replicas": 1,
+                "updatedReplicas": 1,
+                "readyReplicas": count,
+                "availableReplicas": count,
+                "conditions": [{"type": "Available", "status": available}],
+            });
+        });
+    };
+
+    let mut going = team.user.start("switchyard deploy -y --wait --timeout 8s").await;
+    going.until("/web on ").await;
+    set_ready("web", 1);
+    going.until("/app on ").await;
+    set_ready("web", 0);
+    set_ready("app", 1);
+
+    going.end().await.ends(4, &["it is deployed, but is not ready", "1 installed, 1 failed"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn going_back_keeps_a_new_object_that_owns_a_claim() {
+    let team = Team::new("project-owner").await;
+    team.write("a.yaml", &(config_map("a", "1") + crd()));
+    team.write("b.yaml", &config_map("b", "1"));
+    team.project(&[TWO[0], &format!("{}, needs: [ID-a]", TWO[1])], "");
+    team.run("deploy -y").await.ends(0, &[]);
+    team.write("a.yaml", &(config_map("a", "2") + crd() + &issuer("{}")));
+    team.write("b.yaml", NEVER_READY);
+
+    let mut going = team.user.start("switchyard deploy -y --atomic --timeout 1h").await;
+    going.until("/web on ").await;
+    team.write(
+        "claim.yaml",
+        "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, ownerReferences: \
+         [{apiVersion: ID.example.com/v1, kind: Issuer, name: main, uid: OWNER}]}, spec: \
+         {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
+    );
+    let owner = "kubectl get issuers.ID.example.com main -o jsonpath='{.metadata.uid}'";
+    team.given(&format!("sed s/OWNER/$({owner})/ claim.yaml | kubectl create -f -")).await;
+    going.interrupt();
+
+    going.end().await.ends(130, &["PersistentVolumeClaims that it owns", "1 rolled back"]);
+    team.given(owner).await;
+    assert_eq!(team.modes(0, "a").await, "1");
+}

@@ -1,0 +1,143 @@
+//! Encrypted values in the output of every subcommand.
+
+use std::path::Path;
+
+use switchyard_tests::{prerequisites::Prerequisite, sandbox::sops};
+
+use super::Team;
+use crate::{command::config_map, seeds::seeds};
+
+/// The places of a project in which an encrypted value can land.
+const PLACES: [&str; 7] = ["data", "label", "chart", "dsn", "patch", "version", "query"];
+
+/// Returns `None` if this machine cannot run sops.
+async fn team_with_key(test: &str) -> Option<Team> {
+    if !Prerequisite::Sops.is_met() {
+        Prerequisite::Sops.skip();
+        return None;
+    }
+
+    let mut team = Team::new(test).await;
+    let [sops, keygen] = sops::programs().unwrap().map(Path::display);
+    team.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
+    team.user.set("SOPS_AGE_KEY_FILE", "key");
+    Some(team)
+}
+
+async fn write_encrypted(team: &Team, name: &str, text: &str) {
+    team.write(name, text);
+    team.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {name}")).await;
+}
+
+/// Returns a value as YAML, and the digits of it that no output may have.
+fn draw_value(seed: u64, place: &str) -> (String, String) {
+    let drawn = place.bytes().fold(seed, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
+    });
+    let digits = (1_000_001 + drawn % 899_999 * 10).to_string();
+    let is_name = matches!(place, "label" | "version" | "query");
+
+    let value = match (drawn >> 40) % 4 {
+        _ if is_name => format!("key-{digits}"),
+        0 if place == "chart" => format!("9{digits}"),
+        1 => format!("'<a href=\"x\">&{digits} é'"),
+        2 => format!("\"first line\\nsecond {digits}\\n\""),
+        _ => format!("word{digits}"),
+    };
+    (value, digits)
+}
+
+async fn play(seed: u64) {
+    let Some(mut team) = team_with_key(&format!("project-masking-{seed}")).await else { return };
+    let values = PLACES.map(|place| draw_value(seed, place));
+    let lines = PLACES.iter().zip(&values).map(|(place, (value, _))| format!("{place}: {value}\n"));
+    write_encrypted(&team, "vars.yaml", &lines.collect::<String>()).await;
+    let with_variable = format!("dsn: 'Host=${{{{ environment }}}};Key={}'", values[3].1);
+    write_encrypted(&team, "values.yaml", &with_variable).await;
+
+    let manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, labels: {a: '${{ \
+                    vars.label }}'}}, data: {mode: 'at ${{ vars.data }}'}}";
+    team.write("a.yaml", manifest);
+    let template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: b}, data: {a: {{ quote \
+                    .Values.a }}, b: {{ b64enc .Values.dsn }}, c: {{ quote .Values.dsn }} }}";
+    let notes = "{{ .Values.a }} {{ .Values.dsn }}";
+    team.user.chart(&[("templates/b.yaml", template), ("templates/NOTES.txt", notes)]);
+    let deployments = [
+        "name: ID-a, manifests: a.yaml, substitute: true, appVersion: '${{ vars.version }}', \
+         patches: [{target: ConfigMap/a, merge: {data: {b: '${{ vars.patch }}'}}}]",
+        "name: ID-b, chart: chart, values: [values.yaml, {a: '${{ vars.chart }}'}]",
+    ];
+
+    let check = async |team: &Team, line: &str| {
+        let ran = team.run(line).await;
+        assert_ne!(ran.code, 2, "{ran:?}");
+        for (place, (_, digits)) in PLACES.iter().zip(&values) {
+            assert!(!format!("{ran:?}").contains(digits), "seed {seed}, {place}, {line}: {ran:?}");
+        }
+    };
+    team.project(&deployments, "vars: [vars.yaml]");
+    for line in [
+        "render",
+        "plan -o json",
+        "diff -o markdown --report diff.html",
+        "deploy -y --show-diff --report all.html",
+        "status -o json",
+        "list",
+        "history ID-a -e prod -o json",
+        "get manifests ID-a -e prod",
+        "get values ID-b -e prod -o json",
+        "get notes ID-b -e prod",
+        "undeploy -y -o json",
+    ] {
+        check(&team, line).await;
+    }
+
+    team.environment += ", prometheus: {service: 'ID/prometheus:9090/${{ vars.query }}'}, stages: \
+                         [{name: all, soak: 1s, checks: [{name: up, min: 1, query: \
+                         'up{tenant=\"${{ vars.query }}\"}'}]}]";
+    team.project(&deployments, "vars: [vars.yaml]");
+    for line in [
+        "plan -o json",
+        "deploy -y --report staged.html",
+        "rollout list -o json",
+        "rollout status ID-a",
+        "rollout status ID-a -o json",
+        "rollout report ID-a -o rollout.html",
+    ] {
+        check(&team, line).await;
+    }
+
+    let digits = values.map(|(_, digits)| digits).join("|");
+    let files = team.user.run(&format!("grep -rlE '{digits}' --include='*.html' .")).await;
+    assert_eq!((files.code, &*files.out), (1, ""), "seed {seed}");
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn no_output_has_an_encrypted_value_wherever_it_lands() {
+    futures::future::join_all(seeds(2, 0..1).into_iter().map(play)).await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn file_is_refused_if_it_is_damaged_or_cannot_be_masked_and_no_placeholder_names_a_place() {
+    let Some(mut team) = team_with_key("project-unpaired").await else { return };
+    team.write("a.yaml", &config_map("a", "1"));
+    team.project(&["name: ID-a, manifests: a.yaml, namespace: '${{ vars.a }}'"], "vars: v.yaml");
+
+    write_encrypted(&team, "v.yaml", "a: canary-value\nb: !!binary /u3+7QAAAAI=").await;
+    team.run("validate").await.ends(2, &[]).notes(&["could not be masked"]);
+
+    write_encrypted(&team, "v.yaml", "a: ID\nb_unencrypted: 1").await;
+    team.run("deploy -y").await.ends(0, &[]);
+    team.given("sed -i.old 's/b_unencrypted: 1/b_unencrypted: 2/' v.yaml").await;
+    team.run("validate").await.ends(2, &[]).notes(&["sops cannot decrypt v.yaml"]);
+
+    team.given("mkdir app && mv v.yaml.old v.yaml").await;
+    team.write("app/kustomization.yaml", "configMapGenerator: [{name: a, envs: [a.env]}]");
+    write_encrypted(&team, "app/a.env", "PHRASE= two words \n").await;
+    team.run("render app -k app --show-secrets -o json").await.ends(0, &["\" two words \""]);
+
+    team.user.set("SOPS_AGE_KEY_FILE", "missing");
+    team.run("status").await.ends(2, &[]).notes(&["the variable a has no value"]);
+}
