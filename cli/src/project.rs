@@ -14,6 +14,7 @@ mod files;
 pub(crate) mod former;
 mod inputs;
 pub(crate) mod machine;
+pub(crate) mod member;
 pub(crate) mod objects;
 mod options;
 pub(crate) mod order;
@@ -40,7 +41,7 @@ use switchyard_proto::v1::{Problem, Warning};
 pub(crate) use self::{deployments::Declared, describe::Described, files::ProjectFiles};
 use self::{
     environment::Environment,
-    inputs::Input,
+    inputs::ProjectInput,
     ownership::{NO_VALUES, Owner},
     reader::{ProjectReader, field},
     records::NamespacedName,
@@ -100,7 +101,7 @@ pub(crate) enum Extent {
 struct Outline {
     name: String,
     fields: Map<'static>,
-    inputs: Vec<Input>,
+    inputs: Vec<ProjectInput>,
     maps: MapRule,
 }
 

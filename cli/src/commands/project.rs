@@ -7,6 +7,7 @@
 //! [machine](crate::project::machine), and [`drive`] has the executor carry that out.
 
 mod apply;
+mod command;
 mod declared;
 mod delete;
 mod drive;

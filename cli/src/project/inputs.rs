@@ -9,7 +9,7 @@ use super::{
     reader::{MappingField, ProjectReader, field},
     references::literal,
     variables::{ClusterVariables, Variables},
-    vars::{check_name, check_spelling, is_integer},
+    vars::{Given, check_name, check_spelling, is_integer},
 };
 use crate::error::Error;
 
@@ -29,22 +29,13 @@ enum InputType {
     Number,
 }
 
-pub(super) struct Input {
+pub(super) struct ProjectInput {
     name: String,
     kind: InputType,
     default: Option<Node<'static>>,
     /// The name of an environment variable.
     env: Option<String>,
     file: Option<Node<'static>>,
-}
-
-/// A value from `--var`, or from the environment variable of an input.
-pub(super) struct Given {
-    /// The name of a variable, and the keys within it, with dots between them.
-    pub(super) path: String,
-    pub(super) text: String,
-    /// The value, if an input gives it a type.
-    pub(super) typed: Option<Value<'static>>,
 }
 
 impl InputType {
@@ -80,14 +71,17 @@ impl InputType {
     }
 }
 
-pub(super) fn read(reader: &mut ProjectReader<'_>, project: &Map<'static>) -> Option<Vec<Input>> {
+pub(super) fn read(
+    reader: &mut ProjectReader<'_>,
+    project: &Map<'static>,
+) -> Option<Vec<ProjectInput>> {
     let Some(all) = field(project, "inputs") else { return Some(Vec::new()) };
     let example = "a map, as in {tag: {type: string}}";
     let entries = all.node.as_map().or_else(|| reader.wrong(all, example))?;
     Some(entries.iter().filter_map(|entry| read_one(reader, entry)).collect())
 }
 
-fn read_one(reader: &mut ProjectReader<'_>, entry: &Entry<'static>) -> Option<Input> {
+fn read_one(reader: &mut ProjectReader<'_>, entry: &Entry<'static>) -> Option<ProjectInput> {
     check_name(reader, &entry.key, entry.node.at);
     let fields = reader.fields(&entry.node, "an input", &[KEYS])?;
     let kind = match field(&fields, "type") {
@@ -112,7 +106,7 @@ fn read_one(reader: &mut ProjectReader<'_>, entry: &Entry<'static>) -> Option<In
         reader.plain_text(description);
     }
 
-    Some(Input {
+    Some(ProjectInput {
         name: entry.key.to_string(),
         kind,
         default: fields.get("default").cloned(),
@@ -122,8 +116,8 @@ fn read_one(reader: &mut ProjectReader<'_>, entry: &Entry<'static>) -> Option<In
 }
 
 /// Declares the inputs with their defaults.
-pub(super) fn declare(inputs: &[Input], variables: &mut Variables) {
-    for Input { name, default, env, .. } in inputs {
+pub(super) fn declare(inputs: &[ProjectInput], variables: &mut Variables) {
+    for ProjectInput { name, default, env, .. } in inputs {
         let null = Node::new(At::START, Value::Null);
         variables.declared.insert(name.clone(), default.clone().unwrap_or(null));
         if let Some(env) = env {
@@ -138,7 +132,7 @@ pub(super) fn declare(inputs: &[Input], variables: &mut Variables) {
 
 /// Returns the values from outside, those that take precedence last. `flags` are those of `--var`.
 pub(super) fn given(
-    inputs: &[Input],
+    inputs: &[ProjectInput],
     flags: &[(String, String)],
     variables: &Variables,
 ) -> Result<Vec<Given>, Error> {
@@ -163,11 +157,11 @@ pub(super) fn given(
 /// Gives each input that has a `file`, and no value yet, the content of that file. A file that
 /// cannot be read is a problem only where the input is used.
 pub(super) async fn read_files(
-    inputs: &[Input],
+    inputs: &[ProjectInput],
     variables: &mut Variables,
     files: &mut ProjectFiles<'_>,
 ) -> Result<(), Error> {
-    for Input { name, kind, file, .. } in inputs {
+    for ProjectInput { name, kind, file, .. } in inputs {
         let Some(node) = file else { continue };
         if variables.declared.get(name).is_some_and(|value| !value.is_null()) {
             continue;
@@ -199,8 +193,12 @@ pub(super) async fn read_files(
 }
 
 /// Refuses a value in `vars` that does not have the type of its input.
-pub(super) fn check_types(reader: &mut ProjectReader<'_>, inputs: &[Input], variables: &Variables) {
-    for Input { name, kind, .. } in inputs {
+pub(super) fn check_types(
+    reader: &mut ProjectReader<'_>,
+    inputs: &[ProjectInput],
+    variables: &Variables,
+) {
+    for ProjectInput { name, kind, .. } in inputs {
         if let Some(node) = variables.declared.get(name)
             && !node.is_null()
             && !kind.admits(&node.value)
@@ -210,7 +208,7 @@ pub(super) fn check_types(reader: &mut ProjectReader<'_>, inputs: &[Input], vari
     }
 }
 
-impl Input {
+impl ProjectInput {
     /// `source` names where the text comes from. The error does not quote the text, which may be a
     /// secret.
     fn given(&self, text: &str, source: &str) -> Result<Given, Error> {

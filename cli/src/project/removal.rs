@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     declarations::{ClusterObject, Declarations, Declarer},
-    machine::{Member, Role},
+    member::{Member, Role},
     order::{all_needs, reversed},
     schedule::Skipped,
 };

@@ -6,13 +6,21 @@ use switchyard_planner::document::{At, Map, Node, Value};
 
 use super::{
     Extent, ProjectFiles,
-    inputs::Given,
     reader::{MappingField, ProjectReader},
     references::{has_variable, is_name, literal},
     suggestion,
     variables::{ClusterVariables, Variables},
 };
 use crate::{error::Error, sops::is_ciphertext};
+
+/// A value from `--var`, or from the environment variable of an input.
+pub(super) struct Given {
+    /// The name of a variable, and the keys within it, with dots between them.
+    pub(super) path: String,
+    pub(super) text: String,
+    /// The value, if an input gives it a type.
+    pub(super) typed: Option<Value<'static>>,
+}
 
 /// What becomes of a map if a later `vars` has one of the same name.
 #[derive(Clone, Copy, PartialEq, Eq)]

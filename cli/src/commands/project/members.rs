@@ -2,13 +2,14 @@
 
 use std::time::SystemTime;
 
-use super::{run::ProjectCommand, task::DeploymentTask};
+use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     commands::deploy::Subcommand,
     digest,
     project::{
         former,
-        machine::{Member, Role, Rules},
+        machine::Rules,
+        member::{Member, Role},
         records::Records,
         schedule::ProjectFailurePolicy,
     },

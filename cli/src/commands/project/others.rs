@@ -133,7 +133,9 @@ impl OtherDeployments<'_> {
                     is_json: false,
                     screen: &screen,
                 };
-                if let (None, Some(task)) = (&plan, task) {
+                if let Some(task) = task
+                    && plan.is_none()
+                {
                     let prepared = Box::pin(preparer.one(task, Assumed::default())).await;
                     plan = prepared.ok().map(|prepared| prepared.plan);
                 }

@@ -10,10 +10,11 @@ use switchyard_proto::v1::{Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    command::ProjectCommand,
     others::OtherDeployments,
     prepare::{Online, Preparation, Preparations, Prepared, Preparer, RenderTarget},
     report, scope,
-    task::{self, DeploymentTask, Tasks},
+    task::{self, DeploymentTask},
     work::ProjectContext,
 };
 use crate::{
@@ -24,7 +25,7 @@ use crate::{
         runs::ReportFile,
         session::Mode,
     },
-    connect::{self, Executor, Planner},
+    connect::{self, Executor},
     deployment::{DeploymentSource, FromHelm},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -43,22 +44,6 @@ use crate::{
     sops::{Sops, WithoutKey},
     store::Need,
 };
-
-pub(super) struct ProjectCommand<'a> {
-    pub(super) subcommand: &'a Subcommand,
-    pub(super) project: &'a Project<'a>,
-    planner: &'a Planner,
-    executor: &'a Executor,
-    /// The clusters of the environment that the command is about.
-    pub(super) clusters: Vec<String>,
-    pub(super) rolls_out: bool,
-    pub(super) flags: &'a args::ProjectArgs,
-    /// Whether the executor can prune after a run, and revert it.
-    has_follow_ups: bool,
-    began: Instant,
-    pub(super) screen: &'a Screen,
-    stop: &'a CancellationToken,
-}
 
 pub(super) async fn run(
     subcommand: &Subcommand,
@@ -174,15 +159,6 @@ fn may_have_adapters(input: &args::Input) -> bool {
 }
 
 impl ProjectCommand<'_> {
-    pub(super) fn undeploys(&self) -> bool {
-        self.subcommand.operation() == Operation::Undeploy
-    }
-
-    pub(super) fn tasks(&self) -> Tasks<'_> {
-        let flags = &self.subcommand.flags;
-        Tasks { input: &flags.input, screen: self.screen, is_json: flags.output.is_json() }
-    }
-
     /// Reads the input of all deployments. No cluster is contacted.
     async fn read_tasks(&self, files: &mut ProjectFiles<'_>) -> Result<Vec<DeploymentTask>, Error> {
         let Self { project, executor, .. } = self;

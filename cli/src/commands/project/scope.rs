@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::v1::{OnFailure, Operation};
 
-use super::{run::ProjectCommand, task::DeploymentTask};
+use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     args,
     commands::{deploy::Subcommand, session::Mode},

@@ -29,7 +29,8 @@ use crate::{
     plan::Plan,
     project::{
         former::{self, ATTEMPT_LABEL, Former},
-        machine::{Member, Role, Rules},
+        machine::Rules,
+        member::{Member, Role},
         order::all_needs,
         ownership::{Counterpart, Likeness},
         records::Records,

@@ -8,7 +8,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use self::{
-    command::{Command, Tally},
+    command::{DrawnCommand, Tally},
     world::{Dice, World},
 };
 
@@ -27,7 +27,7 @@ fn no_history_breaks_a_law() {
                 world.edit(&mut dice);
             }
 
-            let command = Command::draw(&world, &mut dice);
+            let command = DrawnCommand::draw(&world, &mut dice);
             if let Err(broken) = run_or_kill(&command, &mut world, &mut dice, &mut tally) {
                 panic!("seed {seed}: {broken}\n{command:?}\n{:#?}", world.files);
             }
@@ -57,7 +57,7 @@ fn no_history_breaks_a_law() {
 
 /// Runs a command. Sometimes it is killed first, and must then end as an undisturbed one does.
 fn run_or_kill(
-    command: &Command,
+    command: &DrawnCommand,
     world: &mut World,
     dice: &mut Dice,
     tally: &mut Tally,

@@ -9,14 +9,15 @@ use switchyard_proto::v1::{self, DeploymentState};
 
 use super::laws::require;
 use super::world::{
-    CLUSTERS, Dice, ENVIRONMENTS, Entry, Layout, Live, PROJECTS, Place, Tenant, Undo, World,
+    CLUSTERS, Dice, ENVIRONMENTS, Entry, Layout, LiveObject, PROJECTS, Place, Tenant, Undo, World,
 };
 use crate::{
     model::names::ROLLBACK_TO,
     project::{
         declarations::{ClusterObject, Declarations, Declarer, Unplanned},
         former::{self, ATTEMPT_LABEL, Former},
-        machine::{Deployed, Machine, MachineEvent, Member, Order, Progress, Role, Rules},
+        machine::{Deployed, Machine, MachineEvent, Order, Progress, Rules},
+        member::{Member, Role},
         ownership::{Departure, Likeness, NO_VALUES, Owner, Ownership},
         records::{NamespacedName, Records},
         removal::{Found, KeepCause, Removal},
@@ -28,7 +29,7 @@ use crate::{
 pub(super) type Tally = BTreeMap<&'static str, usize>;
 
 #[derive(Debug)]
-pub(super) struct Command {
+pub(super) struct DrawnCommand {
     pub(super) tenant: Tenant,
     pub(super) undeploys: bool,
     only: Option<String>,
@@ -66,7 +67,7 @@ pub(super) struct Task {
 
 /// A command in progress.
 pub(super) struct Going<'a> {
-    pub(super) command: &'a Command,
+    pub(super) command: &'a DrawnCommand,
     pub(super) world: &'a mut World,
     tally: &'a mut Tally,
     pub(super) before: Records,
@@ -79,7 +80,7 @@ pub(super) struct Going<'a> {
     pub(super) deleted: usize,
 }
 
-impl Command {
+impl DrawnCommand {
     pub(super) fn draw(world: &World, dice: &mut Dice) -> Self {
         let project = usize::from(dice.chance(8));
         let environment = ENVIRONMENTS[usize::from(dice.chance(35))];
@@ -198,7 +199,7 @@ impl Going<'_> {
 
     /// Does what the command does between reading the records and starting the machine.
     fn set_scope(&mut self) {
-        let Command { tenant, undeploys, only, takes_ownership, rules, .. } = self.command;
+        let DrawnCommand { tenant, undeploys, only, takes_ownership, rules, .. } = self.command;
         let world = &*self.world;
         let clusters = CLUSTERS.map(String::from);
         let entries: Vec<_> =
@@ -392,7 +393,7 @@ impl Going<'_> {
             let Some(place) = places.iter().find(|(cluster, ..)| *cluster == object.cluster) else {
                 continue;
             };
-            let wanted = Live { owner: place.clone(), content: entry.content(tenant) };
+            let wanted = LiveObject { owner: place.clone(), content: entry.content(tenant) };
             match self.world.objects.get(&object) {
                 Some(live) if live.owner != *place && !command.takes_ownership => fails = true,
                 Some(live) if *live == wanted => {}
@@ -443,7 +444,7 @@ impl Going<'_> {
         position: usize,
         entry: &Entry,
         places: &[Place],
-        writes: Vec<(ClusterObject, Live)>,
+        writes: Vec<(ClusterObject, LiveObject)>,
         fails: bool,
     ) -> Result<(), String> {
         let tenant = self.command.tenant;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::{
-    command::{Command, Fault, Going},
-    world::{ENVIRONMENTS, Entry, Live, Place, Tenant},
+    command::{DrawnCommand, Fault, Going},
+    world::{ENVIRONMENTS, Entry, LiveObject, Place, Tenant},
 };
-use crate::project::{declarations::ClusterObject, machine::Role, records::NamespacedName};
+use crate::project::{declarations::ClusterObject, member::Role, records::NamespacedName};
 
 pub(super) fn require(holds: bool, law: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(law()) }
@@ -39,7 +39,7 @@ impl Going<'_> {
     }
 
     pub(super) fn delete(&mut self, position: usize, object: &ClusterObject) -> Result<(), String> {
-        let Command { tenant, undeploys, rules, .. } = self.command;
+        let DrawnCommand { tenant, undeploys, rules, .. } = self.command;
         let is_asked_for = *undeploys
             && self.tasks[position]
                 .entry
@@ -85,9 +85,9 @@ impl Going<'_> {
 
     pub(super) fn check_end(
         &self,
-        former_objects: &BTreeMap<ClusterObject, Live>,
+        former_objects: &BTreeMap<ClusterObject, LiveObject>,
     ) -> Result<(), String> {
-        let Command { rules, undeploys, .. } = self.command;
+        let DrawnCommand { rules, undeploys, .. } = self.command;
         let deploys =
             (0..self.tasks.len()).filter(|&position| self.members[position].role == Role::Deploy);
         if self.has_failed {

@@ -48,7 +48,7 @@ pub(super) struct Tenant {
 pub(super) type Place = (String, String, String);
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Live {
+pub(super) struct LiveObject {
     pub(super) owner: Place,
     pub(super) content: String,
 }
@@ -67,14 +67,14 @@ pub(super) struct Record {
 /// What a run has replaced.
 #[derive(Clone, Default)]
 pub(super) struct Undo {
-    pub(super) objects: Vec<(ClusterObject, Option<Live>)>,
+    pub(super) objects: Vec<(ClusterObject, Option<LiveObject>)>,
     pub(super) records: Vec<(Place, Option<Record>)>,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct World {
     pub(super) files: [Vec<Entry>; 2],
-    pub(super) objects: BTreeMap<ClusterObject, Live>,
+    pub(super) objects: BTreeMap<ClusterObject, LiveObject>,
     pub(super) records: BTreeMap<Place, Record>,
     pub(super) undos: BTreeMap<String, Undo>,
     pub(super) clock: i64,
