@@ -119,6 +119,9 @@ fn judge(responses: &[GetStatusResponse], not_waited_for: &HashSet<ObjectName>) 
                 response.error
             ));
         }
+        if response.deployment.is_none() {
+            return Look::Unreadable(format!("cluster {cluster} no longer has a record of it"));
+        }
         if response.health() != Health::Unhealthy {
             continue;
         }
@@ -137,4 +140,22 @@ fn judge(responses: &[GetStatusResponse], not_waited_for: &HashSet<ObjectName>) 
 
 fn is_unready(status: &ObjectStatus) -> bool {
     status.health() == Health::Unhealthy && !status.left_over
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deployment_that_is_gone_is_not_ready() {
+        let gone = GetStatusResponse::default();
+        let healthy = GetStatusResponse {
+            deployment: Some(Default::default()),
+            health: Health::Healthy.into(),
+            ..GetStatusResponse::default()
+        };
+
+        assert!(matches!(judge(&[gone], &HashSet::new()), Look::Unreadable(_)));
+        assert!(matches!(judge(&[healthy], &HashSet::new()), Look::Ready));
+    }
 }
