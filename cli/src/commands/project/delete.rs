@@ -385,7 +385,16 @@ impl ProjectContext<'_> {
             let mut session = self.session(position, self.online.stop);
             session.labels.extend(labels.clone());
             let plan = Plan::stored(StoredPlan { history_max: None, ..stored }, header);
-            session.preview(&plan, Method::Execute, Format::Text).await?;
+            let events = session.preview(&plan, Method::Execute, Format::Text).await?;
+
+            let run = Run::read(&[], &events);
+            if run.exit(false) != Exit::Done {
+                return Err(Error::Cluster(format!(
+                    "run {}, which was to leave it to the other environments on cluster \
+                     {cluster}, has not succeeded; `switchyard watch {0}` shows the cause",
+                    run.started.run_id
+                )));
+            }
         }
         Ok(())
     }
