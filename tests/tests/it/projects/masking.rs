@@ -11,13 +11,13 @@ use crate::{command::config_map, seeds::seeds};
 const PLACES: [&str; 7] = ["data", "label", "chart", "dsn", "patch", "version", "query"];
 
 /// Returns `None` if this machine cannot run sops.
-async fn team_with_key(test: &str) -> Option<Team> {
+async fn with_key(team: impl Future<Output = Team>) -> Option<Team> {
     if !Prerequisite::Sops.is_met() {
         Prerequisite::Sops.skip();
         return None;
     }
 
-    let mut team = Team::new(test).await;
+    let mut team = team.await;
     let [sops, keygen] = sops::programs().unwrap().map(Path::display);
     team.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
     team.user.set("SOPS_AGE_KEY_FILE", "key");
@@ -48,7 +48,9 @@ fn draw_value(seed: u64, place: &str) -> (String, String) {
 }
 
 async fn play(seed: u64) {
-    let Some(mut team) = team_with_key(&format!("project-masking-{seed}")).await else { return };
+    let Some(mut team) = with_key(Team::new(&format!("project-masking-{seed}"))).await else {
+        return;
+    };
     let values = PLACES.map(|place| draw_value(seed, place));
     let lines = PLACES.iter().zip(&values).map(|(place, (value, _))| format!("{place}: {value}\n"));
     write_encrypted(&team, "vars.yaml", &lines.collect::<String>()).await;
@@ -121,7 +123,9 @@ async fn no_output_has_an_encrypted_value_wherever_it_lands() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn file_is_refused_if_it_is_damaged_or_cannot_be_masked_and_no_placeholder_names_a_place() {
-    let Some(mut team) = team_with_key("project-unpaired").await else { return };
+    let Some(mut team) = with_key(Team::scripted("project-unpaired", &["east"])).await else {
+        return;
+    };
     team.write("a.yaml", &config_map("a", "1"));
     team.project(&["name: ID-a, manifests: a.yaml, namespace: '${{ vars.a }}'"], "vars: v.yaml");
 
