@@ -8,14 +8,20 @@
 //! `helm template` alone prints the `crds` folders, but has no notes and always revision 1. A dry
 //! run of `helm install` or `helm upgrade` has the notes, the merged values and any revision.
 
+mod dependence;
 mod dependencies;
 mod described;
 mod fetch;
 mod files;
+pub(crate) mod fingerprint;
 mod helm;
+mod helm_version;
 pub(crate) mod output;
 mod proxy;
 pub(crate) mod release;
+mod snapshot;
+mod template;
+mod tokens;
 pub(crate) mod values;
 mod words;
 
@@ -23,6 +29,7 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use serde_json::{Value, json};
@@ -30,11 +37,13 @@ use switchyard_proto::{presentable, v1::File};
 use tokio::{process::Command, sync::OnceCell};
 
 pub(crate) use self::{
-    described::DescribedCluster, fetch::Indexes, helm::Helm, proxy::ChartCluster,
+    dependence::Dependence, described::DescribedCluster, fetch::Indexes, helm::Helm,
+    proxy::ChartCluster,
 };
 use self::{
     fetch::Fetched,
     files::Contents,
+    fingerprint::Examined,
     output::Api,
     proxy::Proxy,
     release::Stored,
@@ -60,6 +69,7 @@ pub(crate) struct Chart {
     flags: args::ChartArgs,
     values: Values,
     contents: OnceCell<Contents>,
+    examined: OnceCell<Option<Arc<Examined>>>,
 }
 
 /// What a chart sees of its release.
@@ -139,7 +149,15 @@ impl Chart {
     ) -> Result<Self, Error> {
         let fetched = fetch::fetch(&helm, reference, flags, indexes).await?;
         let shown = presentable(&reference.to_string_lossy());
-        Ok(Self { helm, shown, fetched, flags: flags.clone(), values, contents: OnceCell::new() })
+        Ok(Self {
+            helm,
+            shown,
+            fetched,
+            flags: flags.clone(),
+            values,
+            contents: OnceCell::new(),
+            examined: OnceCell::new(),
+        })
     }
 
     pub(crate) async fn contents(&self) -> &Contents {
@@ -154,6 +172,16 @@ impl Chart {
     /// Reports whether a `crds` folder may have something to deploy.
     pub(crate) async fn has_crds(&self) -> bool {
         !self.flags.skip_crds && !self.contents().await.crds.is_empty()
+    }
+
+    /// Returns those of the files that are not in a `crds` folder of the chart.
+    pub(crate) async fn without_own_crds(&self, files: &[File]) -> Vec<File> {
+        let crds = &self.contents().await.crds;
+        let is_own = |file: &File| {
+            let content = file.content.trim_ascii_end();
+            file.keep && crds.iter().any(|crd| crd.as_bytes().trim_ascii_end() == content)
+        };
+        files.iter().filter(|file| !is_own(file)).cloned().collect()
     }
 
     /// Reports whether the result may depend on `.Release.Revision`. Values count too, since a
@@ -202,6 +230,53 @@ impl Chart {
     /// Returns the digest of all values of a release.
     pub(crate) fn digest_of_values(&self, release: &Release) -> Digest {
         values::digest(self.arguments(release))
+    }
+
+    /// Returns what the rendering depends on beside the chart and its values. Returns `None` if two
+    /// renderings may differ in any case.
+    pub(crate) async fn dependence(&self, release: &Release) -> Option<Dependence> {
+        if self.flags.post_renderer.is_some()
+            || self.arguments(release).any(Argument::is_from_a_plugin)
+        {
+            return None;
+        }
+        self.examined().await?.dependence(self.arguments(release))
+    }
+
+    /// Returns the digest of all that decides the rendering, except for the cluster.
+    pub(crate) async fn fingerprint(
+        &self,
+        release: &Release,
+        dependence: Dependence,
+    ) -> Option<Digest> {
+        let is_upgrade = dependence.on_install && release.is_upgrade;
+        let flags = [u8::from(is_upgrade), u8::from(self.flags.skip_crds)];
+        let provided = if dependence.on_apis { &release.provided_apis } else { &BTreeSet::new() };
+        let apis = provided.iter().map(|api| format!("{}/{}", api.api_version(), api.kind));
+
+        Some(digest::of([
+            self.helm.version().await.ok()?.as_bytes(),
+            &self.examined().await?.digest,
+            &self.digest_of_values(release),
+            release.name.as_bytes(),
+            release.namespace.as_bytes(),
+            &flags,
+            &digest::of(apis),
+        ]))
+    }
+
+    /// Reports whether the files are still those of the fingerprint.
+    pub(crate) async fn has_same_files(&self) -> bool {
+        let Some(examined) = self.examined().await.cloned() else { return false };
+        tokio::task::spawn_blocking(move || examined.is_current()).await.unwrap_or(false)
+    }
+
+    async fn examined(&self) -> Option<&Arc<Examined>> {
+        let path = self.fetched.path.clone();
+        let reading = async || {
+            tokio::task::spawn_blocking(move || Examined::read(&path)).await.ok()?.map(Arc::new)
+        };
+        self.examined.get_or_init(reading).await.as_ref()
     }
 
     /// Returns an archive of the chart's folder. Only helm knows which files count, after

@@ -10,6 +10,7 @@ mod files;
 pub(crate) mod fleet;
 mod from_helm;
 mod history;
+mod kept_rendering;
 pub(crate) mod origin;
 mod own_context;
 pub(crate) mod patches;

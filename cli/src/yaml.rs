@@ -34,6 +34,22 @@ pub(crate) fn documents(content: &[u8]) -> Vec<Value> {
     parts(str::from_utf8(content).unwrap_or_default()).filter_map(read).collect()
 }
 
+/// Returns all documents of a text, or `None` if one of them has a mistake.
+pub(crate) fn all_documents(text: &str) -> Option<Vec<Value>> {
+    let mut documents = Vec::new();
+    for part in parts(text) {
+        let (node, problems) = document::read(Text::new(part), &Limits::for_bytes(MAX_BYTES));
+        if !problems.is_empty() {
+            return None;
+        }
+
+        if let Some(node) = node {
+            documents.push(serde_json::from_str(&document::to_json(&node)).ok()?);
+        }
+    }
+    Some(documents)
+}
+
 /// Writes a value as YAML, or else as JSON, which is YAML too.
 pub(crate) fn write(value: &Value) -> String {
     serde_saphyr::to_string(value).unwrap_or_else(|_| format!("{value:#}\n"))

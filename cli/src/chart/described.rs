@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::GetClusterResponse;
 
 pub(crate) struct DescribedCluster {
+    pub(crate) response: GetClusterResponse,
     /// By path.
     documents: HashMap<String, Bytes>,
     was_asked_for_more: AtomicBool,
@@ -48,7 +49,11 @@ impl DescribedCluster {
 
         let texts =
             documents.into_iter().map(|(path, document)| (path, document.to_string().into()));
-        Self { documents: texts.collect(), was_asked_for_more: AtomicBool::new(false) }
+        Self {
+            response: response.clone(),
+            documents: texts.collect(),
+            was_asked_for_more: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn document(&self, path: &str) -> Option<Bytes> {

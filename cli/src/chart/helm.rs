@@ -1,8 +1,9 @@
 //! Calls the user's helm.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::LazyLock,
+    sync::{Arc, LazyLock, Mutex, PoisonError},
     thread,
 };
 
@@ -12,7 +13,7 @@ use tokio::{
     sync::{OnceCell, Semaphore},
 };
 
-use super::words;
+use super::{helm_version::RememberedVersion, words};
 use crate::{
     connect::IN_CLUSTER,
     download,
@@ -40,20 +41,22 @@ static PROCESSES: LazyLock<Semaphore> = LazyLock::new(|| {
     Semaphore::new(thread::available_parallelism().map_or(1, usize::from).clamp(8, 16))
 });
 
+/// The version of each program, which all charts of a command share.
+static VERSIONS: Mutex<BTreeMap<PathBuf, Arc<OnceCell<String>>>> = Mutex::new(BTreeMap::new());
+
 pub(crate) struct Helm {
     program: PathBuf,
     kubeconfig: Option<PathBuf>,
-    is_three: OnceCell<bool>,
+    version: Arc<OnceCell<String>>,
 }
 
 impl Helm {
     /// `program` is the value of `--helm`.
     pub(crate) fn new(program: Option<&Path>, kubeconfig: Option<PathBuf>) -> Self {
-        Self {
-            program: program.unwrap_or(Path::new("helm")).to_owned(),
-            kubeconfig,
-            is_three: OnceCell::new(),
-        }
+        let program = program.unwrap_or(Path::new("helm")).to_owned();
+        let mut versions = VERSIONS.lock().unwrap_or_else(PoisonError::into_inner);
+        let version = versions.entry(program.clone()).or_default().clone();
+        Self { program, kubeconfig, version }
     }
 
     pub(super) fn command(&self) -> Command {
@@ -82,16 +85,30 @@ impl Helm {
 
     /// Reports whether helm has version 3. Fails if helm is too old.
     pub(super) async fn is_three(&self) -> Result<bool, Error> {
-        self.is_three.get_or_try_init(|| self.ask_is_three()).await.copied()
-    }
-
-    async fn ask_is_three(&self) -> Result<bool, Error> {
-        let version = self
-            .run(self.command().args(["version", "--short"]), Pipes::default(), "tell its version")
-            .await?;
-        embedded::is_helm_three(&String::from_utf8_lossy(&version)).ok_or_else(|| {
+        embedded::is_helm_three(self.version().await?).ok_or_else(|| {
             Error::Usage(format!("{} is too old; {INSTALL}", self.program.display()))
         })
+    }
+
+    pub(super) async fn version(&self) -> Result<&str, Error> {
+        Ok(self.version.get_or_try_init(|| self.find_version()).await?)
+    }
+
+    async fn find_version(&self) -> Result<String, Error> {
+        let remembered = RememberedVersion::of(&self.program);
+        if let Some(version) = remembered.as_ref().and_then(RememberedVersion::read) {
+            return Ok(version);
+        }
+
+        let printed = self
+            .run(self.command().args(["version", "--short"]), Pipes::default(), "tell its version")
+            .await?;
+        let version = String::from_utf8_lossy(&printed).into_owned();
+        if let Some(remembered) = remembered {
+            // Without the file, the next command only asks again.
+            remembered.write(&version);
+        }
+        Ok(version)
     }
 
     /// Returns the standard output. `purpose` follows "helm cannot" in an error.

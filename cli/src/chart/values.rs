@@ -20,6 +20,7 @@ use crate::{
 /// helm's errors may quote a value, so values are masked in them. A value that is shorter than this
 /// is not masked, since it also occurs in harmless words.
 const SHORTEST_MASKED: usize = 6;
+const VALUES_FLAG: &str = "--values=";
 
 /// The values of a command. They are read once, since a chart is rendered several times and
 /// standard input can be read only once.
@@ -55,7 +56,7 @@ impl Argument {
     /// Returns the argument for a file with values.
     pub(crate) fn values(name: &str, content: Bytes) -> Self {
         Self {
-            text: "--values=".into(),
+            text: VALUES_FLAG.into(),
             file: Some(File { name: name.into(), content, ..File::default() }),
         }
     }
@@ -69,7 +70,7 @@ impl Argument {
         let given = path.to_string_lossy();
         // Only a plugin of helm knows such a scheme.
         if given.contains("://") && download::url_in(path).is_none() && !path.exists() {
-            return Ok(Self { text: format!("--values={given}"), file: None });
+            return Ok(Self { text: format!("{VALUES_FLAG}{given}"), file: None });
         }
         let File { name, content, .. } = input::file_or_url(path, tls).await?;
         Ok(Self::values(&presentable(&name), sops.plain(&name, content).await?))
@@ -83,6 +84,20 @@ impl Argument {
             .map(|file| pipes.file(file.content.clone(), &file.name))
             .transpose()?;
         Ok(format!("{}{}", self.text, path.unwrap_or_default()))
+    }
+
+    /// Reports whether helm reads values that the command has not seen.
+    pub(super) fn is_from_a_plugin(&self) -> bool {
+        self.text.starts_with(VALUES_FLAG) && self.file.is_none()
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Reports whether the content is a file of values, and not one string.
+    pub(super) fn is_yaml(&self) -> bool {
+        self.text == VALUES_FLAG
     }
 
     pub(crate) fn content(&self) -> &[u8] {
@@ -144,9 +159,8 @@ impl Values {
         self.settings.iter().map(|(_, argument)| argument)
     }
 
-    /// Reports whether helm reads values that the command has not seen.
     pub(super) fn are_from_a_plugin(&self) -> bool {
-        self.files.iter().any(|argument| argument.file.is_none())
+        self.files.iter().any(Argument::is_from_a_plugin)
     }
 
     /// Returns a message of helm without the texts of `--set` and its like.

@@ -15,6 +15,7 @@ use super::{
     files::{self, OfClusters},
     from_helm::{self, Takeover},
     history::{self, DeploymentHistory, InstallStage, Last},
+    kept_rendering,
     own_context::{self, OwnContextNeed},
     rendering::{ClusterRenderer, Earlier, on_cluster},
     request::PlannerRequest,
@@ -51,6 +52,8 @@ struct Renderer<'a> {
     chart: &'a Chart,
     source: &'a ChartSource,
     request: &'a PlanRequest,
+    /// The clusters that have a record of the deployment, once that is known.
+    recorded: &'a SetOnce<HashSet<String>>,
     /// The history of the deployment by cluster, once it has been read.
     histories: &'a SetOnce<HashMap<String, DeploymentHistory>>,
 }
@@ -68,16 +71,18 @@ pub(super) async fn request<'a>(
     // Before any name goes to helm or into a URL, the planner has to accept it.
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
 
+    let recorded = SetOnce::new();
     let histories = SetOnce::new();
     let reading = async {
-        let by_cluster = history::read(
-            calls,
-            search,
-            &id,
-            source.records.clone(),
-            source.from_helm != FromHelm::No,
-        )
-        .await?;
+        let listed = match &source.records {
+            Some(listed) => listed.clone(),
+            None => history::list(calls, &search, &id).await?,
+        };
+        let with_record = listed.iter().filter(|response| response.deployment.is_some());
+        recorded.set(with_record.map(|response| response.cluster.clone()).collect()).ok();
+
+        let needs_objects = source.from_helm != FromHelm::No;
+        let by_cluster = history::read(calls, search, &id, &listed, needs_objects).await?;
         calls.executor.connect(&message.clusters);
 
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
@@ -96,8 +101,14 @@ pub(super) async fn request<'a>(
         Ok(())
     };
 
-    let renderer =
-        Renderer { calls, chart: &chart, source, request: message, histories: &histories };
+    let renderer = Renderer {
+        calls,
+        chart: &chart,
+        source,
+        request: message,
+        recorded: &recorded,
+        histories: &histories,
+    };
     let mut renderings = Vec::new();
     for group in groups {
         renderings.extend(group.clusters.iter().map(|context| renderer.render_for(context, group)));
@@ -150,8 +161,19 @@ impl Renderer<'_> {
             overrides: group.overrides.clone(),
             provided_apis: source.apis_provided_on(context),
         };
+        // helm is not started ahead if the last revision may make it unnecessary.
+        let may_recall = chart.dependence(&release).await.is_some()
+            && self.recorded.wait().await.contains(context);
         let (mut cluster, mut template) = if calls.executor.is_server() {
-            Box::pin(self.begin_with_server(&release, context)).await?
+            let cluster = Box::pin(self.connect_through_server(context)).await?;
+            let template = if may_recall {
+                None
+            } else {
+                Box::pin(self.render_ahead_on(&cluster, &release, context)).await?
+            };
+            (cluster, template)
+        } else if may_recall {
+            (self.connect(context).await?, None)
         } else {
             tokio::try_join!(self.connect(context), async {
                 Ok(self.render_ahead(&release, context, None).await)
@@ -199,7 +221,19 @@ impl Renderer<'_> {
                 history: &history,
                 changes: group.changes,
             };
-            let rendered = renderer.render(&mut release, template.take()).await;
+            let rendered = match chart.dependence(&release).await {
+                Some(dependence) => {
+                    let upgrade = release.clone();
+                    let template = Box::pin(async {
+                        match template.take() {
+                            Some(ahead) => Ok(Some(ahead)),
+                            None => self.render_ahead_on(&cluster, &upgrade, context).await,
+                        }
+                    });
+                    Box::pin(renderer.render_or_recall(&mut release, dependence, template)).await
+                }
+                None => renderer.render(&mut release, template.take()).await,
+            };
             if !cluster.has_missed_a_lookup() {
                 break rendered?;
             }
@@ -241,19 +275,15 @@ impl Renderer<'_> {
         Ok(ChartCluster::Direct(client))
     }
 
-    /// Returns a cluster of `--executor`, and what [`Self::render_ahead`] does. The server itself
-    /// refuses a run if a release of Helm is in the way.
-    async fn begin_with_server(
-        &self,
-        release: &Release,
-        context: &str,
-    ) -> Result<(ChartCluster, Option<Manifests>), Error> {
+    /// Returns a cluster of `--executor`. The server itself refuses a run if a release of Helm is
+    /// in the way.
+    async fn connect_through_server(&self, context: &str) -> Result<ChartCluster, Error> {
         let Calls { executor, screen, .. } = self.calls;
         if self.source.from_helm != FromHelm::No {
             // If the cluster cannot be used, reading the history gives the better error.
             self.histories.wait().await;
             let client = own_context::client(executor, context, OwnContextNeed::Takeover).await?;
-            return Ok((ChartCluster::Direct(client), None));
+            return Ok(ChartCluster::Direct(client));
         }
 
         let described = executor.describe(context).await?;
@@ -261,10 +291,18 @@ impl Renderer<'_> {
             screen.note(&render::caution(&format!("cluster {context}: {warning}")));
         }
 
-        let cluster = ChartCluster::Described(Arc::new(DescribedCluster::new(&described)));
-        let view = self.chart.with_crds(&cluster, release, Some(&[])).await?;
-        let template = self.render_ahead(release, context, view.as_ref()).await;
-        Ok((cluster, template))
+        Ok(ChartCluster::Described(Arc::new(DescribedCluster::new(&described))))
+    }
+
+    /// Like [`Self::render_ahead`], for a cluster that helm may not reach by itself.
+    async fn render_ahead_on(
+        &self,
+        cluster: &ChartCluster,
+        release: &Release,
+        context: &str,
+    ) -> Result<Option<Manifests>, Error> {
+        let view = self.chart.with_crds(cluster, release, Some(&[])).await?;
+        Ok(self.render_ahead(release, context, view.as_ref()).await)
     }
 
     /// Renders an upgrade while the history is read, since most runs are upgrades. Stops if the
@@ -341,6 +379,8 @@ impl Rendered<'_> {
             }
             sources[position].clusters.push(context.clone());
         }
+
+        kept_rendering::limit(&mut sources);
         sources
     }
 

@@ -82,29 +82,32 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
     }
 }
 
+/// Returns what the clusters of a search record of the design with this `id`.
+pub(super) async fn list(
+    calls: Calls<'_>,
+    search: &PlanRequest,
+    id: &str,
+) -> Result<Vec<v1::ListDeploymentsResponse>, Error> {
+    let filter = v1::DeploymentFilter {
+        clusters: search.clusters.clone(),
+        name: id.to_owned(),
+        namespace: default_namespace(search).to_owned(),
+        ..v1::DeploymentFilter::default()
+    };
+    records::list(calls.executor, filter).await
+}
+
 /// Returns the history of the design with this `id` on each cluster of a search. With
-/// `needs_objects`, the objects are searched for even where a record exists. The `records` are read
-/// unless they are given.
+/// `needs_objects`, the objects are searched for even where a record exists.
 pub(super) async fn read(
     calls: Calls<'_>,
     mut search: PlanRequest,
     id: &str,
-    records: Option<Vec<v1::ListDeploymentsResponse>>,
+    listed: &[v1::ListDeploymentsResponse],
     needs_objects: bool,
 ) -> Result<HashMap<String, DeploymentHistory>, Error> {
-    let filter = v1::DeploymentFilter {
-        clusters: search.clusters.clone(),
-        name: id.to_owned(),
-        namespace: default_namespace(&search).to_owned(),
-        ..v1::DeploymentFilter::default()
-    };
-    let listed = match records {
-        Some(listed) => listed,
-        None => records::list(calls.executor, filter).await?,
-    };
-
     let mut deployments = HashMap::new();
-    for response in &listed {
+    for response in listed {
         // Copies in other namespaces may have had this default namespace too.
         match &response.deployment {
             Some(deployment) if deployment.default_namespace == default_namespace(&search) => {

@@ -7,11 +7,12 @@ use switchyard_proto::v1::{self, File, Operation, PlanRequest};
 use super::{
     calls::Calls,
     history::{self, DeploymentHistory, InstallStage, Last},
+    kept_rendering::{self, Fingerprinter, Trust},
 };
 use crate::{
     args,
     chart::{
-        Chart, ChartCluster, Manifests, Release, Rendering, WithCrds, output, release,
+        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, output, release,
         values::Argument,
     },
     digest::{self, Digest},
@@ -109,6 +110,40 @@ fn is_unowned(result: &v1::TargetResult) -> bool {
 }
 
 impl ClusterRenderer<'_> {
+    /// Like [`Self::render`], for a chart that renders the same whenever its input is the same.
+    /// helm runs only if the last revision has another input. `template` is not started otherwise.
+    pub(super) async fn render_or_recall(
+        &self,
+        release: &mut Release,
+        dependence: Dependence,
+        template: impl Future<Output = Result<Option<Manifests>, Error>>,
+    ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
+        let &Self { calls, chart, cluster, .. } = self;
+        let changes = self.output_digest(&[]);
+        let fingerprinter = Fingerprinter { calls, chart, dependence, cluster, changes };
+        let fingerprint = fingerprinter.of(release).await;
+        if let (Some(last), Some(fingerprint)) = (self.in_place(), fingerprint)
+            && let Some(files) = kept_rendering::files(last, fingerprint)
+            && self.is_trusted(release, &files).await?
+        {
+            return Ok((files, last.clone()));
+        }
+
+        let input_digest = self.input_digest(release).await;
+        let may_be_unchanged =
+            self.in_place().is_some_and(|last| last.input_digest == input_digest);
+        let template = if may_be_unchanged { template.await? } else { None };
+
+        // If the revision may hide in the output, only a second rendering shows that it does not.
+        let is_repeatable = !dependence.may_hide_revision
+            || self.repeated_by(release, template.as_ref()).await.is_some();
+        let (files, mut record) = self.render(release, template).await?;
+        if is_repeatable && let Some(before) = fingerprint {
+            fingerprinter.keep(release, before, &files, &mut record).await;
+        }
+        Ok((files, record))
+    }
+
     /// Returns the files, and what a revision keeps of them. `template` is the release rendered as
     /// revision 1, if that has been done already.
     pub(super) async fn render(
@@ -117,11 +152,10 @@ impl ClusterRenderer<'_> {
         template: Option<Manifests>,
     ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
         // Most runs change nothing, and then one call of helm is enough.
-        if let (Some(last), Some(template)) = (self.in_place(), &template)
-            && last.input_digest == self.input_digest(release).await
-            && last.output_digest == self.output_digest(&template.templates)
-        {
-            return Ok((template.clone().into_files(), last.clone()));
+        if let Some(last) = self.repeated_by(release, template.as_ref()).await {
+            let mut record = last.clone();
+            kept_rendering::forget(&mut record);
+            return Ok((template.unwrap_or_default().into_files(), record));
         }
 
         let (crds, mut revision, mut rendering) =
@@ -141,11 +175,44 @@ impl ClusterRenderer<'_> {
             values,
             notes,
             revision,
-            omitted_values: String::new(),
             input_digest: self.input_digest(release).await.to_vec(),
             output_digest: self.output_digest(&templates),
+            ..v1::RenderedChart::default()
         };
         Ok((Manifests { crds, templates }.into_files(), record))
+    }
+
+    /// Reports whether files that the cluster has kept may stand for a rendering.
+    async fn is_trusted(&self, release: &Release, files: &[File]) -> Result<bool, Error> {
+        let context = release.context.as_deref().unwrap_or_default();
+        let files = &self.chart.without_own_crds(files).await;
+        if files.is_empty() {
+            return Ok(false);
+        }
+
+        let request = on_cluster(self.request, files, context);
+        let Ok(plan) = plan::plan(self.calls.planner, request).await else { return Ok(false) };
+
+        match kept_rendering::trust(&plan.steps, &release.namespace) {
+            Trust::Always => Ok(true),
+            Trust::IfUnchanged if self.request.operation() == Operation::Deploy => {
+                self.cluster_has(release, files).await
+            }
+            Trust::IfUnchanged | Trust::Never => Ok(false),
+        }
+    }
+
+    /// Returns the chart of the last revision, if `template` has its values and its objects.
+    async fn repeated_by(
+        &self,
+        release: &Release,
+        template: Option<&Manifests>,
+    ) -> Option<&v1::RenderedChart> {
+        let last = self.in_place()?;
+        let templates = &template?.templates;
+        let is_repeated = last.input_digest == self.input_digest(release).await
+            && last.output_digest == self.output_digest(templates);
+        is_repeated.then_some(last)
     }
 
     /// Reports whether a workload of the chart exists and has no owner, as after
@@ -284,9 +351,13 @@ impl ClusterRenderer<'_> {
         if let Some(last) = self.in_place() {
             return Ok(last.output_digest == self.output_digest(templates));
         }
+        self.cluster_has(release, templates).await
+    }
 
+    /// Reports whether deploying these files would change no object.
+    async fn cluster_has(&self, release: &Release, files: &[File]) -> Result<bool, Error> {
         let mut request =
-            on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
+            on_cluster(self.request, files, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);
         let events = self.calls.events(&request, Vec::new(), Method::Compare).await?;
         Ok(MergedChanges::of(&Run::read(&[], &events)).exit() == Exit::Done)

@@ -10,6 +10,7 @@ mod others;
 mod record;
 mod server;
 mod sops;
+mod unchanged;
 mod way_back;
 
 use serde_json::{Value, json};

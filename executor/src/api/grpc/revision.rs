@@ -87,8 +87,33 @@ fn mask(source: &mut v1::PlanSource, manifests: &mut [String]) {
         // A password could be guessed with these.
         chart.input_digest.clear();
         chart.output_digest.clear();
+        chart.fingerprint.clear();
+        // These are the objects without any mask.
+        chart.rendering.clear();
     }
     for (manifest, object) in manifests.iter_mut().zip(&objects) {
         *manifest = masker.object(object).to_string();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn masked_source_has_no_rendering_and_nothing_to_guess_a_password_with() {
+        let secret = b"secret".to_vec();
+        let chart = v1::RenderedChart {
+            input_digest: secret.clone(),
+            output_digest: secret.clone(),
+            fingerprint: secret.clone(),
+            rendering: secret,
+            ..Default::default()
+        };
+        let mut source = v1::PlanSource { chart: Some(chart), ..Default::default() };
+
+        mask(&mut source, &mut []);
+
+        assert!(source.chart == Some(v1::RenderedChart::default()));
     }
 }

@@ -27,7 +27,8 @@ pub(super) fn check(source: &v1::PlanSource) -> Result<(), Error> {
                 format!("name and version must have at most {MAX_NAME} bytes"),
             );
         }
-        if chart.input_digest.len().max(chart.output_digest.len()) > MAX_DIGEST {
+        let digests = [&chart.input_digest, &chart.output_digest, &chart.fingerprint];
+        if digests.iter().any(|digest| digest.len() > MAX_DIGEST) {
             return invalid(
                 "source.chart",
                 format!("a digest must have at most {MAX_DIGEST} bytes"),
