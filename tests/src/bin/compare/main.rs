@@ -29,6 +29,7 @@ mod entrant;
 mod lists;
 mod null;
 mod overrides;
+mod project_growth;
 mod projects;
 mod records;
 mod redeploy;

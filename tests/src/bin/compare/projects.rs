@@ -16,7 +16,7 @@ use switchyard_tests::{
 };
 use tokio::process::Command;
 
-use super::{apps, samples::Spread, table::Table};
+use super::{apps, project_growth, samples::Spread, table::Table};
 
 const LAYERS: usize = 4;
 const TEMPLATE: &str = "\
@@ -169,6 +169,9 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
             format!("{:.1}", large / ours),
         ]);
     }
-    fs::write(out.join("projects.md"), table.markdown())?;
-    Ok(table.markdown())
+
+    let growth = project_growth::measure(count, args.rounds).await?;
+    let text = format!("{}\n{}", table.markdown(), growth.markdown());
+    fs::write(out.join("projects.md"), &text)?;
+    Ok(text)
 }
