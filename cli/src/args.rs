@@ -26,14 +26,14 @@ use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
 pub(crate) use self::{
-    chart::{ChartArgs, Offline, Tls},
+    chart::{ChartArgs, Offline},
     current::Drift,
     deployments::{Clusters, DeploymentArgs, List},
     name::Name,
     named::NamedDeployment,
     objects::{ContentArg, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
-    project::{ProjectArgs, ProjectPlace, Selection},
+    project::{ProjectArgs, ProjectPlace},
     registry::{Import, Models, Registry},
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
 };

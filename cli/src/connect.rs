@@ -31,6 +31,7 @@ use crate::{
     error::{Error, reason},
     limits::MAX_BYTES,
     render::{self, Screen},
+    sources::home::{IN_CLUSTER, find_kubeconfig},
     store::{self, Need},
     token::TokenFile,
 };
@@ -38,8 +39,6 @@ use crate::{
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
-/// The executor's name for the cluster in whose pod it runs.
-pub(crate) const IN_CLUSTER: &str = "in-cluster";
 const NAMESPACE_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
 pub(crate) enum Planner {
@@ -407,16 +406,6 @@ fn settings_for_reading(
     settings.lock_namespace = lock_namespace.map_or(settings.lock_namespace, String::from);
     settings.interactive = io::stdin().is_terminal();
     Ok(settings)
-}
-
-pub(crate) fn find_kubeconfig(flag: Option<&Path>) -> Result<Option<PathBuf>, Error> {
-    if let Some(path) = flag {
-        // Unlike one in KUBECONFIG, this file must exist.
-        path.metadata().map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;
-        return Ok(Some(path.to_owned()));
-    }
-    let variable = env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty()).map(PathBuf::from);
-    Ok(variable.or_else(|| Some(env::home_dir()?.join(".kube/config"))))
 }
 
 fn not_started(error: program::Error) -> Error {

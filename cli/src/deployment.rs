@@ -7,8 +7,8 @@
 mod calls;
 mod chart;
 mod files;
-pub(crate) mod fleet;
 mod from_helm;
+pub(crate) mod given;
 mod history;
 mod kept_rendering;
 pub(crate) mod origin;
@@ -18,42 +18,25 @@ mod problems;
 mod rendering;
 mod request;
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    path::{Path, PathBuf},
-    sync::Arc,
-};
-
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
-use tokio::sync::OnceCell;
 
-pub(crate) use self::{
-    calls::Calls,
-    from_helm::refuse_releases,
-    problems::{originals, show_problems},
-};
-use self::{
-    files::OfClusters,
-    fleet::{ClusterValueFiles, Fleet},
-    origin::Origin,
-    request::PlannerRequest,
-};
+pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
+use self::{files::OfClusters, origin::Origin, request::PlannerRequest};
 use crate::{
     args,
-    chart::{
-        Chart, Helm, Indexes, Release,
-        output::Api,
-        values::{self, Argument},
-    },
-    connect::{self, Planner},
+    connect::Planner,
     digest::{self, Digest},
-    download,
     error::Error,
-    input, kustomize,
     plan::{self, Plan, Refusal},
     render::Screen,
-    sops::Sops,
+    sources::{
+        chart::{Release, values::Argument},
+        deployment_source::{ClusterGroup, DeploymentSource},
+        download::TlsOptions,
+        fleet::{ClusterValueFiles, Fleet},
+        sops::Sops,
+    },
 };
 
 /// Stands in for name, namespace and cluster where nothing is deployed.
@@ -61,7 +44,7 @@ pub(crate) const PLACEHOLDER: &str = "default";
 
 pub(crate) struct Deployment<'a> {
     pub(crate) source: DeploymentSource,
-    pub(crate) fleet: Option<Fleet<'a>>,
+    pub(crate) fleet: Option<Fleet>,
     /// Name, clusters, operation and options, without the files of the source.
     pub(crate) request: PlanRequest,
     /// The decrypter, which holds the secret values of the source and the patches.
@@ -75,157 +58,6 @@ pub(crate) struct Inputs {
     /// The request, without the files of the source.
     pub(crate) request: PlanRequest,
     pub(crate) groups: Vec<ClusterGroup>,
-}
-
-/// Clusters that get the same files, or the same values for a chart.
-#[derive(Clone, Default)]
-pub(crate) struct ClusterGroup {
-    pub(crate) clusters: Vec<String>,
-    /// The files that these clusters get in addition to the files of the source.
-    pub(crate) files: Vec<v1::File>,
-    pub(crate) overrides: Vec<Argument>,
-    /// The decrypted values of the group's own input, and of the input that all clusters share.
-    pub(crate) secret_values: Vec<String>,
-    /// The digest of the patches and images that a project has for these clusters, if it has any.
-    pub(crate) changes: Option<Digest>,
-}
-
-/// Where the objects of a deployment come from.
-#[derive(Clone)]
-pub(crate) enum DeploymentSource {
-    /// Manifests, a design, or what kustomize has built.
-    Files {
-        files: Vec<v1::File>,
-        /// The setting with which the user has named a namespace, such as `--namespace`. It is set
-        /// only if kustomize has built all of the files.
-        namespace_setting: Option<&'static str>,
-    },
-    Chart(Box<ChartSource>),
-    /// The clusters know the objects, for an undeploy or a test.
-    Name,
-}
-
-/// A chart, which is fetched when it is first needed.
-#[derive(Clone, Default)]
-pub(crate) struct ChartSource {
-    reference: PathBuf,
-    flags: args::ChartArgs,
-    values: values::Values,
-    /// Clones share the fetched chart, so that a chart that is rendered again has the same version.
-    fetched: Arc<OnceCell<Arc<Chart>>>,
-    /// Shared by the charts of a project.
-    pub(crate) indexes: Option<Arc<Indexes>>,
-    /// The values of `--helm` and `--kubeconfig`.
-    pub(crate) helm: Option<PathBuf>,
-    pub(crate) kubeconfig: Option<PathBuf>,
-    pub(crate) from_helm: FromHelm,
-    /// Whether the user is asked to approve a preview.
-    pub(crate) asks: bool,
-    /// Whether the chart's version becomes that of the deployment.
-    pub(crate) gives_version: bool,
-    /// By cluster, the APIs that other deployments will have added when this one runs.
-    pub(crate) provided_apis: HashMap<String, BTreeSet<Api>>,
-    /// What the clusters record of the deployment, if the records have been read already.
-    pub(crate) records: Option<Vec<v1::ListDeploymentsResponse>>,
-}
-
-/// Whether a release of Helm is taken over.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum FromHelm {
-    #[default]
-    No,
-    Required,
-    /// Only some charts of a project may have one.
-    IfPresent,
-}
-
-impl ChartSource {
-    /// Returns `None` if the input names no chart.
-    pub(crate) async fn named(
-        input: &args::Input,
-        sops: &mut Sops<'_>,
-    ) -> Result<Option<Box<Self>>, Error> {
-        let Some(reference) = crate::chart::named(input)? else { return Ok(None) };
-        let values = values::Values::read(&input.chart, sops).await?;
-        Ok(Some(Box::new(Self { values, ..Self::without_values(reference, input.chart.clone()) })))
-    }
-
-    pub(crate) fn without_values(reference: &Path, flags: args::ChartArgs) -> Self {
-        Self { reference: reference.to_owned(), flags, ..Self::default() }
-    }
-
-    pub(crate) async fn fetch(&self) -> Result<Arc<Chart>, Error> {
-        self.fetched.get_or_try_init(|| self.fetch_uncached()).await.cloned()
-    }
-
-    async fn fetch_uncached(&self) -> Result<Arc<Chart>, Error> {
-        let helm =
-            Helm::new(self.helm.as_deref(), connect::find_kubeconfig(self.kubeconfig.as_deref())?);
-        Chart::fetch(
-            helm,
-            &self.reference,
-            &self.flags,
-            self.values.clone(),
-            self.indexes.as_deref(),
-        )
-        .await
-        .map(Arc::new)
-    }
-
-    fn digest_of_reference(&self) -> Digest {
-        let args::ChartArgs { repo, version, devel, skip_crds, .. } = &self.flags;
-        let args::ChartArgs { post_renderer, post_renderer_args, .. } = &self.flags;
-        let reference = &self.reference;
-        digest::of([format!(
-            "{reference:?} {repo:?} {version:?} {devel} {skip_crds} {post_renderer:?} \
-             {post_renderer_args:?}"
-        )])
-    }
-
-    fn apis_provided_on(&self, cluster: &str) -> BTreeSet<Api> {
-        self.provided_apis.get(cluster).cloned().unwrap_or_default()
-    }
-}
-
-impl DeploymentSource {
-    /// Reads the files of the input, downloads its URLs, and builds its kustomize folders.
-    pub(crate) async fn files(input: &args::Input, sops: &mut Sops<'_>) -> Result<Self, Error> {
-        if input.is_empty() {
-            let advice = "name the input with -f FILE, -f FOLDER, -f -, -k FOLDER or --chart CHART";
-            return Err(Error::Usage(advice.into()));
-        }
-
-        let (folders, paths): (Vec<_>, Vec<_>) =
-            input.files.iter().cloned().partition(|path| kustomize::is_kustomization(path));
-        let mut files = read_manifests(paths, &input.chart.tls, sops).await?;
-        let namespace_setting =
-            if files.is_empty() && input.namespace.is_some() { Some("--namespace") } else { None };
-
-        for folder in folders.iter().chain(&input.kustomize) {
-            files.push(kustomize::build(folder, sops).await?);
-        }
-        Ok(Self::Files { files, namespace_setting })
-    }
-}
-
-/// Reads files and folders, downloads URLs, and decrypts what is encrypted.
-pub(crate) async fn read_manifests(
-    paths: Vec<PathBuf>,
-    tls: &args::Tls,
-    sops: &mut Sops<'_>,
-) -> Result<Vec<v1::File>, Error> {
-    let (urls, paths): (Vec<_>, Vec<_>) =
-        paths.into_iter().partition(|path| download::url_in(path).is_some());
-    let read = tokio::task::spawn_blocking(move || input::read(&paths));
-    let mut files = read.await.map_err(|error| Error::System(error.into()))??;
-    for url in urls {
-        files.push(input::file_or_url(&url, tls).await?);
-    }
-
-    for file in &mut files {
-        file.content = sops.plain(&file.name, file.content.clone()).await?;
-    }
-    Ok(files)
 }
 
 impl Deployment<'_> {
@@ -284,7 +116,7 @@ impl Deployment<'_> {
             for path in
                 if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() }
             {
-                overrides.push(Argument::read(&path, &args::Tls::default(), &mut sops).await?);
+                overrides.push(Argument::read(&path, &TlsOptions::default(), &mut sops).await?);
             }
             let secret_values = [common.clone(), sops.take_secret_values()].concat();
             groups.push(ClusterGroup {
@@ -400,20 +232,14 @@ impl Inputs {
             let provided_apis = source.apis_provided_on(&clusters[0]);
             let release =
                 Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
-            let manifests = chart.render_offline(&release, offline).await?;
+            let manifests = chart
+                .render_offline(&release, offline.kube_version.as_deref(), &offline.api_versions)
+                .await?;
             rendered.push(OfClusters { clusters, files: manifests.into_files() });
         }
 
         request.message.design = Some(files::design(rendered));
         Ok(request)
-    }
-}
-
-impl ClusterGroup {
-    fn digest(&self) -> Digest {
-        let files = digest::of(self.files.iter().map(|file| &file.content));
-        let values = values::digest(self.overrides.iter());
-        digest::of([digest::of(&self.clusters), files, values, self.changes.unwrap_or_default()])
     }
 }
 

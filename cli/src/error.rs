@@ -6,6 +6,8 @@ use switchyard_service::status::ExtendedReason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use crate::sources::error::{InputProblems, ReadError};
+
 /// Exit codes. Scripts depend on them. Of several results, the highest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
@@ -48,6 +50,9 @@ pub(crate) enum Error {
     Usage(String),
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
+    /// Problems that are yet to be shown.
+    #[error("{}; nothing was changed", self.cause())]
+    Invalid(InputProblems),
     /// The problems themselves have been shown.
     #[error("{}; nothing was changed", self.cause())]
     Problems(usize),
@@ -92,6 +97,18 @@ pub(crate) enum Error {
     Output(io::Error),
     #[error("cannot start: {0}")]
     System(io::Error),
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Problems(found) => Self::Invalid(found),
+            ReadError::Program { what, said } => Self::Program { what, said },
+            ReadError::Unreadable { path, source } => Self::Unreadable { path, source },
+            ReadError::System(cause) => Self::System(cause),
+            mistake => Self::Usage(mistake.to_string()),
+        }
+    }
 }
 
 /// Returns the reason of a refusal, if it is about the store or the caller.
@@ -145,6 +162,7 @@ impl Error {
     /// other deployments of a project.
     pub(crate) fn cause(&self) -> String {
         match self {
+            Self::Invalid(found) => Self::Problems(found.problems.len()).cause(),
             Self::Problems(1) => "the input has 1 problem".into(),
             Self::Problems(count) => format!("the input has {count} problems"),
             Self::Cluster(why) => why.clone(),
@@ -197,9 +215,11 @@ impl Error {
 
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) | Self::Program { .. } => {
-                Exit::Invalid
-            }
+            Self::Usage(_)
+            | Self::Invalid(_)
+            | Self::Unreadable { .. }
+            | Self::Problems(_)
+            | Self::Program { .. } => Exit::Invalid,
             Self::Refused(status) if status.code() == Code::InvalidArgument => Exit::Invalid,
             Self::Unreachable { .. }
             | Self::Refused(_)

@@ -47,9 +47,9 @@ fn survives_hangup() -> bool {
 }
 
 /// Ends work that writes nothing at the first interrupt.
-pub(crate) async fn interruptible<T>(
+pub(crate) async fn interruptible<T, E: Into<Error>>(
     stop: &CancellationToken,
-    work: impl Future<Output = Result<T, Error>>,
+    work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Error> {
-    stop.run_until_cancelled(work).await.unwrap_or(Err(Error::Interrupted))
+    stop.run_until_cancelled(work).await.ok_or(Error::Interrupted)?.map_err(Into::into)
 }

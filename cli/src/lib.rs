@@ -3,33 +3,26 @@
 
 mod approval;
 mod args;
-mod chart;
 mod commands;
 mod connect;
 mod deployment;
 mod digest;
-mod download;
 mod error;
 mod history;
-mod input;
 mod interrupt;
-mod kustomize;
+mod labels;
 mod limits;
 mod mask;
 mod model;
 mod plan;
-mod program;
-mod project;
 mod reconnect;
 mod records;
 mod revisions;
 mod rollout;
 mod run;
-mod sops;
-mod source_map;
+mod sources;
 mod store;
 mod token;
-mod yaml;
 
 pub mod picture;
 #[doc(hidden)]

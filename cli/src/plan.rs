@@ -16,7 +16,7 @@ use crate::{
     connect::Planner,
     error::Error,
     mask::{self, MaskUse},
-    sops::in_output::{carries_ciphertext, has_ciphertext},
+    sources::sops::in_output::{carries_ciphertext, has_ciphertext},
 };
 
 /// A plan, for the executor and for people.

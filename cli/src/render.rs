@@ -15,6 +15,7 @@ mod live_rollout;
 mod markdown;
 mod models;
 pub(crate) mod objects;
+pub(crate) mod problems;
 pub(crate) mod project;
 mod results;
 pub(crate) mod rollout;
@@ -28,7 +29,7 @@ pub(crate) use self::{
     changes::{RolloutDryRuns, changes_of, question},
     deployments::{deployments, history, status},
     drift::DriftReport,
-    findings::{caution, error, problem, quotation, remark, valid, valid_on_clusters, warning},
+    findings::{caution, error, quotation, remark, valid, valid_on_clusters, warning},
     live_rollout::{Attendance, UNATTENDED},
     models::models,
     tables::{plan_with_variants, runs},
@@ -59,7 +60,7 @@ pub(crate) fn masked(failure: Error, screen: &Screen) -> Error {
 /// Shows an error. With JSON output, `Error::Problems` gets no JSON line, since each problem has
 /// been printed already.
 pub(crate) fn show_error(screen: &Screen, is_json: bool, failure: Error) {
-    let failure = &masked(failure, screen);
+    let failure = &masked(problems::show_pending(failure, is_json, screen), screen);
     if is_json && !matches!(failure, Error::Problems(_)) {
         screen.result(&json::error(failure));
     }

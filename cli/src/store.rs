@@ -2,17 +2,16 @@
 
 use std::{
     env,
-    ffi::OsString,
     fs::{DirBuilder, File},
     io,
     os::unix::fs::DirBuilderExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
 use switchyard_executor::embedded::Settings;
 
-use crate::{args, error::Error, render::Screen};
+use crate::{args, error::Error, render::Screen, sources::home::state_path};
 
 const FILE: &str = "runs.db";
 const NONE: &str = "none";
@@ -101,32 +100,11 @@ pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
 
 /// Creates the folder of the default store, and returns the store's URL or why it cannot be used.
 fn default_url() -> Result<String, String> {
-    let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
-    let folder = folder.ok_or("neither XDG_STATE_HOME nor HOME is an absolute path")?;
+    let folder = state_path().ok_or("neither XDG_STATE_HOME nor HOME is an absolute path")?;
     let file = folder.join(FILE);
     let path = file.to_str().ok_or_else(|| format!("the path {} is not UTF-8", file.display()))?;
     prepare(&folder, &file).map_err(|error| format!("cannot write {path}: {}", error.kind()))?;
     Ok(format!("sqlite://{path}"))
-}
-
-/// Returns the folder of the default store, where the command keeps other state too. Only its user
-/// may enter it.
-pub(crate) fn state_folder() -> io::Result<PathBuf> {
-    let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
-    let folder = folder
-        .ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is an absolute path"))?;
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder).map(|()| folder)
-}
-
-/// Follows the XDG Base Directory Specification, which ignores relative paths.
-fn folder(state_home: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
-    let absolute =
-        |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(
-        absolute(state_home)
-            .or_else(|| Some(absolute(home)?.join(".local/state")))?
-            .join("switchyard"),
-    )
 }
 
 fn prepare(folder: &Path, file: &Path) -> io::Result<()> {
@@ -141,6 +119,8 @@ fn prepare(folder: &Path, file: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
 
     #[test]
@@ -163,22 +143,6 @@ mod tests {
             settings.store_key_file = key_file.map(PathBuf::from);
             let advice = what_to_keep(&settings).unwrap();
             assert!(advice.contains(wanted) && !advice.contains("canary"), "{advice}");
-        }
-    }
-
-    #[test]
-    fn state_folder_is_found_as_xdg_specifies() {
-        for (state_home, home, expected) in [
-            (Some("/state"), Some("/me"), Some("/state/switchyard")),
-            (None, Some("/me"), Some("/me/.local/state/switchyard")),
-            (Some(""), Some("/me"), Some("/me/.local/state/switchyard")),
-            (Some("relative"), Some(""), None),
-            (None, None, None),
-        ] {
-            assert_eq!(
-                folder(state_home.map(Into::into), home.map(Into::into)),
-                expected.map(PathBuf::from)
-            );
         }
     }
 }

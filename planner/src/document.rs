@@ -9,6 +9,7 @@ mod block;
 mod build;
 mod cause;
 mod dialect;
+pub mod form;
 #[doc(hidden)]
 pub mod fuzz;
 mod json;

@@ -5,6 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::sources::{
+    chart::options::{ChartOptions, Password, ValueOptions},
+    download::TlsOptions,
+};
+
 #[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 #[group(id = "chart-flags")]
 pub(crate) struct ChartArgs {
@@ -71,9 +76,6 @@ pub(crate) struct ChartArgs {
     /// File with the password of --username, or - for standard input
     #[arg(long, value_name = "FILE", requires = "username")]
     pub(crate) password_file: Option<PathBuf>,
-    /// The password that a project gives
-    #[arg(skip)]
-    pub(crate) password: Option<String>,
     /// The same as --password-file -
     #[arg(long, requires = "username", conflicts_with = "password_file")]
     pub(crate) password_stdin: bool,
@@ -121,10 +123,36 @@ pub(crate) struct Offline {
 }
 
 impl ChartArgs {
-    pub(crate) fn has_values(&self) -> bool {
-        let settings =
-            [&self.set, &self.set_string, &self.set_file, &self.set_json, &self.set_literal];
-        !self.values.is_empty() || settings.iter().any(|lines| !lines.is_empty())
+    pub(crate) fn options(&self) -> ChartOptions {
+        let flags = self.clone();
+        let values = ValueOptions {
+            files: self.values_files(),
+            set: flags.set,
+            set_string: flags.set_string,
+            set_file: flags.set_file,
+            set_json: flags.set_json,
+            set_literal: flags.set_literal,
+        };
+
+        ChartOptions {
+            values,
+            reuse_values: flags.reuse_values,
+            reset_values: flags.reset_values,
+            skip_crds: flags.skip_crds,
+            post_renderer: flags.post_renderer,
+            post_renderer_args: flags.post_renderer_args,
+            dependency_update: flags.dependency_update,
+            repo: flags.repo,
+            version: flags.version,
+            devel: flags.devel,
+            verify: flags.verify,
+            keyring: flags.keyring,
+            username: flags.username,
+            password: self.password_file().map(Password::File),
+            pass_credentials: flags.pass_credentials,
+            plain_http: flags.plain_http,
+            tls: self.tls.options(),
+        }
     }
 
     /// Reports whether a flag is given that means nothing without a chart.
@@ -159,6 +187,13 @@ fn split_sources(path: &Path) -> Vec<PathBuf> {
 
 fn is_source(text: &str) -> bool {
     text == "-" || text.contains("://") || Path::new(text).exists()
+}
+
+impl Tls {
+    pub(crate) fn options(&self) -> TlsOptions {
+        let Self { ca_file, cert_file, key_file, insecure_skip_tls_verify } = self.clone();
+        TlsOptions { ca_file, cert_file, key_file, insecure_skip_tls_verify }
+    }
 }
 
 impl Offline {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Command, Input, Render, given_flags, help, pair};
+use crate::sources::project::{EnvironmentChoice, order::Selection};
 
 /// The project that a command without other input takes.
 const FILE: &str = "switchyard.yaml";
@@ -67,15 +68,6 @@ impl From<&ProjectPlace> for ProjectArgs {
     }
 }
 
-/// The deployments of a project that a command is about.
-#[derive(Debug, Default)]
-pub(crate) struct Selection {
-    pub(crate) only: Vec<String>,
-    pub(crate) except: Vec<String>,
-    pub(crate) with_dependencies: bool,
-    pub(crate) with_dependents: bool,
-}
-
 impl ProjectArgs {
     pub(crate) fn file(&self) -> &Path {
         self.file.as_deref().unwrap_or(Path::new(FILE))
@@ -86,8 +78,12 @@ impl ProjectArgs {
         self.concurrency.unwrap_or(32).into()
     }
 
-    pub(crate) fn in_environment(&self, name: &str) -> Self {
-        Self { environment: Some(name.to_owned()), ..self.clone() }
+    pub(crate) fn in_environment<'a>(&'a self, name: &'a str) -> EnvironmentChoice<'a> {
+        EnvironmentChoice { name: Some(name), vars: &self.vars }
+    }
+
+    pub(crate) fn choice(&self) -> EnvironmentChoice<'_> {
+        EnvironmentChoice { name: self.environment.as_deref(), vars: &self.vars }
     }
 
     pub(crate) fn is_given(&self) -> bool {
@@ -95,12 +91,6 @@ impl ProjectArgs {
             || self.environment.is_some()
             || !self.vars.is_empty()
             || self.concurrency.is_some()
-    }
-}
-
-impl Selection {
-    pub(crate) fn is_whole(&self) -> bool {
-        self.only.is_empty() && self.except.is_empty()
     }
 }
 

@@ -15,23 +15,23 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{
-        Calls, ChartSource, Deployment, DeploymentSource, FromHelm, fleet::Fleet, patches,
-        refuse_releases,
-    },
+    deployment::{Calls, Deployment, given, patches, refuse_releases},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
     render::{self, Screen},
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::{DeploymentSource, FromHelm},
+        fleet::Fleet,
+        sops::{Sops, WithoutKey},
+    },
     store::Need,
 };
 
-pub(super) const SERVER_IS_TOO_OLD: &str = "helm cannot see the clusters of this --executor, so \
-                                            a chart would generate its passwords anew; upgrade \
-                                            that server, leave out --executor, or pipe `helm \
-                                            template` to `-f -` if the chart needs nothing from \
-                                            a cluster";
+pub(super) const SERVER_IS_TOO_OLD: &str = "helm cannot see the clusters of this --executor, so a \
+                                            chart would generate its passwords anew; upgrade that \
+                                            server, leave out --executor, or pipe `helm template` \
+                                            to `-f -` if the chart needs nothing from a cluster";
 
 /// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
 pub(super) const HISTORY_MAX: u32 = 10;
@@ -73,7 +73,7 @@ impl Subcommand {
                  --planner out",
             );
         }
-        let fleet = interruptible(stop, Fleet::read(input, &planner, is_json, screen)).await?;
+        let fleet = interruptible(stop, given::fleet(input, &planner)).await?;
         let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
         if rolls_out {
             self.check_flags_for_a_rollout(screen)?;
@@ -215,13 +215,13 @@ impl Subcommand {
     async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource, Error> {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
-        if crate::chart::named(input)?.is_some() && !input.has_name() {
+        if given::chart_reference(input)?.is_some() && !input.has_name() {
             return usage(
                 "name the deployment, as an argument or with --name; the chart sees it as the \
                  name of its release",
             );
         }
-        if let Some(mut chart) = ChartSource::named(input, sops).await? {
+        if let Some(mut chart) = given::chart(input, sops).await? {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::Required } else { FromHelm::No };
@@ -242,7 +242,7 @@ impl Subcommand {
             DeployVerb::Test(_) if input.is_empty() => {
                 usage("name what to test, with --name or -f")
             }
-            _ => DeploymentSource::files(input, sops).await,
+            _ => given::files(input, sops).await,
         }
     }
 
@@ -250,7 +250,7 @@ impl Subcommand {
     async fn deployment<'a>(
         &self,
         (source, sops): (DeploymentSource, Sops<'a>),
-        fleet: Option<Fleet<'a>>,
+        fleet: Option<Fleet>,
         planner: &connect::Planner,
         executor: &Executor,
         stop: &CancellationToken,
@@ -259,7 +259,7 @@ impl Subcommand {
         let input = &flags.input;
         let named = match &fleet {
             Some(fleet) if input.contexts.is_empty() => {
-                interruptible(stop, fleet.contexts(executor)).await?
+                interruptible(stop, given::contexts_of(fleet, executor)).await?
             }
             _ => input.contexts.clone(),
         };

@@ -15,7 +15,7 @@ use crate::{
     approval::Hold,
     args::{self, Apply, Drift},
     connect::{self, Executor},
-    deployment::fleet::Fleet,
+    deployment::given,
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
@@ -121,15 +121,9 @@ impl DriftCheck<'_> {
         let input = &self.flags.input;
         let clusters = if input.contexts.is_empty()
             && input.fleet.is_some()
-            && let Some(fleet) = Fleet::read(
-                input,
-                &connect::planner(input).await?,
-                self.flags.output.is_json(),
-                self.screen,
-            )
-            .await?
+            && let Some(fleet) = given::fleet(input, &connect::planner(input).await?).await?
         {
-            fleet.contexts(self.executor).await?
+            given::contexts_of(&fleet, self.executor).await?
         } else if drift.all_contexts || (self.executor.is_server() && input.contexts.is_empty()) {
             Vec::new()
         } else {

@@ -10,13 +10,17 @@ use switchyard_proto::{
 use crate::{
     args::{Input, Offline, Output, PlanFormat},
     connect::{self, Executor},
-    deployment::{ChartSource, Deployment, DeploymentSource, PLACEHOLDER, fleet::Fleet, patches},
+    deployment::{Deployment, PLACEHOLDER, given, patches},
     error::{Error, Exit},
     model::rollout::in_no_stage,
     picture,
     plan::Plan,
     render::{self, Screen, json},
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::DeploymentSource,
+        fleet::Fleet,
+        sops::{Sops, WithoutKey},
+    },
 };
 
 /// What a plan without clusters is for.
@@ -140,15 +144,15 @@ pub(super) async fn planned(
         PlanPurpose::Render { kubeconfig } => (WithoutKey::Fail, kubeconfig),
     };
     let mut sops = Sops::new(without_key, screen);
-    let source = match ChartSource::named(input, &mut sops).await? {
+    let source = match given::chart(input, &mut sops).await? {
         Some(chart) => DeploymentSource::Chart(chart),
         None if offline.describes_cluster() => {
             return Err(Error::Usage("--kube-version and --api-versions need --chart".into()));
         }
-        None => DeploymentSource::files(input, &mut sops).await?,
+        None => given::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
-    let fleet = Fleet::read(input, &planner, is_json, screen).await?;
+    let fleet = given::fleet(input, &planner).await?;
     let clusters = match &fleet {
         _ if !input.contexts.is_empty() => input.contexts.clone(),
         Some(fleet) => fleet.names(),
@@ -179,7 +183,7 @@ pub(super) async fn planned(
 /// cluster is contacted.
 async fn namespace_of_context(
     input: &Input,
-    fleet: Option<&Fleet<'_>>,
+    fleet: Option<&Fleet>,
     kubeconfig: Option<&Path>,
 ) -> Option<String> {
     let executor = Executor::connecting(kubeconfig).await.ok()?;

@@ -4,7 +4,7 @@
 //! [`task`] reads the input of each deployment, and [`prepare`] renders and plans all of them
 //! before anything is written. [`run`](mod@run) then leads from the preview to the summary. What
 //! is written, deleted or taken back in between is decided by the project's
-//! [machine](crate::project::machine), and [`drive`] has the executor carry that out.
+//! [machine](crate::sources::project::machine), and [`drive`] has the executor carry that out.
 
 mod apply;
 mod command;
@@ -14,6 +14,7 @@ mod drive;
 mod go_back;
 mod members;
 mod named;
+mod objects;
 mod offline;
 mod others;
 mod prepare;

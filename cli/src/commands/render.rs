@@ -13,13 +13,16 @@ use super::plan::{PlanPurpose, planned};
 use crate::{
     args::{ObjectOutput, Render},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, DeploymentSource, fleet::Fleet, patches},
+    deployment::{Calls, Deployment, given, patches},
     error::{Error, Exit},
     interrupt::interruptible,
     mask,
     plan::Plan,
     render::{Screen, objects},
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::DeploymentSource,
+        sops::{Sops, WithoutKey},
+    },
 };
 
 pub(super) async fn run(
@@ -29,7 +32,7 @@ pub(super) async fn run(
 ) -> Result<Exit, Error> {
     let Render { input, without_cluster, output, .. } = flags;
     let is_offline = flags.offline || without_cluster.describes_cluster();
-    let plan = if is_offline || crate::chart::named(input)?.is_none() {
+    let plan = if is_offline || given::chart_reference(input)?.is_none() {
         let purpose = PlanPurpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
         interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen))
             .await?
@@ -64,18 +67,18 @@ async fn of_chart(
         )));
     }
     let mut sops = Sops::new(WithoutKey::Fail, screen);
-    let source = match ChartSource::named(input, &mut sops).await? {
+    let source = match given::chart(input, &mut sops).await? {
         Some(mut chart) => {
             chart.helm.clone_from(&flags.without_cluster.helm);
             chart.kubeconfig.clone_from(&flags.kubeconfig);
             DeploymentSource::Chart(chart)
         }
-        None => DeploymentSource::files(input, &mut sops).await?,
+        None => given::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
-    let fleet = Fleet::read(input, &planner, is_json, screen).await?;
+    let fleet = given::fleet(input, &planner).await?;
     let named = match &fleet {
-        Some(fleet) if input.contexts.is_empty() => fleet.contexts(executor).await?,
+        Some(fleet) if input.contexts.is_empty() => given::contexts_of(fleet, executor).await?,
         _ => input.contexts.clone(),
     };
     let destination = executor.destination(&named, input.namespace.as_ref());

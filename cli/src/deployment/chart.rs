@@ -10,7 +10,6 @@ use switchyard_proto::v1::{self, Operation, PlanRequest, PlanSource};
 use tokio::sync::SetOnce;
 
 use super::{
-    ChartSource, ClusterGroup, FromHelm,
     calls::Calls,
     files::{self, OfClusters},
     from_helm::{self, Takeover},
@@ -22,11 +21,14 @@ use super::{
 };
 use crate::{
     args::Format,
-    chart::{Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds},
     error::{Error, Exit},
     model::{names::target_name, run::Run},
     plan::{default_namespace, only_report_left_overs},
     render,
+    sources::{
+        chart::{Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds},
+        deployment_source::{ChartSource, ClusterGroup, FromHelm},
+    },
 };
 
 /// Number of clusters that are rendered at once. Each takes a process.
@@ -151,7 +153,7 @@ impl Renderer<'_> {
         group: &ClusterGroup,
     ) -> Result<(OfClusters, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
-        let flags = &source.flags;
+        let options = &source.options;
         let mut release = Release {
             name: request.name.clone(),
             namespace: default_namespace(request).to_owned(),
@@ -186,14 +188,14 @@ impl Renderer<'_> {
             && let ChartCluster::Direct(client) = &cluster
         {
             takeover =
-                Takeover::begin(client, &release, &mut history, flags, source.from_helm).await?;
+                Takeover::begin(client, &release, &mut history, options, source.from_helm).await?;
         }
 
         release.is_upgrade = history.stage == InstallStage::Installed;
-        let reuses = flags.reuse_values
-            || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
+        let reuses = options.reuse_values
+            || (takeover.is_some() && !options.has_values() && !options.reset_values);
         let earlier =
-            Earlier::of(&history, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
+            Earlier::of(&history, options, reuses, !group.overrides.is_empty()).map_err(|why| {
                 Error::Cluster(format!(
                     "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give \
                      them with --values",
@@ -314,7 +316,7 @@ impl Renderer<'_> {
         view: Option<&WithCrds>,
     ) -> Option<Manifests> {
         // The values of the last deployment are not known yet.
-        if self.source.from_helm != FromHelm::No || self.source.flags.reuse_values {
+        if self.source.from_helm != FromHelm::No || self.source.options.reuse_values {
             return None;
         }
         // helm would ask the cluster for its APIs, and the cluster does not have these yet.

@@ -16,24 +16,27 @@ use switchyard_proto::v1::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    FromHelm,
     calls::Calls,
     history::{DeploymentHistory, InstallStage, Last},
     rendering::output_digest,
 };
 use crate::{
-    args,
-    chart::{
-        Release, output,
-        release::{self, ReleaseRecord, Stored},
-    },
     connect::Executor,
     error::{Error, Exit},
     model::{names::object_label, run::Run},
     plan::{default_namespace, with_files},
     records, render,
     run::Method,
-    store, yaml,
+    sources::{
+        chart::{
+            Release,
+            options::ChartOptions,
+            output,
+            release::{self, ReleaseRecord, Stored},
+        },
+        deployment_source::FromHelm,
+        home, yaml,
+    },
 };
 
 /// The caller that is recorded for the revision that is made from a Helm release.
@@ -150,7 +153,7 @@ impl Takeover {
         client: &kube::Client,
         release: &Release,
         history: &mut DeploymentHistory,
-        flags: &args::ChartArgs,
+        options: &ChartOptions,
         from_helm: FromHelm,
     ) -> Result<Option<Self>, Error> {
         let Release { name, namespace, .. } = release;
@@ -159,7 +162,7 @@ impl Takeover {
             release.context.as_deref().unwrap_or_default()
         );
 
-        let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
+        let names_values = options.has_values() || options.reuse_values || options.reset_values;
         let record = match ReleaseRecord::read(client, namespace, name)
             .await
             .map_err(|why| unreadable(&label, why))?
@@ -484,7 +487,7 @@ impl Takeover {
 
     /// Writes a new file that only the user may read.
     fn save(&self, values: &[u8]) -> io::Result<PathBuf> {
-        let folder = store::state_folder()?.join("values");
+        let folder = home::state_folder()?.join("values");
         fs::create_dir_all(&folder)?;
         let prefix = format!("{}-{}-", self.release.namespace, self.release.name);
         let (mut file, path) =

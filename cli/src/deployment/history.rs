@@ -9,12 +9,12 @@ use tonic::Code;
 
 use super::calls::Calls;
 use crate::{
-    chart::release,
     error::Error,
     model::run::Run,
     plan::{default_namespace, with_files},
     records,
     run::Method,
+    sources::chart::release,
 };
 
 /// Number of clusters whose revisions are read at once.

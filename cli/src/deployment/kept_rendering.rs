@@ -7,9 +7,9 @@ use switchyard_proto::v1::{self, File};
 
 use super::calls::Calls;
 use crate::{
-    chart::{Chart, ChartCluster, Dependence, Release, fingerprint},
     digest::{self, Digest},
     limits::MAX_BYTES,
+    sources::chart::{Chart, ChartCluster, Dependence, Release, fingerprint},
 };
 
 /// Compressed bytes that one revision keeps. With its values, they fit into one Secret.

@@ -4,7 +4,12 @@ use std::path::Path;
 
 use switchyard_proto::v1::{File, PlanRequest};
 
-use crate::{args, connect::Planner, error::Error, input, sops::Sops};
+use crate::{
+    args,
+    connect::Planner,
+    error::Error,
+    sources::{input, sops::Sops},
+};
 
 /// Adds the patches and images of the flags to a request.
 pub(crate) async fn add(

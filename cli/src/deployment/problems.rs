@@ -7,8 +7,11 @@ use crate::{
     error::Error,
     mask,
     plan::{Plan, Refusal},
-    render::{self, Screen, json},
-    sops::in_output::ALLOWED,
+    render::{
+        self, Screen,
+        problems::{masked, originals, show_problems},
+    },
+    sources::sops::in_output::ALLOWED,
 };
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
@@ -75,27 +78,6 @@ pub(super) fn refusal_of_mask(holder: &str) -> Error {
     ))
 }
 
-pub(crate) fn show_problems(
-    problems: &[v1::Problem],
-    files: &[v1::File],
-    is_json: bool,
-    screen: &Screen,
-) -> Error {
-    let files = &[files, &originals(screen)].concat();
-    for problem in problems {
-        let problem = &v1::Problem {
-            message: screen.masked(&problem.message),
-            ..screen.source_map().original_problem(problem)
-        };
-        if is_json {
-            screen.result(&json::line("problem", problem));
-        } else {
-            screen.note(&render::problem(problem, files));
-        }
-    }
-    Error::Problems(problems.len())
-}
-
 /// Returns the files whose lines may be shown.
 fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
     let mut files = match request.design.as_ref().and_then(|design| design.source.as_ref()) {
@@ -113,18 +95,4 @@ fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
     files.extend_from_slice(&request.patches);
 
     [masked(files, screen), originals(screen)].concat()
-}
-
-/// Returns the files from which the command has generated others.
-pub(crate) fn originals(screen: &Screen) -> Vec<v1::File> {
-    masked(screen.source_map().originals(), screen)
-}
-
-fn masked(mut files: Vec<v1::File>, screen: &Screen) -> Vec<v1::File> {
-    if screen.hides_values() {
-        for file in &mut files {
-            file.content = screen.masked(&String::from_utf8_lossy(&file.content)).into();
-        }
-    }
-    files
 }

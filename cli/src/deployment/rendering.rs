@@ -10,16 +10,15 @@ use super::{
     kept_rendering::{self, Fingerprinter, Trust},
 };
 use crate::{
-    args,
-    chart::{
-        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, output, release,
-        values::Argument,
-    },
     digest::{self, Digest},
     error::{Error, Exit},
     model::{changes::MergedChanges, run::Run},
     plan::{self, with_files},
     run::Method,
+    sources::chart::{
+        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds,
+        options::ChartOptions, output, release, values::Argument,
+    },
 };
 
 /// The work for one cluster.
@@ -50,11 +49,11 @@ impl Earlier {
     /// available.
     pub(super) fn of(
         history: &DeploymentHistory,
-        flags: &args::ChartArgs,
+        options: &ChartOptions,
         reuses: bool,
         has_overrides: bool,
     ) -> Result<Self, String> {
-        let gives_none = !flags.has_values() && !has_overrides && !flags.reset_values;
+        let gives_none = !options.has_values() && !has_overrides && !options.reset_values;
         match &history.last {
             Last::Known { chart, .. } => {
                 let values = if chart.omitted_values.is_empty() {

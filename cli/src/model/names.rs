@@ -5,16 +5,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+pub(crate) use crate::labels::{REVISION, ROLLBACK_TO};
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event,
     target_result::Target,
 };
 pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
 
-/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins
-/// with [`REVISION`].
-pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
-pub(crate) const REVISION: &str = "revision";
 /// Reasons of two causes of a failure: the first holds the end of a container's log, and the second
 /// says why the log is not shown.
 pub(crate) const LOG: &str = "ContainerLog";

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{json, text::escape};
-use crate::yaml;
+use crate::sources::yaml;
 
 /// Returns one object or the values of a chart. In YAML, each object starts a document.
 pub(crate) fn object(value: &Value, is_json: bool) -> String {

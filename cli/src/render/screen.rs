@@ -13,7 +13,7 @@ use super::{
     board::{Board, Tag},
     hidden::Hidden,
 };
-use crate::source_map::SourceMap;
+use crate::sources::source_map::SourceMap;
 
 /// Time without output after which a log gets a reminder. CI systems end a job that is silent, so
 /// this time stays below a minute.

@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use switchyard_proto::LONGEST_SOAK;
 
-use self::selectors::{Labels, NEEDS_QUOTES, labels_of};
+use self::selectors::{Labels, labels_of};
 use super::selector::is_word;
 use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
 use crate::budget::Budget;
+use crate::document::form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting};
 use crate::document::{self, At, Limits, Node, Path, Stream, Value};
 use crate::encoding;
 use crate::files::FleetFile;
@@ -109,11 +110,7 @@ impl<'b> FleetReader<'b> {
         known: usize,
     ) -> Option<Node<'static>> {
         if let Some(second) = documents.get(1) {
-            self.problems.push(problem(
-                "",
-                second.at,
-                "there must be one document; remove the `---` before this one",
-            ));
+            self.problems.push(problem("", second.at, ONE_DOCUMENT));
         }
         if self.problems.len() > known {
             return None;
@@ -293,13 +290,11 @@ impl<'b> FleetReader<'b> {
         }))
     }
 
-    /// Only values have a position, and one that is a block begins on a later line.
     fn start_of_key(&self, entry: &document::Entry<'_>) -> At {
-        let start = self.fleet.file.start.offset();
-        let before = self.fleet.file.text.get(..entry.node.at.offset() - start);
-        before
-            .and_then(|text| text.rfind(entry.key.as_ref()))
-            .map_or(entry.node.at, |offset| At::new(start + offset))
+        let file = &self.fleet.file;
+        let offset = entry.node.at.offset();
+        let before = file.text.get(..offset - file.start.offset()).unwrap_or_default();
+        At::new(offset - form::distance_of_key(before, &entry.key))
     }
 
     /// A template with an unset variable must not remove a soak or a bound, or let the canary
@@ -307,7 +302,7 @@ impl<'b> FleetReader<'b> {
     fn refuse_empty_values(&mut self, (node, path): &FleetField<'_>, keys: &[&str]) {
         for member in node.as_map().into_iter().flat_map(|map| map.iter()) {
             if member.node.is_null() && keys.iter().any(|key| is_spelling_of(key, &member.key)) {
-                let why = format!("`{}` has no value; give it one, or remove it", member.key);
+                let why = Setting::new(&member.key, &member.node).without_value();
                 self.refuse::<()>(&(&member.node, path.clone().key(&member.key)), why);
             }
         }
@@ -337,16 +332,7 @@ impl<'b> FleetReader<'b> {
     }
 
     fn duration(&mut self, field: &FleetField<'_>, key: &str) -> Option<Duration> {
-        let duration = humantime::parse_duration(&scalar(field))
-            .ok()
-            .filter(|duration| *duration <= LONGEST_SOAK);
-        duration.or_else(|| {
-            let why = format!(
-                "`{key}` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 \
-                 days"
-            );
-            self.refuse(field, why)
-        })
+        self.accept(field, Setting::new(key, field.0).duration(Duration::ZERO..=LONGEST_SOAK))
     }
 
     fn items<'n>(&mut self, field: Option<FleetField<'n>>, most: usize) -> Vec<FleetField<'n>> {
@@ -366,7 +352,7 @@ impl<'b> FleetReader<'b> {
     }
 
     fn text<'n>(&mut self, field: &FleetField<'n>, most: usize) -> Option<&'n str> {
-        let text = field.0.as_str().or_else(|| self.wrong(field, "a string"))?;
+        let text = self.accept(field, Setting::new(&field.1, field.0).text())?;
         Some(text)
             .filter(|text| (1..=most).contains(&text.len()))
             .or_else(|| self.refuse(field, format!("`{}` must have 1 to {most} bytes", field.1)))
@@ -378,7 +364,11 @@ impl<'b> FleetReader<'b> {
             "" => "the fleet".into(),
             path => format!("`{path}`"),
         };
-        self.refuse(field, format!("{what} is {}; it must be {wanted}", field.0.value.type_name()))
+        self.refuse(field, form::wrong_type(&what, field.0, wanted))
+    }
+
+    fn accept<T>(&mut self, field: &FleetField<'_>, read: Result<T, String>) -> Option<T> {
+        read.map_or_else(|why| self.refuse(field, why), Some)
     }
 
     fn refuse<T>(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) -> Option<T> {
@@ -396,12 +386,4 @@ fn is_spelling_of(key: &str, written: &str) -> bool {
         .chars()
         .flat_map(|c| [c.is_ascii_uppercase().then_some('_'), Some(c.to_ascii_lowercase())]);
     key == written || in_contract.flatten().eq(written.chars())
-}
-
-/// Returns a string or a number as text, and nothing for other values.
-fn scalar((node, _): &FleetField<'_>) -> String {
-    match &node.value {
-        Value::Number(number) => number.to_string(),
-        _ => node.as_str().unwrap_or_default().to_owned(),
-    }
 }

@@ -247,12 +247,18 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
         &["connect", "store", "history", "deployment", "commands"],
     ),
     // A deployment can come from elsewhere than a subcommand.
-    ("cli", &["deployment", "project"], &["commands"]),
+    ("cli", &["deployment"], &["commands"]),
+    // Reading input is a library, without the terminal, the flags, the exit codes or a service.
+    (
+        "cli",
+        &["sources"],
+        &["args", "render", "error", "connect", "store", "deployment", "commands"],
+    ),
     // The decisions about a project need no file and no cluster.
     (
         "cli",
-        &["project::order", "project::schedule", "project::records"],
-        &["connect", "input", "render", "deployment"],
+        &["sources::project::order", "sources::project::schedule", "sources::project::records"],
+        &["sources::input", "sources::chart", "sources::sops"],
     ),
 ];
 
@@ -293,6 +299,17 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
         };
         let users: BTreeSet<_> = users.map(|(user, _)| outer(user)).collect();
         assert_eq!(Vec::from_iter(users), allowed, "{item}");
+    }
+}
+
+#[test]
+fn library_that_reads_input_knows_neither_flags_nor_the_terminal() {
+    let modules = modules("cli");
+    let of_library = modules.iter().filter(|(module, _)| is_within(module, "sources"));
+    for (module, paths) in of_library {
+        for banned in ["clap::", "anstream::", "indicatif::", "io::stdout", "io::stderr"] {
+            assert!(!paths.iter().any(|path| path.contains(banned)), "{module} uses {banned}");
+        }
     }
 }
 

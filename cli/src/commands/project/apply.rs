@@ -25,9 +25,9 @@ use crate::{
         project::{DeploymentRollout, Ending, RecordedRun},
     },
     plan::Plan,
-    project::machine::{Deployed, Progress},
     render, rollout,
     run::Method,
+    sources::project::machine::{Deployed, Progress},
 };
 
 /// The Lease of a command that was killed expires within this time.

@@ -11,13 +11,13 @@ use crate::{
     args,
     commands::deploy::Subcommand,
     connect::{Executor, Planner},
-    project::Project,
     render::Screen,
+    sources::project::Project,
 };
 
 pub(super) struct ProjectCommand<'a> {
     pub(super) subcommand: &'a Subcommand,
-    pub(super) project: &'a Project<'a>,
+    pub(super) project: &'a Project,
     pub(super) planner: &'a Planner,
     pub(super) executor: &'a Executor,
     /// The clusters of the environment that the command is about.

@@ -3,18 +3,18 @@
 use switchyard_proto::v1::Operation;
 
 use super::{
+    objects,
     others::{Depth, OtherDeployment},
     prepare::Online,
     work::ProjectContext,
 };
 use crate::{
     commands::session::Recording,
-    project::{
+    render,
+    sources::project::{
         Declared,
         declarations::{Declarations, Declarer, Unplanned},
-        objects,
     },
-    render,
 };
 
 impl ProjectContext<'_> {

@@ -17,14 +17,14 @@ use crate::{
         run::Run,
     },
     plan::Plan,
-    project::{
+    render,
+    revisions::{self, ClusterRevision},
+    run::Method,
+    sources::project::{
         declarations::ClusterObject,
         ownership::{Departure, Ownership},
         removal::{Found, KeepCause, Removal, SpareCause},
     },
-    render,
-    revisions::{self, ClusterRevision},
-    run::Method,
 };
 
 /// The reasons to keep an object that say nothing about the object itself.
@@ -165,10 +165,44 @@ impl ProjectContext<'_> {
         let request = self.preparations.borrow()[position]
             .as_ref()
             .and_then(|prepared| prepared.origin.request_for_a_search());
-        let Some(request) = request else { return Ok(Vec::new()) };
+        let Some(mut request) = request else { return Ok(Vec::new()) };
 
+        let (found, gap) = self.search_with(position, request.clone()).await?;
+        if gap.is_none() || self.is_new(position) {
+            return Ok(found);
+        }
+
+        // If the record may lack some kinds, the executor searches all of them only for a prune.
+        let options = request.options.get_or_insert_default();
+        options.set_prune(v1::Prune::Delete);
+        options.allow_prune_all = true;
+        let (found, gap) = self.search_with(position, request).await?;
+        let Some(why) = gap else { return Ok(found) };
+
+        // The undeploy might find an object that was missed here, and delete it although another
+        // deployment declares it.
+        let task = &self.tasks[position];
+        Err(Error::Cluster(format!(
+            "it is not undeployed, because not all its objects are known: {why}. Repeat the \
+             command, or remove what can be found with `switchyard undeploy {} -n {} --context {}`",
+            task.name,
+            task.namespace,
+            task.clusters.join(",")
+        )))
+    }
+
+    /// Returns the left-overs of a plan without objects, and why there may be more.
+    async fn search_with(
+        &self,
+        position: usize,
+        request: v1::PlanRequest,
+    ) -> Result<(Vec<Found>, Option<String>), Error> {
         let plan = crate::plan::plan(self.preparer.planner, request).await?;
-        self.compare(position, &plan).await
+        let session = self.session(position, self.online.stop);
+        let events = session.preview(&plan, Method::Compare, Format::Text).await?;
+
+        let run = Run::read(&[], &events);
+        Ok((found_in(&run), run.summary.and_then(|summary| summary.warnings.first().cloned())))
     }
 
     async fn search_after_the_run(&self, position: usize) -> Result<Vec<Found>, Error> {

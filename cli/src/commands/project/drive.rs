@@ -5,7 +5,7 @@ use futures::{StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 use super::work::ProjectContext;
 use crate::{
     model::project::Ending,
-    project::{
+    sources::project::{
         machine::{Machine, MachineEvent, Order, Phase},
         schedule::Skipped,
     },

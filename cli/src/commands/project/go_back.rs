@@ -18,11 +18,11 @@ use crate::{
         names::{REVISION, ROLLBACK_TO},
         project::Ending,
     },
-    project::{
+    revisions::{self, ClusterRevision},
+    sources::project::{
         former::{self, Former},
         records::Records,
     },
-    revisions::{self, ClusterRevision},
 };
 
 const REASON: &str = "the atomic command of its project has not succeeded";

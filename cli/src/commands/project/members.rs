@@ -6,7 +6,7 @@ use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     commands::deploy::Subcommand,
     digest,
-    project::{
+    sources::project::{
         former,
         machine::Rules,
         member::{Member, Role},

@@ -4,13 +4,16 @@ use std::path::Path;
 
 use super::{scope, task};
 use crate::{
-    args::{self, Command, NamedDeployment},
+    args::{Command, NamedDeployment},
     connect::Executor,
     error::Error,
     model::names::some_of,
-    project::{Extent, Project, ProjectFiles, ownership::Ownership},
     render::{self, Screen},
-    sops::{Sops, WithoutKey},
+    sources::{
+        listener::NoListener,
+        project::{Extent, Project, ProjectFiles, order::Selection, ownership::Ownership},
+        sops::WithoutKey,
+    },
 };
 
 /// Points `history`, `get`, `rollback` or `test` at the place that the project gives its
@@ -20,15 +23,13 @@ pub(in crate::commands) async fn place(
     command: &mut Command,
     screen: &Screen,
 ) -> Result<(), Error> {
-    let is_json = command.is_json();
     let Some(named) = command.named_deployment() else { return Ok(()) };
     if !named.project.is_given() {
         return check_without_project(&named, screen).await;
     }
 
-    let sops = Sops::new(WithoutKey::UsePlaceholders, screen);
-    let mut files = ProjectFiles::new(named.project.file(), sops, is_json, screen);
-    let project = Project::read(&named.project, Extent::Names, &mut files).await?;
+    let mut files = ProjectFiles::new(named.project.file(), WithoutKey::UsePlaceholders, screen);
+    let project = Project::read(named.project.choice(), Extent::Names, &mut files).await?;
     let executor = connect(&named).await?;
     let found = find(&project, &named, &executor).await;
     let (namespace, clusters) = executor.finish(found).await?;
@@ -41,7 +42,7 @@ async fn connect(named: &NamedDeployment<'_>) -> Result<Executor, Error> {
 
 /// Returns the namespace and the clusters of the deployment.
 async fn find(
-    project: &Project<'_>,
+    project: &Project,
     named: &NamedDeployment<'_>,
     executor: &Executor,
 ) -> Result<(String, Vec<String>), Error> {
@@ -52,7 +53,7 @@ async fn find(
     }
 
     let clusters = task::clusters(project, &named.contexts, executor).await?;
-    let only = args::Selection { only: vec![named.name.to_owned()], ..args::Selection::default() };
+    let only = Selection { only: vec![named.name.to_owned()], ..Selection::default() };
     let selected = project.choose(&only, &clusters)?.remove(0);
 
     let records = task::read_records(project, &selected.clusters, executor).await?;
@@ -113,14 +114,13 @@ async fn environments_with(
     named: &NamedDeployment<'_>,
     context: Option<&str>,
 ) -> Vec<(String, bool)> {
-    let screen = Screen::muted();
-    let sops = Sops::new(WithoutKey::NeverDecrypt, &screen);
-    let mut files = ProjectFiles::new(named.project.file(), sops, false, &screen);
+    let listener = NoListener::default();
+    let mut files = ProjectFiles::new(named.project.file(), WithoutKey::NeverDecrypt, &listener);
 
     let mut found = Vec::new();
     for environment in Project::environments_in(&mut files).await.unwrap_or_default() {
-        let flags = named.project.in_environment(&environment);
-        let Ok(project) = Project::read(&flags, Extent::Objects, &mut files).await else {
+        let choice = named.project.in_environment(&environment);
+        let Ok(project) = Project::read(choice, Extent::Objects, &mut files).await else {
             continue;
         };
         if project.deployments.iter().any(|declared| declared.name == named.name) {

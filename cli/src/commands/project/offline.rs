@@ -13,14 +13,16 @@ use crate::{
     args::{self, Input, Offline, Output, PlanFormat, Render},
     commands::{plan, render::print, session::Recording},
     connect::{self, Executor},
-    deployment::DeploymentSource,
     error::{Error, Exit},
     interrupt::interruptible,
     picture,
     plan::Plan,
-    project::{Extent, Project, ProjectFiles},
     render::{self, Screen, json, project::Planned},
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::DeploymentSource,
+        project::{Extent, Project, ProjectFiles},
+        sops::WithoutKey,
+    },
 };
 
 /// A command that writes nothing.
@@ -42,8 +44,8 @@ enum OfflineVerb {
 }
 
 /// A project with the input of its deployments.
-struct LoadedProject<'a> {
-    project: Project<'a>,
+struct LoadedProject {
+    project: Project,
     clusters: Vec<String>,
     tasks: Vec<DeploymentTask>,
 }
@@ -191,16 +193,15 @@ pub(super) async fn render(
 }
 
 impl<'a> OfflineCommand<'a> {
-    async fn read(&self) -> Result<LoadedProject<'a>, Error> {
+    async fn read(&self) -> Result<LoadedProject, Error> {
         let &Self { input, flags, is_json, screen, .. } = self;
         let without_key = if self.purpose == OfflineVerb::Render {
             WithoutKey::Fail
         } else {
             WithoutKey::UsePlaceholders
         };
-        let mut files =
-            ProjectFiles::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
-        let project = Project::read(flags, Extent::All, &mut files).await?;
+        let mut files = ProjectFiles::new(flags.file(), without_key, screen);
+        let project = Project::read(flags.choice(), Extent::All, &mut files).await?;
         project.check_selectors(input.is_strict(), &files)?;
         let clusters = self.clusters(&project).await?;
 
@@ -228,10 +229,11 @@ impl<'a> OfflineCommand<'a> {
 
     /// Returns the clusters of the environment. If the kubeconfig cannot resolve the patterns, they
     /// stand in for their clusters.
-    async fn clusters(&self, project: &Project<'_>) -> Result<Vec<String>, Error> {
+    async fn clusters(&self, project: &Project) -> Result<Vec<String>, Error> {
         let fleet = project.fleet();
         if !self.input.contexts.is_empty() {
-            return fleet.check_members(&self.input.contexts).map(|()| self.input.contexts.clone());
+            fleet.check_members(&self.input.contexts)?;
+            return Ok(self.input.contexts.clone());
         }
 
         let names = fleet.names();
@@ -250,7 +252,7 @@ impl<'a> OfflineCommand<'a> {
 
     async fn plans(
         &self,
-        read: &LoadedProject<'_>,
+        read: &LoadedProject,
         target: RenderTarget<'_>,
     ) -> Result<Vec<Plan>, Error> {
         let planner = connect::planner(self.input).await?;

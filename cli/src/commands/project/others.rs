@@ -20,15 +20,18 @@ use super::{
 use crate::{
     args::{self, Offline},
     connect::Planner,
-    deployment::DeploymentSource,
     digest::Digest,
     plan::Plan,
-    project::{
-        Declared, Extent, Project, ProjectFiles, SelectedDeployment,
-        ownership::{Counterpart, Likeness},
-    },
     render::Screen,
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::DeploymentSource,
+        listener::NoListener,
+        project::{
+            Declared, Extent, Project, ProjectFiles, SelectedDeployment,
+            ownership::{Counterpart, Likeness},
+        },
+        sops::WithoutKey,
+    },
 };
 
 #[derive(Clone, Copy)]
@@ -69,15 +72,14 @@ impl OtherDeployments<'_> {
         wanted: impl Fn(&Declared) -> bool,
         depth: Depth<'_>,
     ) -> Option<Vec<OtherDeployment>> {
-        let flags = self.flags.in_environment(environment);
-        if is_elsewhere(&flags, clusters).await {
+        if is_elsewhere(self.flags, environment, clusters).await {
             return Some(Vec::new());
         }
 
         let screen = Screen::muted();
-        let sops = Sops::new(WithoutKey::UsePlaceholders, &screen);
-        let mut files = ProjectFiles::new(flags.file(), sops, false, &screen);
-        let project = Project::read(&flags, Extent::Objects, &mut files).await.ok()?;
+        let mut files = ProjectFiles::new(self.flags.file(), WithoutKey::UsePlaceholders, &screen);
+        let choice = self.flags.in_environment(environment);
+        let project = Project::read(choice, Extent::Objects, &mut files).await.ok()?;
         let members = members(&project, clusters);
 
         let mut tasks = Vec::new();
@@ -197,15 +199,14 @@ impl OtherDeployments<'_> {
 
 /// Reports whether an environment is known to have none of these clusters. Nothing is decrypted for
 /// that, since most environments have clusters and keys of their own.
-async fn is_elsewhere(flags: &args::ProjectArgs, clusters: &[String]) -> bool {
-    let screen = Screen::muted();
-    let sops = Sops::new(WithoutKey::NeverDecrypt, &screen);
-    let mut files = ProjectFiles::new(flags.file(), sops, false, &screen);
-    let project = Project::read(flags, Extent::Names, &mut files).await;
+async fn is_elsewhere(flags: &args::ProjectArgs, environment: &str, clusters: &[String]) -> bool {
+    let listener = NoListener::default();
+    let mut files = ProjectFiles::new(flags.file(), WithoutKey::NeverDecrypt, &listener);
+    let project = Project::read(flags.in_environment(environment), Extent::Names, &mut files).await;
     project.is_ok_and(|project| members(&project, clusters).is_empty())
 }
 
-fn members(project: &Project<'_>, clusters: &[String]) -> Vec<String> {
+fn members(project: &Project, clusters: &[String]) -> Vec<String> {
     clusters.iter().filter(|cluster| project.fleet().has_member(cluster)).cloned().collect()
 }
 

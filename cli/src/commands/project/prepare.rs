@@ -11,33 +11,34 @@ use switchyard_proto::{
 };
 use tokio::sync::SetOnce;
 
-use super::task::{DeploymentTask, count_problems};
+use super::{
+    objects::{ObjectOwners, Provided},
+    task::{DeploymentTask, count_problems},
+};
 use crate::{
     args::Offline,
-    chart::{Questions, is_failure_of_a_template, output::Api},
     commands::{
         rollout::Staged,
         session::{Recording, refuse_old_executor},
     },
     connect::{Executor, Planner},
-    deployment::{Calls, DeploymentSource, Inputs, origin::Origin, refuse_releases, show_problems},
+    deployment::{Calls, Inputs, origin::Origin, refuse_releases},
     error::{Error, Exit},
     plan::Plan,
-    project::{
-        Project,
-        objects::{ObjectOwners, Provided},
-        order::all_needs,
-        records::Records,
-    },
     records,
-    render::Screen,
+    render::{Screen, problems::show_problems},
+    sources::{
+        chart::{Questions, is_failure_of_a_template, output::Api},
+        deployment_source::DeploymentSource,
+        project::{Project, order::all_needs, records::Records},
+    },
 };
 
 /// Number of deployments that are prepared at once. Each has pipes open while it waits for helm.
 pub(super) const AT_ONCE: usize = 16;
 
 pub(super) struct Preparer<'a> {
-    pub(super) project: &'a Project<'a>,
+    pub(super) project: &'a Project,
     pub(super) planner: &'a Planner,
     pub(super) target: RenderTarget<'a>,
     pub(super) is_json: bool,
@@ -221,8 +222,10 @@ impl<'a> Preparer<'a> {
             && matches!(self.target, RenderTarget::Clusters(_));
         match self.one(task, assumed).await {
             Ok(prepared) => Ok(Preparation::Ready(Box::new(prepared))),
-            Err(error) if may_lack_an_object && is_failure_of_a_template(&error) => {
-                Ok(Preparation::Deferred(error))
+            Err(Error::Program { what, said })
+                if may_lack_an_object && is_failure_of_a_template(&said) =>
+            {
+                Ok(Preparation::Deferred(Error::Program { what, said }))
             }
             Err(error) if error.exit() == Exit::Refused => Ok(Preparation::Refused(error)),
             Err(error) => Err(error),

@@ -12,6 +12,7 @@ use tokio::sync::SetOnce;
 
 use super::{
     delete::{found, found_in, why_spared},
+    objects::Provided,
     prepare::{self, Assumed},
     work::ProjectContext,
 };
@@ -24,12 +25,11 @@ use crate::{
         project::{Ending, RecordedRun},
     },
     plan::Plan,
-    project::{
+    run::Method,
+    sources::project::{
         declarations::ClusterObject,
-        objects::Provided,
         removal::{self, Decision, Findings, Found, KeepCause},
     },
-    run::Method,
 };
 
 /// The steps that a deployment would write, each with its cluster.

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     command::ProjectCommand,
+    objects::Provided,
     others::OtherDeployments,
     prepare::{Online, Preparation, Preparations, Prepared, Preparer, RenderTarget},
     report, scope,
@@ -26,22 +27,24 @@ use crate::{
         session::Mode,
     },
     connect::{self, Executor},
-    deployment::{DeploymentSource, FromHelm},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
         names::some_of,
         project::{DeploymentRow, Ending, Outcome, ProjectVerb},
     },
-    project::{
-        Declared, Described, Extent, Project, ProjectFiles, SelectedDeployment,
-        objects::Provided,
-        order::{all_needs, reversed},
-        ownership::{Ownership, Removed},
-    },
     render::{self, Screen},
     run::Method,
-    sops::{Sops, WithoutKey},
+    sources::{
+        deployment_source::{DeploymentSource, FromHelm},
+        error::ReadError,
+        project::{
+            Declared, Described, Extent, Project, ProjectFiles, SelectedDeployment,
+            order::{all_needs, reversed},
+            ownership::{Ownership, Removed},
+        },
+        sops::WithoutKey,
+    },
     store::Need,
 };
 
@@ -62,13 +65,8 @@ pub(super) async fn run(
         (Extent::Names, WithoutKey::UsePlaceholders)
     };
 
-    let mut files = ProjectFiles::new(
-        flags.file(),
-        Sops::new(without_key, screen),
-        run.output.is_json(),
-        screen,
-    );
-    let project = interruptible(stop, Project::read(flags, extent, &mut files)).await?;
+    let mut files = ProjectFiles::new(flags.file(), without_key, screen);
+    let project = interruptible(stop, Project::read(flags.choice(), extent, &mut files)).await?;
     project.check_selectors(input.is_strict(), &files)?;
     let mode = subcommand.mode()?;
     let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
@@ -142,7 +140,7 @@ pub(super) async fn run(
 /// Returns the flags with the project's `healthRules`, unless they have rules of their own.
 fn with_health_rules(
     flags: &args::ExecutorArgs,
-    project: &Project<'_>,
+    project: &Project,
     screen: &Screen,
 ) -> args::ExecutorArgs {
     if flags.url.is_some() && project.health_rules.is_some() {
@@ -255,7 +253,7 @@ impl ProjectCommand<'_> {
         &self,
         selected: &SelectedDeployment<'_>,
         files: &mut ProjectFiles<'_>,
-    ) -> Result<Described, Error> {
+    ) -> Result<Described, ReadError> {
         let input = &self.subcommand.flags.input;
         let SelectedDeployment { declared, clusters, .. } = selected;
         if self.undeploys() && !(may_have_adapters(input) && declared.has_manifests()) {

@@ -10,11 +10,11 @@ use crate::{
     commands::{deploy::Subcommand, session::Mode},
     error::{Error, Exit},
     model::{names::some_of, project::Outcome},
-    project::{
+    render,
+    sources::project::{
         ownership::{Departure, Holder, Ownership, Removed},
         records::Records,
     },
-    render,
 };
 
 impl ProjectCommand<'_> {

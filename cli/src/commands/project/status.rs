@@ -8,15 +8,20 @@ use tokio_util::sync::CancellationToken;
 
 use super::{scope, task};
 use crate::{
-    args::{self, DeploymentArgs, Selection},
+    args::{self, DeploymentArgs},
     commands::records::{PAUSE, StatusView, exit},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    project::{Extent, Project, ProjectFiles, ownership::Ownership, records::NamespacedName},
     records::refused,
     render::{self, Screen, project::Status},
-    sops::{Sops, WithoutKey},
+    sources::{
+        project::{
+            Extent, Project, ProjectFiles, order::Selection, ownership::Ownership,
+            records::NamespacedName,
+        },
+        sops::WithoutKey,
+    },
 };
 
 /// Number of deployments that are read at once.
@@ -29,14 +34,9 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let is_json = named.clusters.output.is_json();
-    let mut files = ProjectFiles::new(
-        flags.file(),
-        Sops::new(WithoutKey::UsePlaceholders, screen),
-        is_json,
-        screen,
-    );
-    let project = interruptible(stop, Project::read(flags, Extent::Names, &mut files)).await?;
+    let mut files = ProjectFiles::new(flags.file(), WithoutKey::UsePlaceholders, screen);
+    let project =
+        interruptible(stop, Project::read(flags.choice(), Extent::Names, &mut files)).await?;
 
     let connecting = Executor::reading_with(&named.clusters, project.health_rules.as_deref());
     let executor = interruptible(stop, connecting).await?;
@@ -50,7 +50,7 @@ pub(super) async fn run(
 }
 
 async fn show(
-    project: &Project<'_>,
+    project: &Project,
     named: &DeploymentArgs,
     watches: bool,
     executor: &Executor,
@@ -80,7 +80,7 @@ async fn show(
 }
 
 async fn read(
-    project: &Project<'_>,
+    project: &Project,
     selection: &Selection,
     clusters: &[String],
     executor: &Executor,

@@ -9,16 +9,19 @@ use switchyard_proto::v1::{DeploymentFilter, ListDeploymentsResponse, PlanReques
 use crate::{
     args::Input,
     connect::Executor,
-    deployment::Inputs,
+    deployment::{Inputs, given},
     error::Error,
-    project::{
-        Declared, Described, Project, ProjectFiles, SelectedDeployment,
-        changes::DeploymentOverrides,
-        ownership::{Departure, Removed},
-        records::{NamespacedName, Records},
-    },
     records,
     render::{self, Screen, Tag},
+    sources::{
+        error::ReadError,
+        project::{
+            Declared, Described, Project, ProjectFiles, SelectedDeployment,
+            changes::DeploymentOverrides,
+            ownership::{Departure, Removed},
+            records::{NamespacedName, Records},
+        },
+    },
 };
 
 pub(super) struct DeploymentTask {
@@ -75,7 +78,7 @@ impl Tasks<'_> {
         describe: impl AsyncFn(
             &SelectedDeployment<'_>,
             &mut ProjectFiles<'f>,
-        ) -> Result<Described, Error>,
+        ) -> Result<Described, ReadError>,
         configure: impl Fn(&Declared, &mut Described, &mut PlanRequest),
     ) -> Result<Vec<DeploymentTask>, Error> {
         let width =
@@ -88,6 +91,9 @@ impl Tasks<'_> {
             let mut described = match describe(&selected, files).await {
                 Ok(described) => described,
                 Err(error) => {
+                    // A problem names its own file, which several deployments may share.
+                    let error =
+                        render::problems::show_pending(error.into(), self.is_json, self.screen);
                     problems += count_problems(error, &screen, self.is_json);
                     continue;
                 }
@@ -171,6 +177,7 @@ impl Tasks<'_> {
 /// Shows a mistake in the input of one deployment, unless its problems have been shown, and returns
 /// their number.
 pub(super) fn count_problems(error: Error, screen: &Screen, is_json: bool) -> usize {
+    let error = render::problems::show_pending(error, is_json, screen);
     if let Error::Problems(count) = error {
         return count;
     }
@@ -180,12 +187,12 @@ pub(super) fn count_problems(error: Error, screen: &Screen, is_json: bool) -> us
 
 /// Returns the clusters of the environment: those that `--context` names, or all.
 pub(super) async fn clusters(
-    project: &Project<'_>,
+    project: &Project,
     named: &[String],
     executor: &Executor,
 ) -> Result<Vec<String>, Error> {
     if named.is_empty() {
-        return project.fleet().contexts(executor).await;
+        return given::contexts_of(project.fleet(), executor).await;
     }
     project.fleet().check_members(named)?;
     Ok(named.to_vec())
@@ -193,7 +200,7 @@ pub(super) async fn clusters(
 
 /// Reads what the clusters record of all their deployments.
 pub(super) async fn read_records(
-    project: &Project<'_>,
+    project: &Project,
     clusters: &[String],
     executor: &Executor,
 ) -> Result<Records, Error> {

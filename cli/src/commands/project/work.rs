@@ -27,7 +27,9 @@ use crate::{
         run::Run,
     },
     plan::Plan,
-    project::{
+    render,
+    run::Method,
+    sources::project::{
         former::{self, ATTEMPT_LABEL, Former},
         machine::Rules,
         member::{Member, Role},
@@ -35,8 +37,6 @@ use crate::{
         ownership::{Counterpart, Likeness},
         records::Records,
     },
-    render,
-    run::Method,
 };
 
 pub(super) struct ProjectContext<'a> {

@@ -14,17 +14,20 @@ use crate::{
         runs::ReportFile,
         session::{Mode, Session},
     },
-    connect::{Executor, IN_CLUSTER},
-    deployment::{Deployment, DeploymentSource, Inputs, origin::Origin},
+    connect::Executor,
+    deployment::{Deployment, Inputs, origin::Origin},
     digest::{self, Digest},
     error::{Error, Exit, violations},
     interrupt::interruptible,
-    model::rollout::{View, on_failure, subject},
-    model::run::Run,
+    model::{
+        rollout::{View, on_failure, subject},
+        run::Run,
+    },
     plan::Plan,
     reconnect::{is_lost, is_passing},
     render, rollout,
     run::Method,
+    sources::{deployment_source::DeploymentSource, home::IN_CLUSTER},
 };
 
 /// Number of clusters that are contacted at the same time.
@@ -244,7 +247,9 @@ impl Staged {
         if !mode.only_shows() && executor.has_feature("join").await? {
             // A chart may render differently once the rollout has begun, or each time, so its plans
             // cannot be compared.
-            let chart = interruptible(stop, async { Ok(origin.digest_of_chart().await) }).await?;
+            let chart =
+                interruptible(stop, async { Ok::<_, Error>(origin.digest_of_chart().await) })
+                    .await?;
             let source_digest = chart
                 .map(|chart| digest::of([chart, self.digest_of_settings]))
                 .or(self.digest_of_files);

@@ -139,7 +139,8 @@ impl RolloutFollower<'_> {
     }
 
     pub(super) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
-        let _turn = interruptible(self.stop, async { Ok(self.screen.turn().await) }).await?;
+        let _turn =
+            interruptible(self.stop, async { Ok::<_, Error>(self.screen.turn().await) }).await?;
         self.screen.note(&format!(
             "{}{}\n\n",
             self.awaited_diffs().await?,

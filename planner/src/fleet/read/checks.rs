@@ -5,7 +5,8 @@ use std::time::Duration;
 use switchyard_proto::v1::{OnNoData, PlannedCheck, Prometheus};
 use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, check_bounds};
 
-use super::{FleetField, FleetReader, MAX_TEXT, scalar};
+use super::{FleetField, FleetReader, MAX_TEXT};
+use crate::document::form::{Setting, scalar};
 use crate::fleet::stage::StageCheck;
 use crate::problem::quoted;
 
@@ -137,27 +138,21 @@ impl FleetReader<'_> {
     }
 
     fn bound(&mut self, field: &FleetField<'_>) -> Option<f64> {
-        let bound = scalar(field).parse().ok().filter(|bound: &f64| bound.is_finite());
+        let bound = scalar(field.0).parse().ok().filter(|bound: &f64| bound.is_finite());
         bound.or_else(|| {
             self.refuse(field, "a bound must be a number without a unit, such as 0.01 for 1%")
         })
     }
 
     fn max_failures(&mut self, field: &FleetField<'_>) -> Option<u32> {
-        scalar(field).parse().ok().or_else(|| {
+        scalar(field.0).parse().ok().or_else(|| {
             self.refuse(field, "`maxFailures` of a check must be a whole number from 0")
         })
     }
 
     fn on_no_data(&mut self, field: &FleetField<'_>) -> Option<OnNoData> {
-        match self.text(field, MAX_TEXT)? {
-            "wait" => Some(OnNoData::Wait),
-            "pass" => Some(OnNoData::Pass),
-            "fail" => Some(OnNoData::Fail),
-            other => self.refuse(
-                field,
-                format!("`onNoData` is {}; write wait, pass or fail", quoted(other)),
-            ),
-        }
+        let choices =
+            [("wait", OnNoData::Wait), ("pass", OnNoData::Pass), ("fail", OnNoData::Fail)];
+        self.accept(field, Setting::new("onNoData", field.0).choice(&choices))
     }
 }

@@ -3,14 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{FleetField, FleetReader, MAX_PROBLEMS, MAX_TEXT};
+use crate::document::form::{self, NEEDS_QUOTES};
 use crate::document::{At, Node};
 use crate::fleet::selector::Selector;
 use crate::fleet::{ClusterEntry, problem};
 use crate::problem::quoted;
-
-pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a selector for its \
-                                       own; put the selector in quotes, as in `select: \
-                                       \"!canary\"`";
 
 /// The positions of the entries that have a label, by its key and its value.
 pub(super) type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
@@ -135,19 +132,6 @@ impl FleetReader<'_> {
     /// or an alias.
     pub(super) fn is_unquoted_selector(&self, at: At) -> bool {
         let file = &self.fleet.file;
-        let offset = at.offset() - file.start.offset();
-        let Some(before) = file.text.get(..offset) else { return false };
-        // Only the text near the position is searched, since a file of JSON may be one line.
-        let near = &before[before.ceil_char_boundary(offset.saturating_sub(MAX_TEXT))..];
-        let line = near.rsplit('\n').next().unwrap_or_default();
-        let Some((key, value)) = line.rsplit_once(": ") else { return false };
-        let whole_value = file.text[offset - value.len()..].trim_start();
-        let is_alias = whole_value
-            .strip_prefix('*')
-            .is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
-        ["select", "labelSelector"].iter().any(|name| key.ends_with(name))
-            && whole_value.starts_with(['!', '*'])
-            && !whole_value.starts_with("!!")
-            && !is_alias
+        form::is_unquoted_selector(&file.text, at.offset() - file.start.offset())
     }
 }

@@ -3,8 +3,8 @@
 use switchyard_proto::MAX_STAGES;
 use switchyard_proto::v1::{OnStageFailure, PlannedStage};
 
-use super::{FleetField, FleetReader, Labels, MAX_TEXT, scalar};
-use crate::document::Value;
+use super::{FleetField, FleetReader, Labels, MAX_TEXT};
+use crate::document::form::{Setting, scalar};
 use crate::fleet::stage::{Amount, Stage};
 use crate::problem::quoted;
 
@@ -119,7 +119,7 @@ impl FleetReader<'_> {
     }
 
     fn amount(&mut self, field: &FleetField<'_>, least: u32) -> Option<Amount> {
-        Amount::parse(&scalar(field)).filter(|amount| amount.of(100) >= least).or_else(|| {
+        Amount::parse(scalar(field.0)).filter(|amount| amount.of(100) >= least).or_else(|| {
             self.refuse(
                 field,
                 format!(
@@ -132,12 +132,7 @@ impl FleetReader<'_> {
     }
 
     fn flag(&mut self, field: Option<&FleetField<'_>>) -> bool {
-        field.and_then(|field| {
-            if let Value::Bool(flag) = field.0.value {
-                Some(flag)
-            } else {
-                self.wrong(field, "true or false")
-            }
-        }) == Some(true)
+        field.and_then(|field| self.accept(field, Setting::new(&field.1, field.0).flag()))
+            == Some(true)
     }
 }
