@@ -1,6 +1,7 @@
 //! What a project's command must not delete, overwrite or call a success.
 
 use serde_json::json;
+use switchyard_tests::fault::{Canned, Fault, Rule};
 
 use super::{INVALID, Team, crd, issuer};
 use crate::command::{NEVER_READY, config_map};
@@ -36,6 +37,24 @@ async fn environments_on_one_cluster_share_what_is_equal_and_refuse_what_differs
     team.run("undeploy -e staging --only ID-b -y").await.ends(3, &["holds ConfigMap ID/prod"]);
     team.run("undeploy -e prod --only ID-a -y").await.ends(0, &["1 undeployed"]);
     assert_eq!(team.modes(0, "common prod staging").await, "- 1 1");
+}
+
+#[tokio::test]
+async fn undeploy_deletes_nothing_after_a_search_that_may_have_missed_an_object() {
+    let team = Team::scripted("project-blind", &["east"]).await;
+    team.write("a.yaml", &(config_map("one", "1") + &config_map("two", "1")));
+    team.project(&TWO[..1], "");
+    team.run("deploy -y").await.ends(0, &[]);
+
+    let refusal = || Rule::get("/configmaps", Fault::Respond(Canned::recorded("right is missing")));
+    let undeploy = "undeploy -y --prune --prune-at-most 1";
+
+    team.clusters[0].proxy().add(refusal().times(2));
+    team.run(undeploy).await.ends(3, &["would delete 2 objects"]);
+    team.clusters[0].proxy().add(refusal());
+    team.run(undeploy).await.ends(3, &["not all its objects are known"]);
+
+    assert_eq!(team.modes(0, "one two").await, "1 1");
 }
 
 #[tokio::test]
