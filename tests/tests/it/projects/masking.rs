@@ -5,10 +5,29 @@ use std::path::Path;
 use switchyard_tests::{prerequisites::Prerequisite, sandbox::sops};
 
 use super::Team;
-use crate::{command::config_map, seeds::seeds};
+use crate::{command::config_map, dice::Dice, seeds::seeds};
 
 /// The places of a project in which an encrypted value can land.
 const PLACES: [&str; 7] = ["data", "label", "chart", "dsn", "patch", "version", "query"];
+
+/// Objects that can follow the metadata of a manifest, with `VALUE` where a value lands.
+const OBJECTS: [&str; 5] = [
+    "apiVersion: v1, kind: ConfigMap, data: {mode: 'at VALUE'}",
+    "apiVersion: v1, kind: ConfigMap, data: {file: 'user=a VALUE end'}",
+    "apiVersion: v1, kind: Secret, stringData: {pin: 'at VALUE'}",
+    "apiVersion: v1, kind: PodTemplate, template: {spec: {containers: [{name: a, image: a, args: \
+     ['--key=VALUE']}]}}",
+    "apiVersion: v1, kind: PodTemplate, template: {spec: {containers: [{name: a, image: a, env: \
+     [{name: MODE, value: 'at VALUE'}]}]}}",
+];
+/// Ways in which a template prints a value as a string.
+const PIPELINES: [&str; 5] = [
+    "quote",
+    "toString | toJson",
+    "toString | b64enc | quote",
+    "printf `at %v.` | quote",
+    "dict `key` | toJson | quote",
+];
 
 /// Returns `None` if this machine cannot run sops.
 async fn with_key(team: impl Future<Output = Team>) -> Option<Team> {
@@ -57,16 +76,23 @@ async fn play(seed: u64) {
     let with_variable = format!("dsn: 'Host=${{{{ environment }}}};Key={}'", values[3].1);
     write_encrypted(&team, "values.yaml", &with_variable).await;
 
-    let manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a, labels: {a: '${{ \
-                    vars.label }}'}}, data: {mode: 'at ${{ vars.data }}'}}";
-    team.write("a.yaml", manifest);
-    let template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: b}, data: {a: {{ quote \
-                    .Values.a }}, b: {{ b64enc .Values.dsn }}, c: {{ quote .Values.dsn }} }}";
+    let dice = &mut Dice(seed);
+    let object = dice.one_of(&OBJECTS).replace("VALUE", "${{ vars.data }}");
+    let metadata = dice.one_of(&[
+        "{name: a, labels: {patched: '${{ vars.label }}'}}",
+        "{name: a, labels: {patched: a}, annotations: {a: '${{ vars.label }}'}}",
+    ]);
+    team.write("a.yaml", &format!("{{metadata: {metadata}, {object}}}"));
+
+    let [first, second] = [(); 2].map(|()| dice.one_of(&PIPELINES));
+    let fields = format!("{{a: {{{{ .Values.a | {first} }}}}, b: {{{{ .Values.dsn | {second} }}}} }}");
+    let rest = dice.one_of(&["}, data: FIELDS", ", annotations: FIELDS }"]).replace("FIELDS", &fields);
+    let template = &format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: b{rest} }}");
     let notes = "{{ .Values.a }} {{ .Values.dsn }}";
     team.user.chart(&[("templates/b.yaml", template), ("templates/NOTES.txt", notes)]);
     let deployments = [
         "name: ID-a, manifests: a.yaml, substitute: true, appVersion: '${{ vars.version }}', \
-         patches: [{target: ConfigMap/a, merge: {data: {b: '${{ vars.patch }}'}}}]",
+         patches: [{labelSelector: patched, merge: {metadata: {annotations: {b: '${{ vars.patch }}'}}}}]",
         "name: ID-b, chart: chart, values: [values.yaml, {a: '${{ vars.chart }}'}]",
     ];
 
@@ -117,7 +143,7 @@ async fn play(seed: u64) {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn no_output_has_an_encrypted_value_wherever_it_lands() {
-    futures::future::join_all(seeds(2, 0..1).into_iter().map(play)).await;
+    futures::future::join_all(seeds(2, 0..4).into_iter().map(play)).await;
 }
 
 #[tokio::test]
