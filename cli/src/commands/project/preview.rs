@@ -25,6 +25,7 @@ use crate::{
         project::{Ending, RecordedRun},
     },
     plan::Plan,
+    render::json,
     run::Method,
     sources::project::{
         declarations::ClusterObject,
@@ -58,7 +59,7 @@ impl ProjectContext<'_> {
         if self.online.stop.is_cancelled() {
             return Err(Error::Interrupted);
         }
-        interruptible(self.online.stop, self.foresee_removals()).await
+        interruptible(self.online.stop, self.foresee_removals(format)).await
     }
 
     /// Previews one deployment, and fills its cell of `written`, for which the previews of its
@@ -102,6 +103,10 @@ impl ProjectContext<'_> {
         self.preparations.borrow()[position].as_ref().map(|prepared| prepared.plan.clone())
     }
 
+    fn deletes(&self, position: usize) -> bool {
+        self.undeploys(position) || self.first_plan(position).is_some_and(|plan| plan.deletes())
+    }
+
     /// Returns `None` for a deployment without a plan.
     async fn preview(
         &self,
@@ -137,6 +142,9 @@ impl ProjectContext<'_> {
             self.preparer.screen.say_once(why);
         }
 
+        // Whether its left-overs are deleted is known only once all deployments have a preview.
+        let format =
+            if format == Format::Json && self.deletes(position) { Format::Text } else { format };
         let events =
             self.session(position, self.online.stop).preview(&plan, method, format).await?;
         Ok(Some(RecordedRun { steps: plan.steps, events }))
@@ -161,15 +169,14 @@ impl ProjectContext<'_> {
 
     /// Corrects what the previews say of left-overs whose fate depends on other deployments, and
     /// ends each row as its preview does.
-    async fn foresee_removals(&self) -> Result<(), Error> {
+    async fn foresee_removals(&self, format: Format) -> Result<(), Error> {
         let mut previews: Vec<_> =
             (0..self.tasks.len()).map(|position| self.row(position).preview.take()).collect();
         self.foresee_moves(&mut previews);
 
         let mut all = Vec::new();
         for (position, preview) in previews.iter().enumerate() {
-            let deletes = self.undeploys(position)
-                || self.first_plan(position).is_some_and(|plan| plan.deletes());
+            let deletes = self.deletes(position);
             all.push(Some(match preview {
                 Some(preview) if deletes && !self.tasks[position].options().keep_objects => {
                     found_in(&preview.run())
@@ -191,7 +198,7 @@ impl ProjectContext<'_> {
 
         for (position, preview) in previews.into_iter().enumerate() {
             let Some(preview) = preview else { continue };
-            self.end_preview(position, preview, decisions.get(&position), &all);
+            self.end_preview(position, preview, decisions.get(&position), &all, format);
         }
         Ok(())
     }
@@ -224,6 +231,7 @@ impl ProjectContext<'_> {
         mut preview: RecordedRun,
         decision: Option<&Decision>,
         all: &[Option<Vec<Found>>],
+        format: Format,
     ) {
         let refusal = match decision {
             Some(Decision::Keep(cause)) => self.why_kept(position, cause),
@@ -256,6 +264,13 @@ impl ProjectContext<'_> {
             }
         }
 
+        count_kept(&mut preview);
+        if format == Format::Json && self.deletes(position) {
+            for event in &preview.events {
+                self.tasks[position].screen.result(&json::object(event));
+            }
+        }
+
         let of_change = self.ending_of_a_change(position);
         let mut row = self.row(position);
         row.set_preview(preview, of_change);
@@ -274,6 +289,19 @@ fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> 
         Some(Event::LeftOver(left_over)) => Some(left_over),
         _ => None,
     })
+}
+
+/// Makes the summary agree with the events, some of which may have been corrected.
+fn count_kept(preview: &mut RecordedRun) {
+    let mut kept = 0;
+    for response in &mut preview.events {
+        match &mut response.event {
+            Some(Event::LeftOver(left_over)) => kept += u32::from(left_over.kept.is_some()),
+            Some(Event::TargetResult(result)) => kept += u32::from(result.kept.is_some()),
+            Some(Event::Summary(summary)) if summary.complete => summary.kept = kept,
+            _ => {}
+        }
+    }
 }
 
 /// Reports whether other deployments delete objects in a Namespace, or of a CRD.

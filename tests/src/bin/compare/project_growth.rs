@@ -39,7 +39,7 @@ fn write(home: &Folder, size: ProjectSize) -> anyhow::Result<()> {
     let patch = config_map("app-0", json!({"patched": "yes"}));
     let environment = json!({
         "clusters": Value::from_iter(clusters),
-        "overrides": [{"select": "*", "patches": [{"patch": patch.to_string()}]}],
+        "overrides": [{"select": "*", "patches": [patch]}],
     });
     let project = json!({
         "name": "bench",

@@ -116,6 +116,15 @@ async fn flag_overrides_the_file_also_with_its_default_value() {
 }
 
 #[tokio::test]
+async fn flag_that_only_reports_readiness_overrides_the_wait_of_the_file() {
+    let team = Team::scripted("project-reported", &["east"]).await;
+    team.write("a.yaml", NEVER_READY);
+    team.project(&["name: ID-a, manifests: a.yaml, wait: true, timeout: 1s"], "");
+
+    team.run("deploy -y --wait-until-ready").await.ends(0, &[]);
+}
+
+#[tokio::test]
 async fn limit_counts_the_whole_command() {
     let team = Team::scripted("project-limit", &["east"]).await;
     team.project(&TWO, "");
@@ -134,6 +143,13 @@ async fn limit_counts_the_whole_command() {
             .ends(4, &["would delete 2 objects"]);
     }
     assert_eq!(team.modes(0, "a2 b2").await, "1 1");
+
+    let lines = team.run("deploy --dry-run --prune --prune-at-most 1 -o json").await.json();
+    let left_overs: Vec<_> = lines.iter().filter_map(|line| line.get("leftOver")).collect();
+    assert_eq!(left_overs.len(), 2, "{lines:?}");
+    for left_over in left_overs {
+        assert!(left_over["kept"].is_object() && left_over["change"].is_null(), "{left_over}");
+    }
     team.run("deploy -y --prune --prune-at-most 2 --store none").await.ends(0, &["2 upgraded"]);
     assert_eq!(team.modes(0, "a2 b2").await, "- -");
 }
