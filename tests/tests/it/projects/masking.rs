@@ -85,8 +85,10 @@ async fn play(seed: u64) {
     team.write("a.yaml", &format!("{{metadata: {metadata}, {object}}}"));
 
     let [first, second] = [(); 2].map(|()| dice.one_of(&PIPELINES));
-    let fields = format!("{{a: {{{{ .Values.a | {first} }}}}, b: {{{{ .Values.dsn | {second} }}}} }}");
-    let rest = dice.one_of(&["}, data: FIELDS", ", annotations: FIELDS }"]).replace("FIELDS", &fields);
+    let fields =
+        format!("{{a: {{{{ .Values.a | {first} }}}}, b: {{{{ .Values.dsn | {second} }}}} }}");
+    let rest =
+        dice.one_of(&["}, data: FIELDS", ", annotations: FIELDS }"]).replace("FIELDS", &fields);
     let template = &format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: b{rest} }}");
     let notes = "{{ .Values.a }} {{ .Values.dsn }}";
     team.user.chart(&[("templates/b.yaml", template), ("templates/NOTES.txt", notes)]);
