@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::{
     connect::Planner,
     error::Error,
-    mask::{self, MaskUse},
+    mask,
     sources::sops::in_output::{carries_ciphertext, has_ciphertext},
 };
 
@@ -34,8 +34,6 @@ pub(crate) struct Plan {
     pub(crate) variants: HashMap<String, usize>,
     /// Ids of the steps whose objects have ciphertext of SOPS that they are not meant to carry.
     pub(crate) with_ciphertext: Vec<String>,
-    /// Ids of the steps whose objects have the mask of a secret value in place of the value.
-    pub(crate) with_mask: Vec<String>,
     /// Whether an object is meant to have the mask, which its chart's values may then have too.
     pub(crate) allows_mask: bool,
     /// What it was made from, for the executor.
@@ -67,11 +65,7 @@ impl Plan {
         {
             self.with_ciphertext.push(step.id.clone());
         }
-        match mask::use_in_object(object) {
-            MaskUse::None => {}
-            MaskUse::InPlaceOfAValue => self.with_mask.push(step.id.clone()),
-            MaskUse::Allowed => self.allows_mask = true,
-        }
+        self.allows_mask |= mask::is_allowed_by(object);
         if step.variant.take().is_some() {
             *self.variants.entry(step.id.clone()).or_default() += 1;
         }

@@ -22,10 +22,10 @@ use std::{
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
+pub(crate) use switchyard_proto::mask::MASK;
 
 use self::{dictionary::Dictionary, values::SecretValues};
 
-pub(crate) const MASK: &str = "[redacted]";
 /// Maximum length of a text from outside, in bytes.
 const MAX_TEXT: usize = 4096;
 /// Number of bytes that are masked beyond the part of a text that is shown. A secret value that is

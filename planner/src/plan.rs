@@ -5,6 +5,7 @@
 mod draft;
 mod hooks;
 mod input;
+mod masks;
 mod models;
 mod order;
 mod part;
@@ -529,6 +530,9 @@ fn planned(
     )?;
     if options.check_schemas {
         schemas::check(&drafts.semantic, options.strict, &mut problems, &mut warnings, budget)?;
+    }
+    if options.operation == Operation::Deploy {
+        masks::check(&drafts.semantic, &mut problems);
     }
 
     let mut edges = order::edges(&drafts, &mut problems, &mut warnings, budget)?;

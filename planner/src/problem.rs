@@ -267,6 +267,8 @@ pub(crate) enum Subcode {
     NameMissing,
     /// The registry has no single entry for exactly what a component names.
     ModelChosen,
+    /// An object has the mask of a secret value.
+    ValueMasked,
 }
 
 impl Subcode {
@@ -275,6 +277,7 @@ impl Subcode {
             Self::UnknownKey => "unknown key ",
             Self::ModelChosen => "the registry lists ",
             Self::InvalidAnnotation => "invalid annotation ",
+            Self::ValueMasked => "the mask ",
             Self::NameMissing => {
                 "Kubernetes manifests need a name, by which their objects are found again; "
             }
@@ -286,9 +289,15 @@ impl Subcode {
     }
 
     pub(crate) fn of(message: &str) -> Option<Self> {
-        [Self::UnknownKey, Self::InvalidAnnotation, Self::NameMissing, Self::ModelChosen]
-            .into_iter()
-            .find(|subcode| message.starts_with(subcode.opening()))
+        [
+            Self::UnknownKey,
+            Self::InvalidAnnotation,
+            Self::NameMissing,
+            Self::ModelChosen,
+            Self::ValueMasked,
+        ]
+        .into_iter()
+        .find(|subcode| message.starts_with(subcode.opening()))
     }
 }
 
@@ -331,6 +340,13 @@ impl Problem {
             (Kind::WrongType, Some(Subcode::InvalidAnnotation)) => {
                 ("ANNOTATION_INVALID", "Correct or remove the annotation.")
             }
+            (Kind::WrongType, Some(Subcode::ValueMasked)) => (
+                "VALUE_MASKED",
+                by_client(
+                    "Put in the real value. GetRevision returns it with `show_secrets`.",
+                    "Put in the real value. `get` and `render` print it with --show-secrets.",
+                ),
+            ),
             // The usual hint is about `dependsOn`, and the message has the one for manifests.
             (kind @ (Kind::UnknownDependency | Kind::InvalidDependency), _)
                 if self.field.contains("kubernetes.io/depends-on") =>

@@ -12,6 +12,8 @@ pub mod digest;
 pub mod hooks;
 mod kept;
 #[doc(hidden)]
+pub mod mask;
+#[doc(hidden)]
 pub mod merge;
 mod redact;
 #[doc(hidden)]

@@ -5,11 +5,7 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    chart::Rendered,
-    files,
-    history::search_of,
-    problems::{refusal_of_mask, show_findings},
-    request::PlannerRequest,
+    chart::Rendered, files, history::search_of, problems::show_findings, request::PlannerRequest,
 };
 use crate::{
     approval::Hold,
@@ -116,13 +112,10 @@ impl Origin<'_> {
                     check_namespace(&plan, setting, plan::default_namespace(&request.message))?;
                 }
 
-                // A template may have hashed or encoded the mask, so that no object shows it.
-                let mut charts = request.sources.iter().filter_map(|source| source.chart.as_ref());
-                if plan.header.operation() == Operation::Deploy
-                    && !plan.allows_mask
-                    && charts.any(|chart| mask::is_in_values(&chart.values))
-                {
-                    return Err(refusal_of_mask("the chart"));
+                if plan.header.operation() == Operation::Deploy && !plan.allows_mask {
+                    for chart in request.sources.iter().filter_map(|source| source.chart.as_ref()) {
+                        mask::refuse_in_values(&chart.values)?;
+                    }
                 }
                 Ok(Plan { sources: request.sources.clone(), ..plan })
             }

@@ -5,7 +5,6 @@ use switchyard_proto::v1::{self, PlanRequest};
 use crate::{
     args,
     error::Error,
-    mask,
     plan::{Plan, Refusal},
     render::{
         self, Screen,
@@ -50,12 +49,6 @@ pub(super) fn show_findings(
         )));
     }
 
-    if let Some(id) = plan.with_mask.first()
-        && request.operation() == v1::Operation::Deploy
-    {
-        return Err(refusal_of_mask(id));
-    }
-
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
     if request.registry == Some(args::all_direct())
         && components.any(|component| component.model != args::DIRECT)
@@ -65,17 +58,6 @@ pub(super) fn show_findings(
         );
     }
     Ok(plan)
-}
-
-/// `holder` names the input that has the mask.
-pub(super) fn refusal_of_mask(holder: &str) -> Error {
-    Error::Usage(format!(
-        "{holder} would be deployed with the mask {} in place of a value; use the output of `get` \
-         or `render` with --show-secrets. If that text is intended, annotate the object with `{}: \
-         \"true\"`",
-        mask::MASK,
-        mask::ALLOWED
-    ))
 }
 
 /// Returns the files whose lines may be shown.

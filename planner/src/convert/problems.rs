@@ -122,6 +122,7 @@ mod tests {
                 ProblemCode::AnnotationInvalid,
                 ProblemCode::FleetInvalid,
                 ProblemCode::PatchInvalid,
+                ProblemCode::ValueMasked,
             ]
             .map(name),
         );

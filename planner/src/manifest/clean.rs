@@ -269,8 +269,7 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
         let places: HashMap<Cow<'_, str>, usize> =
             data.iter().enumerate().map(|(index, entry)| (entry.key.clone(), index)).collect();
         for Entry { key, node } in strings.0 {
-            let encoded =
-                Node::string(At::START, STANDARD.encode(node.as_str().unwrap_or_default()));
+            let encoded = Node::string(node.at, STANDARD.encode(node.as_str().unwrap_or_default()));
             match places.get(&key) {
                 Some(&index) => data.0[index].node = encoded,
                 // Keys of `strings` are unique, so `places` need not be updated.

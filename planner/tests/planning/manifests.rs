@@ -701,6 +701,43 @@ async fn the_corpus_has_no_typos_and_its_applications_plan_without_warnings() {
 }
 
 #[tokio::test]
+async fn mask_in_place_of_a_value_cannot_be_deployed() {
+    let mut server = Server::start(&[]).await;
+    let with = |kind: &str, fields: &str| named(&(object("v1", kind, "a", "") + fields));
+
+    for (kind, fields, field) in [
+        // The base64 of the mask, and of `pw=` before it.
+        ("Secret", "data: {a: W3JlZGFjdGVkXQ==}", "data.a"),
+        ("Secret", "data: {a: YQ==, b.env: cHc9W3JlZGFjdGVkXQ==}", "data[\"b.env\"]"),
+        ("Secret", "data: {a: '[redacted]'}", "data.a"),
+        ("Secret", "stringData: {a: '[redacted]'}", "a"),
+        ("ConfigMap", "data: {url: 'postgres://app:[redacted]@db'}", "data.url"),
+        ("ConfigMap", "data: {pem: \"[redacted]\\n[redacted]\\n\"}", "data.pem"),
+        ("Pod", "spec: {containers: [{args: [-v, 'key=[redacted]']}]}", "containers[0].args[1]"),
+    ] {
+        let request = PlanRequest { problems_as_parts: true, ..with(kind, fields) };
+        let mut responses = server.client.plan(request).await.unwrap().into_inner();
+        let part = responses.message().await.unwrap().unwrap().part;
+        let Some(Part::Problem(problem)) = part else { panic!("{fields} is planned") };
+        assert_eq!((problem.code.as_str(), problem.at[0].line), ("VALUE_MASKED", 5));
+        assert!(problem.field.ends_with(field), "{problem:?}");
+        assert!(problem.hint.contains("`show_secrets`"), "{problem:?}");
+
+        let mut undeploy = with(kind, fields);
+        undeploy.set_operation(v1::Operation::Undeploy);
+        assert_are(&problems(&mut server, undeploy).await, &[]);
+    }
+
+    let in_a_script = with("ConfigMap", "data: {lua: 'gsub(line, pattern, \"[redacted]\")'}");
+    assert_are(&problems(&mut server, in_a_script).await, &[]);
+
+    let allowed =
+        object("v1", "ConfigMap", "a", "annotations: {switchyard.dev/allow-mask: 'true'}");
+    assert_are(&problems(&mut server, named(&(allowed + "data: {a: '[redacted]'}"))).await, &[]);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn wrong_value_of_an_annotation_is_a_problem_with_its_position() {
     let mut server = Server::start(&[]).await;
     let with = |annotation: &str| {
