@@ -97,11 +97,10 @@ impl Engine {
     ) -> Vec<v1::GetStatusResponse> {
         let (name, source) = permit.cluster();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
-        let (cluster, mut records) =
-            match self.records(caller, (name, source), None, &filter.namespace).await {
-                Ok(found) => found,
-                Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
-            };
+        let (cluster, mut records) = match self.records_for(caller, (name, source), filter).await {
+            Ok(found) => found,
+            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
+        };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status = StatusReader {
             cluster: &cluster,
@@ -222,6 +221,26 @@ impl Engine {
             ))),
             listed => listed,
         }
+    }
+
+    /// Returns records among which are those that a filter asks for. An id needs only its own
+    /// Leases. Reading all for each deployment of a project would take quadratic time.
+    async fn records_for(
+        &self,
+        caller: Option<&Identity>,
+        cluster: (&str, &AccessSource),
+        filter: &v1::DeploymentFilter,
+    ) -> Result<(Arc<Cluster>, RecordedDeployments), ListError> {
+        let v1::DeploymentFilter { name, instance, namespace, .. } = filter;
+        let may_be_an_id = instance.as_deref() == Some("") && uuid::Uuid::parse_str(name).is_ok();
+        if may_be_an_id {
+            let (connected, records) = self.records(caller, cluster, Some(name), namespace).await?;
+            if records.all.iter().any(|recorded| recorded.deployment.matches(filter)) {
+                return Ok((connected, records));
+            }
+        }
+
+        self.records(caller, cluster, None, namespace).await
     }
 
     /// Connects to a cluster and lists its deployments, or only those of one `design`.

@@ -195,3 +195,33 @@ async fn status_and_revisions_are_read_with_the_kubeconfigs_of_the_request() {
     let status = stage.client.deployments().get_status(stray).await.unwrap_err();
     assert!(status.message().starts_with("access[1]"), "{status:?}");
 }
+
+/// Returns the id of the deployment whose status a name gives, and the number of lists of all
+/// Leases that this has taken.
+async fn status_of(stage: &Stage, name: &str) -> (String, usize) {
+    stage.east.forget();
+    let instance = Some(String::new());
+    let filter = Some(v1::DeploymentFilter { name: name.into(), instance, ..Default::default() });
+    let request = v1::GetStatusRequest { filter, access: stage.access() };
+    let responses = stage.client.deployments().get_status(request).await.unwrap();
+    let statuses: Vec<_> = responses.into_inner().try_collect().await.unwrap();
+
+    let full_lists =
+        stage.east.count(|seen| seen.path.ends_with("/leases") && !seen.query.contains("fieldSel"));
+    (statuses[0].deployment.clone().unwrap().design_id, full_lists)
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_by_id_reads_no_leases_of_other_deployments() {
+    let stage = Stage::in_memory().await;
+    stage.run_design(design(&stage, ID, "a")).await;
+    let like_an_id = ID.replace('0', "f");
+    let named_so = PlanRequest { name: like_an_id.clone(), ..request(&stage, &[("b", "1")]) };
+    stage.run_design(named_so).await;
+
+    assert_eq!(status_of(&stage, ID).await, (ID.to_owned(), 0));
+    assert_eq!(status_of(&stage, "My Shop").await, (ID.to_owned(), 1));
+
+    let derived = switchyard_proto::derived::id(&like_an_id, "");
+    assert_eq!(status_of(&stage, &like_an_id).await, (derived, 1));
+}
