@@ -4,6 +4,7 @@ mod deploy;
 mod drift;
 mod get;
 mod plan;
+mod plan_sources;
 mod project;
 mod records;
 mod registry;

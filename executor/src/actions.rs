@@ -18,6 +18,7 @@ mod direct;
 mod dry_run;
 mod execute;
 mod expected;
+mod gone;
 pub(crate) mod handover;
 mod hook_state;
 mod hooks;
@@ -40,6 +41,7 @@ pub(crate) mod soak;
 pub(crate) mod status;
 mod task;
 mod wait;
+mod webhooks;
 
 use std::{
     collections::BTreeMap,
@@ -130,6 +132,8 @@ pub(crate) struct AttemptRequest {
 pub(crate) enum Update {
     /// The write is done.
     Written { step: StepIx, target: Target },
+    /// The write cannot succeed before these later steps, so they need not wait for it.
+    LetsPass { step: StepIx, target: Target, passing: Vec<StepIx> },
     /// State of what the attempt waits for.
     Waiting { step: StepIx, target: Target, ready: Ready },
     /// A hook or Job has written to its log.
@@ -161,6 +165,11 @@ impl ProgressReporter {
     /// among the writes in flight, and releases the steps that wait only for the write.
     pub(crate) fn written(&self) {
         self.updates.send(Update::Written { step: self.step, target: self.target }).ok();
+    }
+
+    /// Reports that these later steps may start although the write has not succeeded.
+    pub(crate) fn lets_pass(&self, passing: Vec<StepIx>) {
+        self.updates.send(Update::LetsPass { step: self.step, target: self.target, passing }).ok();
     }
 
     /// Reports the state of what the attempt waits for.

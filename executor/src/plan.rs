@@ -12,6 +12,7 @@ pub(crate) mod removal;
 mod source;
 mod step;
 pub(crate) mod target;
+pub(crate) mod webhooks;
 
 use std::{collections::BTreeMap, ops::Add, time::Duration};
 

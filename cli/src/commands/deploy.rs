@@ -130,6 +130,7 @@ impl Subcommand {
         Session {
             executor,
             labels: self.flags.labels.clone(),
+            has_needs: false,
             digest: self.digest().map(str::to_owned),
             format: self.flags.output.format,
             shows_diff: matches!(&self.verb, DeployVerb::Deploy(approval, _) if approval.show_diff),

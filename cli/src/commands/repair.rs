@@ -58,6 +58,7 @@ pub(super) async fn run(
         let session = Session {
             executor: &executor,
             labels: labels(&all, &flags.labels),
+            has_needs: false,
             digest: approval.digest.clone(),
             format: flags.output.format,
             shows_diff: approval.show_diff,

@@ -51,9 +51,19 @@ pub(super) async fn run(
         let shows_diff = flags.approval.show_diff;
         let logs = flags.approval.logs;
         let digest = flags.approval.digest.clone();
-        Session { executor: &executor, digest, labels, format, shows_diff, logs, screen, stop }
-            .run_to_end(origin, report, mode)
-            .await
+        Session {
+            executor: &executor,
+            digest,
+            labels,
+            has_needs: false,
+            format,
+            shows_diff,
+            logs,
+            screen,
+            stop,
+        }
+        .run_to_end(origin, report, mode)
+        .await
     };
     let ended = ended.await;
     executor.finish(ended).await

@@ -2,10 +2,10 @@
 
 use std::io::IsTerminal as _;
 
-use switchyard_proto::v1::{ExecuteResponse, FollowUp, Logs, Operation, PlanStep};
+use switchyard_proto::v1::{ExecuteResponse, FollowUp, Logs, Operation, PlanSource, PlanStep};
 use tokio_util::sync::CancellationToken;
 
-use super::runs::ReportFile;
+use super::{plan_sources, runs::ReportFile};
 use crate::{
     approval::{Hold, Stdin, Terminal},
     args::{Approval, Format, LogFlags},
@@ -30,6 +30,8 @@ pub(super) enum Mode {
 pub(super) struct Session<'a> {
     pub(super) executor: &'a Executor,
     pub(super) labels: Vec<(String, String)>,
+    /// Whether the deployment needs others of its project.
+    pub(super) has_needs: bool,
     /// The value of `--digest`.
     pub(super) digest: Option<String>,
     pub(super) format: Format,
@@ -339,9 +341,20 @@ impl Session<'_> {
         EventSource::Start(Box::new(self.call(plan, method, hold)))
     }
 
+    /// Returns the sources that are sent with a plan. A revision brings its own.
+    pub(super) fn sources(&self, plan: &Plan) -> Vec<PlanSource> {
+        if !self.has_needs || plan.stored.is_some() {
+            return plan.sources.clone();
+        }
+
+        let mut sources = plan_sources::by_cluster(plan);
+        sources.iter_mut().for_each(|(_, source)| source.has_needs = true);
+        plan_sources::grouped(sources)
+    }
+
     fn call(&self, plan: &Plan, method: Method, hold: Hold) -> RunCall {
         let labels = self.labels.iter().cloned().collect();
-        let sources = plan.sources.clone();
+        let sources = self.sources(plan);
         RunCall {
             follow_up: None,
             method,

@@ -301,6 +301,7 @@ impl ByAdapter<'_> {
         let is_required = self.cx.plan.options.require_ready;
         let awaited = ReadinessTarget {
             is_hook: false,
+            is_stop_intended: None,
             subject: subject.clone(),
             resource,
             design_id,
@@ -316,6 +317,7 @@ impl ByAdapter<'_> {
             let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
             let observation = ReadyObservation {
                 ready: Instant::now(),
+                settings_changed: None,
                 changed,
                 lacks_probe: restarts::lacks_probe(&declared),
                 is_reported: false,

@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -21,7 +21,9 @@ use crate::{
     plan::{
         self, Plan, Work,
         outcome::{PredecessorState, RetryPolicy},
-        target::{ClusterIx, Clusters, StepIx},
+        relations::is_custom,
+        target::{ClusterIx, Clusters, StepIx, Steps},
+        webhooks::{PlannedWebhooks, WebhookParts},
     },
     policy::{
         deletion::{DeletionJudge, DeletionState, KeepDecision, KeepDetail},
@@ -59,6 +61,13 @@ pub(crate) struct Context {
     /// The output of hooks and Jobs.
     pub(super) shown: OutputByteCount,
     pub(super) has_run_hooks: Clusters<AtomicBool>,
+    /// For each cluster, how many custom resources the run had deleted when it last waited for
+    /// their operators. Only a further deletion makes another wait necessary.
+    pub(super) operator_waits: Clusters<tokio::sync::Mutex<Option<usize>>>,
+    /// Read from the plan when a webhook first refuses a write.
+    webhooks: OnceLock<PlannedWebhooks>,
+    /// Whether each step comes after something that may be an operator.
+    follows_operator: OnceLock<Steps<bool>>,
 }
 
 impl Context {
@@ -78,6 +87,9 @@ impl Context {
             ready_observations: ReadyObservations::default(),
             shown: OutputByteCount::default(),
             has_run_hooks: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
+            operator_waits: plan.clusters.iter().map(|_| Default::default()).collect(),
+            webhooks: OnceLock::new(),
+            follows_operator: OnceLock::new(),
             plan,
             sites,
             secrets,
@@ -173,17 +185,67 @@ impl Context {
         observed::token(&declared, Some(&without_owners), &self.manager, secrets)
     }
 
-    /// Reports whether a write has failed because a webhook does not answer yet that this run
-    /// deploys.
-    fn awaits_own_webhook(&self, failure: &Failure, object: &plan::DirectObject) -> bool {
-        !self.plan.dry_run
-            && match failure.reason {
-                Reason::ConversionUnavailable if object.kind_by.is_some() => true,
-                Reason::ConversionUnavailable | Reason::WebhookUnavailable => {
-                    self.manifests.has_webhook_in(&failure.message)
-                }
-                _ => false,
+    /// Returns the steps that serve or configure the webhook which has refused an object; `None` if
+    /// the plan has no such webhook, or the failure is of another kind.
+    pub(super) fn own_webhook(
+        &self,
+        failure: &Failure,
+        object: &plan::DirectObject,
+    ) -> Option<WebhookParts> {
+        if !failure.reason.is_of_a_webhook() {
+            return None;
+        }
+
+        let is_own_kind =
+            failure.reason == Reason::ConversionUnavailable && object.kind_by.is_some();
+        let webhooks = self.webhooks.get_or_init(|| PlannedWebhooks::of(&self.plan));
+        webhooks.named_in(&failure.message, is_own_kind)
+    }
+
+    /// Reports whether a step comes after something that may be an operator, which registers its
+    /// kinds and webhooks only some time after it is ready.
+    fn follows_an_operator(&self, order: &AttemptRequest) -> bool {
+        order.target.cluster().is_some_and(|at| self.plan.sources.has_needs(at))
+            || self.follows_operator.get_or_init(|| self.plan.followers_of_operators())[order.step]
+    }
+
+    /// Reports whether a write lacks a webhook or kind that the plan or its needs may yet provide.
+    fn may_be_provided(
+        &self,
+        failure: &Failure,
+        object: &plan::DirectObject,
+        order: &AttemptRequest,
+    ) -> bool {
+        match failure.reason {
+            Reason::ConversionUnavailable | Reason::WebhookUnavailable => {
+                self.own_webhook(failure, object).is_some() || self.follows_an_operator(order)
             }
+            Reason::KindUnknown => {
+                object.kind_by.is_none()
+                    && is_custom(&object.head.api_version)
+                    && self.follows_an_operator(order)
+            }
+            _ => false,
+        }
+    }
+
+    /// Gives a write the whole time of its step, if what it lacks may yet be provided.
+    pub(super) fn with_patience(
+        &self,
+        verdict: Verdict,
+        object: &plan::DirectObject,
+        order: &AttemptRequest,
+    ) -> Verdict {
+        match verdict {
+            Verdict::Again { failure, after, lost, .. }
+                if !self.plan.dry_run && self.may_be_provided(&failure, object, order) =>
+            {
+                let retry_policy =
+                    RetryPolicy { budget: self.plan.time_on_cluster(), tries: u32::MAX };
+                Verdict::Again { failure, after, retry_policy, lost }
+            }
+            verdict => verdict,
+        }
     }
 
     /// Refines a verdict by what other components of the design provide.
@@ -194,16 +256,13 @@ impl Context {
         object: &plan::DirectObject,
         order: &AttemptRequest,
     ) -> Verdict {
-        let verdict = match verdict {
-            Verdict::Again { failure, after, lost, .. }
-                if self.awaits_own_webhook(&failure, object) =>
-            {
-                let retry_policy =
-                    RetryPolicy { budget: self.plan.time_on_cluster(), tries: u32::MAX };
-                Verdict::Again { failure, after, retry_policy, lost }
-            }
-            verdict => verdict,
-        };
+        let awaits_operator = matches!(
+            &verdict,
+            Verdict::Again { failure, .. }
+                if failure.reason == Reason::KindUnknown
+                    && self.may_be_provided(failure, object, order),
+        );
+        let verdict = self.with_patience(verdict, object, order);
         let provider = |step: StepIx| Provider {
             component: self.plan.steps[step].component.name.as_str(),
             // In a comparison, a step also fails if its object is only yet to be created.
@@ -243,6 +302,7 @@ impl Context {
             referred: &referred,
             chart: self.plan.steps[order.step].chart.is_some(),
             adapter: self.is_of_an_adapter(order),
+            operator: awaits_operator,
             creates_namespaces: self.plan.options.create_namespaces
                 || at.is_some_and(|at| sources.provide_namespace(at, subject.namespace)),
         };

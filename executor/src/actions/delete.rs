@@ -6,18 +6,21 @@ use std::{
 };
 
 use switchyard_proto::v1::{Evidence, KeepReason};
+use tokio::time::Instant;
 
 use super::{
     AttemptResult, UnitSuccess,
+    gone::WorkloadNeeds,
     task::{ObjectTask, after_lost_response, done},
 };
 use crate::{
-    kubernetes::objects::{apply::AppliedObject, look_back, remove},
+    kubernetes::objects::{Change, apply::AppliedObject, look_back, remove},
     plan::target::{ClusterIx, StepIx},
     policy::{
         responses::classify::{self, Verdict},
         resume::ResumeState,
     },
+    wire::Metadata,
 };
 
 /// The uid of an object as the first attempt saw it. A later attempt leaves a new object of that
@@ -48,17 +51,7 @@ impl UndeployDeletions {
             listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
         let listed =
             listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
-        let removal = task.removal(&first_seen);
-        let accepted = || order.progress.written();
-        let outcome = remove::remove(
-            cluster,
-            &removal,
-            listed,
-            order.response_deadline,
-            order.deadline,
-            accepted,
-        )
-        .await;
+        let outcome = remove_in_turn(task, &first_seen, listed, order.response_deadline).await;
         match outcome.result {
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
                 let seen = look_back::removed(cluster, subject, &task.resource).await;
@@ -74,6 +67,34 @@ impl UndeployDeletions {
             _ => into_attempt(task, outcome),
         }
     }
+}
+
+/// Deletes the object once what needs it is gone, and waits for what has to go before the next
+/// deletions.
+pub(super) async fn remove_in_turn(
+    task: &ObjectTask<'_>,
+    first_seen: &OnceLock<String>,
+    listed: Option<&Metadata>,
+    response_deadline: Instant,
+) -> remove::RemovalOutcome {
+    let order = task.order;
+    let waits = task.removal_wait();
+    let began = Instant::now();
+    Box::pin(waits.for_operators()).await;
+
+    // The wait may have used up the time for a response.
+    let response_deadline = order.deadline.min(response_deadline + began.elapsed());
+    let removal = task.removal(first_seen);
+    let accepted = || order.progress.written();
+    let mut outcome =
+        remove::remove(task.cluster, &removal, listed, response_deadline, order.deadline, accepted)
+            .await;
+
+    if let Ok(remove::Removed { change: Change::Removed, uid, .. }) = &outcome.result {
+        let warning = Box::pin(waits.for_owned(uid, WorkloadNeeds::OfStep(order.step))).await;
+        outcome.warnings.extend(warning);
+    }
+    outcome
 }
 
 /// Deletes the object in a dry run.
@@ -100,10 +121,12 @@ pub(super) fn into_attempt(
     task: &ObjectTask<'_>,
     remove::RemovalOutcome { result, mut warnings, sent }: remove::RemovalOutcome,
 ) -> AttemptResult {
-    let remove::Removed { change, uid, proven_by_response, kept } = match result {
+    let remove::Removed { change, uid, proven_by_response, kept, about_owned } = match result {
         Ok(removed) => removed,
         Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };
+    warnings.extend(about_owned);
+
     let applied = AppliedObject {
         change,
         namespace: task.subject.namespace.to_owned(),

@@ -25,6 +25,7 @@ use super::{
     shown::ShownUnits,
     task::{ObjectTask, absent},
     wait,
+    webhooks::RefusedWrite,
 };
 use crate::{
     kubernetes::{
@@ -181,6 +182,10 @@ impl DirectActions {
             Ok(None) => AttemptResult::done(absent(&subject), 0),
             Err(verdict) => AttemptResult::ended(verdict),
         };
+        if attempt.result.is_err() && !cx.plan.dry_run && !cx.plan.undeploys() {
+            let refused = RefusedWrite { cx, inventory: &self.inventory, at, object, order };
+            attempt = refused.make_way(attempt);
+        }
         self.left_overs.note(cx, at, &attempt);
         if let Some(kept) = &mut attempt.kept {
             Box::pin(cx.name_other(at, kept, cx.plan.namespace_of(object))).await;

@@ -1,10 +1,13 @@
 //! The actions of a run that changes the clusters.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::join_all;
 use switchyard_proto::v1;
-use tokio::sync::mpsc;
+use tokio::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -28,6 +31,9 @@ use crate::{
         },
     },
 };
+
+/// Age from which the last look at a cluster no longer tells how it is at the end of the run.
+const OLD_LOOK: Duration = Duration::from_secs(3);
 
 /// Deploys or undeploys a plan.
 ///
@@ -202,8 +208,29 @@ impl Actions for Execute {
         updates: mpsc::UnboundedSender<Update>,
     ) {
         let cx = &self.direct.cx;
-        let reachable = cx.plan.clusters.keys().filter(|at| cx.cluster(*at).may_be_written());
-        join_all(reachable.map(|at| Box::pin(self.direct.last_look(at, &stop, &updates)))).await;
+        let deadline = Instant::now() + cx.plan.time_on_cluster();
+        let look = async |at| {
+            let lost = Box::pin(self.direct.last_look(at, &stop, &updates)).await;
+            (at, lost, Instant::now())
+        };
+
+        // While one cluster recovers, an object on another may fail. So the clusters whose look has
+        // become old are looked at again.
+        let mut ready_at = BTreeMap::new();
+        let mut due: Vec<ClusterIx> = cx.plan.clusters.keys().collect();
+        while !due.is_empty() {
+            let reachable = due.iter().filter(|at| cx.cluster(**at).may_be_written());
+            let looks = join_all(reachable.copied().map(&look)).await;
+            let has_loss = looks.iter().any(|(_, lost, _)| lost.is_some());
+            if has_loss || stop.is_cancelled() || Instant::now() >= deadline {
+                return;
+            }
+
+            ready_at.retain(|at, _| !due.contains(at));
+            ready_at.extend(looks.into_iter().map(|(at, _, ended)| (at, ended)));
+            let old = ready_at.iter().filter(|(_, ended)| ended.elapsed() > OLD_LOOK);
+            due = old.map(|(at, _)| *at).collect();
+        }
     }
 
     async fn clear_up(self: Arc<Self>, progress: ProgressReporter) -> Needs {

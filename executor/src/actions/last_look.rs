@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     LostReadiness, Ready, context::Context, inventory::list::Query,
-    ready_observations::ReadyObservation,
+    ready_observations::ReadyObservation, wait,
 };
 use crate::{
     kubernetes::objects::{
@@ -139,6 +139,17 @@ impl LastLook<'_> {
         let mut places = Vec::new();
         for &(step, observation) in observations {
             let Some(object) = self.cx.plan.steps[step].object_on(self.at) else { continue };
+            if object.head.is_crd() {
+                let name = &object.head.metadata.name;
+                let report = readiness::of_conversion(cluster, name, WHEN, deadline).boxed().await;
+                findings.extend(report.map(|report| UnreadyObject {
+                    step,
+                    report,
+                    is_final: false,
+                }));
+                continue;
+            }
+
             match cluster.locate(&self.cx.subject(object, cluster), deadline).await {
                 Ok(place)
                     if readiness::may_lose_readiness(cluster, &place.subject, &place.resource) =>
@@ -243,6 +254,11 @@ impl LastLook<'_> {
                 return Some(UnreadyObject::unknown(step, &verdict.failure().message, false));
             }
         };
+        let is_intended = &|stop| wait::is_intended(self.cx, (step, self.at), stop);
+        if let Some(report) = readiness::of_stop(cluster, subject, &object, is_intended, WHEN) {
+            return Some(UnreadyObject { step, report, is_final: false });
+        }
+
         let report =
             readiness::of_status(cluster, (subject, resource), &object, WHEN, deadline).await;
         let restarts = match observation.waited(cluster) {

@@ -34,8 +34,6 @@ pub(super) struct Manifests {
     /// Namespace, kind and name of the workloads that the plan has an autoscaler for, with the
     /// clusters on which it has.
     scaled: HashMap<(String, String, String), HashSet<ClusterIx>>,
-    /// What an API server would say about a webhook of the plan that it cannot call.
-    webhooks: OnceLock<Vec<String>>,
 }
 
 impl Manifests {
@@ -67,32 +65,8 @@ impl Manifests {
                 .collect(),
             crds,
             scaled,
-            webhooks: OnceLock::new(),
             plan,
         }
-    }
-
-    /// Reports whether the message of an API server names a webhook of the plan, or a Service of
-    /// the plan as that of a webhook. Some operators register their webhooks themselves. No field
-    /// of the response has either name.
-    pub(super) fn has_webhook_in(&self, message: &str) -> bool {
-        let of_object =
-            |object: &plan::DirectObject| match (object.head.group(), object.head.kind.as_str()) {
-                ("", "Service") => vec![format!(
-                    "//{}.{}.svc:",
-                    object.head.metadata.name,
-                    self.plan.namespace_of(object)
-                )],
-                ("admissionregistration.k8s.io", _) => {
-                    let manifest: Value =
-                        serde_json::from_slice(&object.manifest).unwrap_or_default();
-                    let webhooks = manifest["webhooks"].as_array().into_iter().flatten();
-                    webhooks.map(|webhook| format!("webhook {}", webhook["name"])).collect()
-                }
-                _ => Vec::new(),
-            };
-        let signs = self.webhooks.get_or_init(|| self.plan.objects().flat_map(of_object).collect());
-        signs.iter().any(|sign| message.contains(sign))
     }
 
     /// Returns the object of a step, prepared for the annotation.

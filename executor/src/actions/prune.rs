@@ -16,6 +16,7 @@ use super::{
     LeftOver, LeftOverResult, LeftOverResults, ObjectId,
     context::Context,
     direct::DirectActions,
+    gone::{RemovalWait, WorkloadNeeds},
     inventory::{
         Labelled,
         left_overs::Dropped,
@@ -25,17 +26,20 @@ use super::{
     pods, rights,
 };
 use crate::{
-    kubernetes::objects::remove::{self, Removal, Removed},
+    kubernetes::objects::{
+        Change,
+        remove::{self, Removal, Removed},
+    },
     plan::{
         Plan,
-        removal::{DeletionPhase, OwnRights},
+        removal::{DeletionPhase, OwnRights, RemovalTarget},
         target::ClusterIx,
     },
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live},
         ownership::tracking::Tracking,
         responses::{
-            classify::{Subject, Verdict, lacks_rights},
+            classify::{self, Subject, Verdict, lacks_rights},
             failure::{Reason, capped},
         },
         resume::{Checkpoint, checkpoint::Pruning},
@@ -186,6 +190,7 @@ impl<'a> Pruner<'a> {
             .lock()
             .expect("nothing panics while it holds the lock");
         search.found.splice(..0, ahead.drain(..));
+        search.warnings.append(&mut self.direct.left_overs.warnings());
         search
     }
 
@@ -393,7 +398,10 @@ impl<'a> Pruner<'a> {
             for (found, (fate, kept)) in wave.into_iter().zip(fates) {
                 let Live { api_version, kind, metadata, .. } = found.live();
                 if matches!(fate, LeftOverResult::Failed(..))
-                    && kept.as_ref().is_none_or(|kept| kept.reason != KeepReason::ImplausiblePlan)
+                    && kept.as_ref().is_none_or(|kept| {
+                        kept.reason != KeepReason::ImplausiblePlan
+                            && !kept.holds_only_configuration()
+                    })
                 {
                     self.cx.judge(at, None).not_removed(found.live());
                     // Not every dependency is declared, so all later waves wait for it.
@@ -498,7 +506,7 @@ impl<'a> Pruner<'a> {
         let mut kept = match decision {
             DeletionDecision::Keep(kept) => kept,
             _ if !self.cx.plan.prunes() => return (LeftOverResult::Left, None),
-            _ => match self.remove_left_over(at, found).await {
+            _ => match self.remove_in_turn(at, found).await {
                 Ok(Removed { kept: Some(kept), .. }) => kept,
                 Ok(removed) => return (LeftOverResult::Gone(removed.change.into()), None),
                 // Those who deploy may have more rights than those who compare.
@@ -528,6 +536,37 @@ impl<'a> Pruner<'a> {
             Some(failure) => LeftOverResult::Failed(v1::Outcome::Failed, failure),
         };
         (fate, Some(kept))
+    }
+
+    /// Removes a left-over once what needs it is gone, and waits for what has to go before the next
+    /// ones.
+    async fn remove_in_turn(&self, at: ClusterIx, found: &Labelled) -> Result<Removed, Verdict> {
+        let Self { cx, direct, stop } = *self;
+        let waits = || RemovalWait {
+            cx,
+            inventory: &direct.inventory,
+            at,
+            object: found.live().to_remove(),
+            deadline: Instant::now() + cx.plan.time_on_cluster(),
+            stop,
+            progress: None,
+        };
+
+        waits().for_operators().boxed().await;
+        let mut removed = self.remove_left_over(at, found).await?;
+
+        let mut warnings = std::mem::take(&mut removed.about_owned);
+        if removed.change == Change::Removed {
+            let needs = WorkloadNeeds::OfLeftOver(found);
+            warnings.extend(waits().for_owned(&removed.uid, needs).boxed().await);
+        }
+
+        let RemovalTarget { api_version, kind, namespace, name } = found.live().to_remove();
+        let subject = Subject::new(&cx.plan.clusters[at], api_version, kind, namespace, name);
+        let name = classify::name(&subject);
+        let warnings = warnings.iter().map(|warning| capped(&format!("{name}: {warning}")));
+        direct.left_overs.warnings().extend(warnings);
+        Ok(removed)
     }
 
     async fn remove_left_over(&self, at: ClusterIx, found: &Labelled) -> Result<Removed, Verdict> {

@@ -20,6 +20,9 @@ use crate::{
 const ONE_MOMENT: Duration = Duration::from_secs(1);
 /// Time that a kubelet needs to report that a container has ended right after its start.
 const TO_REPORT_A_CRASH: Duration = Duration::from_secs(2);
+/// Time in which a controller such as Reloader restarts the workloads whose settings have changed,
+/// and their new pods show the first trouble.
+const TO_RESTART: Duration = Duration::from_secs(3);
 
 /// The objects that were waited for, and whose readiness can still change.
 #[derive(Default)]
@@ -30,6 +33,8 @@ pub(super) struct ReadyObservation {
     pub(super) ready: Instant,
     /// When the run has changed the object; `None` if it has not.
     pub(super) changed: Option<Instant>,
+    /// When the run has changed a ConfigMap or Secret that the unchanged object uses.
+    pub(super) settings_changed: Option<Instant>,
     /// Whether it has a container that is ready as soon as it runs.
     pub(super) lacks_probe: bool,
     /// Whether it has been reported as not ready. If the run has not changed it, a rollback of
@@ -56,10 +61,8 @@ impl ReadyObservations {
                 observations.note(
                     (step, cluster),
                     ReadyObservation {
-                        ready,
                         changed: is_changed.then_some(began),
-                        lacks_probe: false,
-                        is_reported: false,
+                        ..ReadyObservation::at(ready)
                     },
                 );
             }
@@ -70,6 +73,11 @@ impl ReadyObservations {
 
     pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), observation: ReadyObservation) {
         self.all().entry(cluster).or_default().insert(step, observation);
+    }
+
+    /// Returns when the wait for an object has ended, if it can lose its readiness.
+    pub(super) fn wait_ended(&self, (step, cluster): (StepIx, ClusterIx)) -> Option<Instant> {
+        Some(self.all().get(&cluster)?.get(&step)?.ready)
     }
 
     /// Notes that an object has been reported as no longer ready.
@@ -105,23 +113,37 @@ impl ReadyObservations {
 }
 
 impl ReadyObservation {
+    /// Returns the observation of an unchanged object.
+    pub(super) fn at(ready: Instant) -> Self {
+        Self {
+            ready,
+            changed: None,
+            settings_changed: None,
+            lacks_probe: false,
+            is_reported: false,
+        }
+    }
+
     /// Returns the earliest time at which a look tells more than the wait did.
     pub(super) fn due(&self) -> Instant {
         if self.changed.is_some() && self.lacks_probe {
             self.ready + TO_REPORT_A_CRASH
         } else {
-            self.ready
+            self.settings_changed.map_or(self.ready, |changed| changed + TO_RESTART)
         }
     }
 
     /// Reports whether another look would add nothing. The wait for a changed object has not looked
     /// at its pods.
     pub(super) fn is_current(&self) -> bool {
-        self.changed.is_none() && !self.is_reported && self.ready.elapsed() < ONE_MOMENT
+        self.changed.or(self.settings_changed).is_none()
+            && !self.is_reported
+            && self.ready.elapsed() < ONE_MOMENT
     }
 
     pub(super) fn waited(&self, cluster: &Cluster) -> Option<Waited> {
         let now = cluster.now();
-        Some(Waited { changed: now - self.changed?.elapsed(), ready: now - self.ready.elapsed() })
+        let changed = self.changed.or(self.settings_changed)?;
+        Some(Waited { changed: now - changed.elapsed(), ready: now - self.ready.elapsed() })
     }
 }

@@ -496,7 +496,7 @@ async fn restore_use(task: &ObjectTask<'_>, before: &Value) -> Result<(), Verdic
     records.set_user(&Metadata::of(&now), user.as_ref()).await
 }
 
-/// Fails if an object that the run has created is marked to be kept.
+/// Fails if an object that the run has created, or one that it owns, is marked to be kept.
 async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
     // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster
@@ -507,9 +507,18 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
     if live.is_kept() {
-        Err(refused(Reason::Cancelled, "it is marked to be kept".into()))
-    } else {
-        Ok(())
+        return Err(refused(Reason::Cancelled, "it is marked to be kept".into()));
+    }
+
+    let deadline = task.order.response_deadline;
+    let found =
+        remove::owned::candidates(task.cluster, &task.subject, live, false, deadline).await?;
+    match task.cx.judge(task.at, Some(task.order.step)).kept_with(live, &found.objects) {
+        Some(owned) => {
+            let text = format!("it owns {}, which is marked to be kept", owned.live().label());
+            Err(refused(Reason::Cancelled, text))
+        }
+        None => Ok(()),
     }
 }
 
@@ -535,14 +544,11 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
     };
     let first_seen = OnceLock::from(uid);
     let order = task.order;
-    let removal = task.removal(&first_seen);
     // The wait for pods may have used up the time for a response.
     let now = Instant::now();
     let response_deadline =
         order.response_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
-    let outcome =
-        remove::remove(task.cluster, &removal, None, response_deadline, order.deadline, || {})
-            .await;
+    let outcome = delete::remove_in_turn(task, &first_seen, None, response_deadline).await;
     let mut attempt = delete::into_attempt(task, outcome);
     if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
         attempt.result = Err(not_deleted(subject, kept));

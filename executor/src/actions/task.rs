@@ -11,8 +11,10 @@ use tokio::sync::OnceCell;
 use super::{
     AttemptRequest, ObjectId, UnitSuccess,
     context::Context,
+    gone::RemovalWait,
     inventory::{Inventory, InventoryObject, Signs, deadline_of},
     manifests::is_labelled,
+    webhooks::RefusedWrite,
 };
 use crate::{
     kubernetes::{
@@ -291,7 +293,27 @@ impl<'a> ObjectTask<'a> {
 
     /// Refines a verdict by what other components of the design provide.
     pub(super) fn refine(&self, verdict: Verdict) -> Verdict {
-        self.cx.refine(verdict, &self.subject, self.object, self.order)
+        let verdict = self.cx.refine(verdict, &self.subject, self.object, self.order);
+        if self.cx.plan.dry_run { self.refused_write().in_dry_run(verdict) } else { verdict }
+    }
+
+    pub(super) fn refused_write(&self) -> RefusedWrite<'a> {
+        let Self { cx, inventory, at, object, order, .. } = *self;
+        RefusedWrite { cx, inventory, at, object, order }
+    }
+
+    /// Returns the waits around the deletion of the object.
+    pub(super) fn removal_wait(&self) -> RemovalWait<'a> {
+        let Self { cx, inventory, at, object, order, .. } = *self;
+        RemovalWait {
+            cx,
+            inventory,
+            at,
+            object: cx.plan.to_remove(object),
+            deadline: order.deadline,
+            stop: &order.stop,
+            progress: Some(&order.progress),
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     kubernetes::objects::{
         Change,
-        apply::AppliedObject,
+        apply::{self, AppliedObject},
         crd, diagnosis,
         look_back::{self, Dated},
         readiness::{self, ReadinessReport, ReadinessTarget},
@@ -28,14 +28,16 @@ use crate::{
     mask::Secrets,
     plan::target::{ClusterIx, StepIx},
     policy::{
-        fields::Policy,
-        readiness::{AwaitedWrite, restarts},
-        responses::classify::Verdict,
+        fields::{self, Policy},
+        readiness::{AwaitedWrite, Stop, is_custom, restarts},
+        responses::{classify::Verdict, failure::Reason},
     },
 };
 
 /// Time that a controller gets to observe a write, where the run does not wait for readiness.
 const TO_OBSERVE: Duration = Duration::from_secs(2);
+/// Time limit for the dry run that asks the webhooks about an object that is not ready.
+const LONGEST_DRY_RUN: Duration = Duration::from_secs(5);
 
 /// Waits until a CRD is served and, if the plan asks for that, until any other object is ready.
 /// Returns the step's success. `shared_with` is the other design that the object belongs to.
@@ -56,6 +58,7 @@ pub(super) async fn conclude(
     }
     let readiness = if task.object.head.is_crd() {
         Box::pin(until_served(task, evidence)).await?;
+        note_conversion(task);
         waits.then(Ready::served)
     } else if waits {
         Some(
@@ -66,6 +69,73 @@ pub(super) async fn conclude(
         None
     };
     Ok(UnitSuccess { readiness, ..done(&task.subject, applied, evidence) })
+}
+
+/// Has the last look check a CRD that has a conversion webhook, or had one. That webhook may be
+/// deployed after the CRD.
+pub(super) fn note_conversion(task: &ObjectTask<'_>) {
+    if !task.options().wait_until_ready {
+        return;
+    }
+
+    let listed =
+        task.inventory.seen_before(task.unit()).and_then(|seen| Some((seen, seen.crd.as_ref()?)));
+    let has_webhook = match listed {
+        Some((_, crd)) if crd.spec.conversion.has_webhook() => true,
+        Some((seen, _)) if seen.is_proven => false,
+        _ => str::from_utf8(&task.object.manifest).is_ok_and(|json| json.contains(r#""Webhook""#)),
+    };
+    if has_webhook {
+        let now = Instant::now();
+        let observation = ReadyObservation { changed: Some(now), ..ReadyObservation::at(now) };
+        task.cx.ready_observations.note(task.unit(), observation);
+    }
+}
+
+/// Reports whether a deployment means the object of a step to be stopped in this way.
+pub(super) fn is_intended(cx: &Context, (step, at): (StepIx, ClusterIx), stop: Stop) -> bool {
+    let Some(object) = cx.plan.steps[step].object_on(at) else { return true };
+    // A rollback restores another manifest than that of the plan.
+    if cx.state.is_rolling_back() {
+        return true;
+    }
+
+    let leaves_replicas = || {
+        cx.manifests.has_autoscaler(object, at)
+            || Policy::of(&object.manifest).ignored.contains(&fields::replicas())
+    };
+    // To a rollout, a workload without pods is no failure of the version, but an unknown result.
+    if stop == Stop::ScaledToZero && (cx.earlier.is_of_rollout || leaves_replicas()) {
+        return true;
+    }
+    stop.is_declared_in(&serde_json::from_slice(&object.manifest).unwrap_or_default())
+}
+
+/// Returns when the run has last changed a ConfigMap or Secret that the object uses.
+fn settings_changed(task: &ObjectTask<'_>) -> Option<Instant> {
+    let changed = task.cx.changed.lock().expect("nothing panics while it holds the lock");
+    let settings = task.object.refers_to.iter().filter(|used| {
+        let object = task.cx.plan.steps[used.by].object_on(task.at);
+        object.is_some_and(|object| matches!(&*object.head.kind, "ConfigMap" | "Secret"))
+    });
+    settings.filter_map(|used| *changed.get(&(used.by, task.at))?).max()
+}
+
+/// Returns what a webhook says against a custom resource that is not ready. The resource may have
+/// been stored before the webhook existed, and its operator then ignores it in silence.
+async fn denial(task: &ObjectTask<'_>) -> Option<String> {
+    let is_asked = is_custom(task.subject.api_version)
+        && task.options().require_ready
+        && !task.cx.state.is_rolling_back();
+    if !is_asked {
+        return None;
+    }
+
+    let patch = task.patch(false).await;
+    let dry_run = apply::try_out(task.cluster, &patch, Instant::now() + LONGEST_DRY_RUN);
+    let verdict = task.order.stop.run_until_cancelled(dry_run).await?.err()?;
+    let failure = verdict.failure();
+    (failure.reason == Reason::WebhookDenied).then(|| format!("in a dry run, {}", failure.message))
 }
 
 async fn until_served(task: &ObjectTask<'_>, evidence: Evidence) -> Result<(), Verdict> {
@@ -128,6 +198,7 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
         },
         is_required: task.options().require_ready,
         is_hook: false,
+        is_stop_intended: Some(&|stop| is_intended(cx, task.unit(), stop)),
         extension: cx.plan.extension(),
     };
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
@@ -135,7 +206,7 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
     let job =
         if subject.kind == "Job" { object.as_ref().or(listed.as_ref()).cloned() } else { None };
     let wait = readiness::until_ready(cluster, awaited, &order.stop, order.deadline);
-    let report = match &job {
+    let mut report = match &job {
         Some(object) => {
             let step_id = &cx.plan.steps[order.step].id;
             let show = &|output| order.progress.output(output);
@@ -145,15 +216,20 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
         None => wait.await,
     };
     let is_reported = report.readiness != Readiness::Ready;
+    if is_reported && let Some(denial) = Box::pin(denial(task)).await {
+        report = report.and(&denial);
+    }
+
     // An object whose status never tells would only make the look after a rollback wait in vain.
     let is_over =
         report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());
     if !is_over && readiness::may_lose_readiness(cluster, subject, &task.resource) {
         let changed = (!keeps_spec).then_some(began);
-        cx.ready_observations.note(
-            task.unit(),
-            ReadyObservation { ready: Instant::now(), changed, lacks_probe, is_reported },
-        );
+        let settings_changed = if keeps_spec { settings_changed(task) } else { None };
+        let ready = Instant::now();
+        let observation =
+            ReadyObservation { ready, changed, settings_changed, lacks_probe, is_reported };
+        cx.ready_observations.note(task.unit(), observation);
     }
     Ready::with_log(cluster, report, secrets, &order.stop).await
 }
@@ -200,7 +276,12 @@ pub(super) async fn not_ready(
         "now",
         task.order.response_deadline,
     );
-    let ReadinessReport { readiness, note, .. } = Box::pin(now).await;
+    let is_stop_intended = &|stop| is_intended(task.cx, task.unit(), stop);
+    let stopped = readiness::of_stop(task.cluster, &task.subject, &object, is_stop_intended, "now");
+    let ReadinessReport { readiness, note, .. } = match stopped {
+        Some(report) => report,
+        None => Box::pin(now).await,
+    };
     note.filter(|_| readiness != Readiness::Ready).map(|note| task.secrets(&object).render(&note))
 }
 

@@ -167,6 +167,13 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// Reports whether a kind cannot be read because of its conversion webhook. An API server
+    /// answers a list of it with 429 for as long as that lasts, so waiting is of no use.
+    pub(crate) fn blames_conversion(&self) -> bool {
+        !self.status.is_success()
+            && String::from_utf8_lossy(&self.body).contains("conversion webhook")
+    }
+
     /// Returns the parts of the response that are used to classify it.
     pub(crate) fn error_response(&self) -> ErrorResponse<'_> {
         ErrorResponse {
@@ -542,7 +549,9 @@ impl Connection {
                     .await?;
 
             let Some(again) = again else { return Ok(reply) };
-            if !repeats.wait(reply.status, &reply.headers, deadline).await {
+            if reply.blames_conversion()
+                || !repeats.wait(reply.status, &reply.headers, deadline).await
+            {
                 return Ok(reply);
             }
             request = again;

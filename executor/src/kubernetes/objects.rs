@@ -8,7 +8,9 @@ pub(crate) mod apply;
 pub(crate) mod contents;
 pub(crate) mod crd;
 mod deletions;
+pub(crate) mod dependents;
 pub(crate) mod diagnosis;
+pub(crate) mod finalizing;
 pub(crate) mod helm_record;
 pub(crate) mod holdings;
 pub(crate) mod lease;
@@ -42,8 +44,9 @@ use std::{
 use tokio::sync::OnceCell;
 
 use self::{
-    ahead::PrefetchedCrds, deletions::DeletionWatches, names::DesignNameCache, pods::PodListCache,
-    readiness::CrdHintsCache, states::Watches,
+    ahead::PrefetchedCrds, deletions::DeletionWatches, dependents::DependentCache,
+    finalizing::Finalizing, names::DesignNameCache, pods::PodListCache, readiness::CrdHintsCache,
+    states::Watches,
 };
 use crate::{
     kubernetes::client::Connection,
@@ -59,6 +62,8 @@ pub(crate) struct Cluster {
     connection: Connection,
     watches: Watches,
     deletions: DeletionWatches,
+    dependents: DependentCache,
+    pub(crate) finalizing: Finalizing,
     /// Health rules of the installation.
     rules: Arc<HealthRules>,
     crd_hints: CrdHintsCache,
@@ -129,6 +134,8 @@ impl Cluster {
             connection,
             watches: Watches::default(),
             deletions: DeletionWatches::default(),
+            dependents: DependentCache::default(),
+            finalizing: Finalizing::default(),
             rules,
             crd_hints: CrdHintsCache::default(),
             ahead: PrefetchedCrds::default(),

@@ -405,6 +405,19 @@ fn what_only_locates_a_secret_is_not_masked() {
 }
 
 #[test]
+fn name_of_a_secret_is_not_masked_unless_it_cannot_be_one() {
+    let annotations = json!({
+        "cert-manager.io/inject-ca-from-secret": "certificates/webhook-ca",
+        "example.com/pull-secret": "Hunter2+Hunter2",
+    });
+    let manifest = json!({"metadata": {"annotations": annotations}});
+    assert_eq!(
+        mask(&manifest, "certificates/webhook-ca Hunter2+Hunter2"),
+        "certificates/webhook-ca [redacted]"
+    );
+}
+
+#[test]
 fn argument_after_a_flag_for_a_secret_is_masked() {
     let manifest = json!({
         "args": ["--token", "hunter2!", "--token-file", "token.txt", "--password", "--verbose"],

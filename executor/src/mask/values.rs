@@ -43,6 +43,8 @@ const OF_REFERENCE: [&str; 10] = [
     "audience",
     "expirationSeconds",
 ];
+/// Ends of keys whose value is the name of a Secret, as in `inject-ca-from-secret`.
+const OF_SECRET_NAME: [&str; 4] = ["fromsecret", "casecret", "tlssecret", "pullsecret"];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Accepts base64 that was written by hand, with or without padding.
@@ -300,10 +302,20 @@ fn is_reference(name: &str, value: &Value) -> bool {
         }
         Value::String(text) => {
             name.ends_with("existingsecret")
+                || (OF_SECRET_NAME.iter().any(|end| name.ends_with(end)) && is_object_name(text))
                 || text.starts_with('/') && (name.ends_with("file") || name.ends_with("path"))
         }
         _ => name.ends_with("seconds"),
     }
+}
+
+/// Reports whether a text has the form `NAME` or `NAMESPACE/NAME`.
+fn is_object_name(text: &str) -> bool {
+    let is_name = |part: &str| {
+        let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
+        !part.is_empty() && part.bytes().all(is_allowed)
+    };
+    text.splitn(2, '/').all(is_name)
 }
 
 fn is_word(text: &str) -> bool {

@@ -2,15 +2,13 @@
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
-use switchyard_proto::{
-    hooks::{self, SYNC_WAVE},
-    references,
-};
+use switchyard_proto::hooks::{self, SYNC_WAVE};
 use switchyard_service::wording::phrases::SET_REQUIRE_READY;
 
 use super::{
     Plan, Step, Work,
     kind::group,
+    relations::may_have_pods,
     removal::{DeletionPhase, OwnRights},
     target::{StepIx, Steps, Target},
 };
@@ -133,6 +131,23 @@ impl Plan {
         }
     }
 
+    /// Returns for each step whether it waits for something that may run an operator: directly, by
+    /// way of other steps, or because that is in an earlier sync wave.
+    pub(crate) fn followers_of_operators(&self) -> Steps<bool> {
+        let operators = self.steps.iter().filter(|step| step.may_run_an_operator());
+        let first_wave = operators.map(|step| *step.waves().start()).min();
+
+        let mut follows = Steps::<bool>::new();
+        for step in self.steps.iter() {
+            let mut dependencies = step.depends_on.iter();
+            let has_dependency = dependencies
+                .any(|&earlier| follows[earlier] || self.steps[earlier].may_run_an_operator());
+            let is_later = first_wave.is_some_and(|wave| step.is_after_wave(wave));
+            follows.push(self.deploys() && (has_dependency || is_later));
+        }
+        follows
+    }
+
     /// Returns a warning if a wave starts while a workload of an earlier one may not be ready. Argo
     /// CD would wait for that.
     pub(crate) fn warning_about_waves(&self) -> Option<String> {
@@ -140,13 +155,7 @@ impl Plan {
             return None;
         }
 
-        let workloads = self.steps.iter().filter(|step| {
-            let head = step.first().object().map(|object| &object.head);
-            head.is_some_and(|head| {
-                references::is_workload(head.group(), &head.kind)
-                    || references::is_custom(head.group())
-            })
-        });
+        let workloads = self.steps.iter().filter(|step| step.may_run_an_operator());
         let first = workloads.map(|step| *step.waves().start()).min()?;
 
         self.steps.iter().any(|step| step.is_after_wave(first)).then(|| {
@@ -219,6 +228,11 @@ impl Step {
     /// Reports whether the step deploys a CRD. Hooks do not count.
     fn is_crd(&self) -> bool {
         !self.is_hook() && self.objects().any(|object| object.head.is_crd())
+    }
+
+    /// Reports whether the step deploys a workload, or a custom resource that may start one.
+    fn may_run_an_operator(&self) -> bool {
+        self.objects().any(|object| may_have_pods(&object.head.api_version, &object.head.kind))
     }
 
     /// Reports whether the step is in the sync phase, and has a variant in a later wave.

@@ -57,6 +57,16 @@ impl Sources {
         })
     }
 
+    /// Reports whether the deployment needs other deployments on a cluster.
+    pub(crate) fn has_needs(&self, at: ClusterIx) -> bool {
+        self.on(at).is_some_and(|source| source.has_needs)
+    }
+
+    /// Returns the webhooks that other deployments create or change on a cluster first.
+    pub(crate) fn provided_webhooks(&self, at: ClusterIx) -> &[String] {
+        self.on(at).map_or(&[], |source| &source.provided_webhooks)
+    }
+
     pub(crate) fn replace_a_release(&self) -> bool {
         self.all.iter().any(|source| source.replaces.is_some())
     }

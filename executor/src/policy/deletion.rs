@@ -12,6 +12,7 @@ mod copies;
 pub(crate) mod hook;
 mod judge;
 mod keep;
+pub(crate) mod owned;
 mod pods;
 mod recorded;
 mod state;
@@ -140,6 +141,8 @@ enum Stay {
 pub(crate) struct Contents {
     pub(crate) kept: Option<String>,
     pub(crate) foreign: Option<String>,
+    /// Whether all foreign objects are Secrets or ConfigMaps.
+    pub(crate) is_configuration: bool,
     /// Objects of the design that the run has not removed.
     pub(crate) remaining: Option<String>,
 }
@@ -200,6 +203,8 @@ pub(crate) enum KeepDetail {
     Shared(Sharing),
     /// The objects of others that a Namespace or CRD holds.
     ForeignContents(Box<str>),
+    /// The same for a Namespace that holds nothing but their Secrets and ConfigMaps.
+    ForeignConfiguration(Box<str>),
 }
 
 /// What another design is to an object that stays for it.
@@ -536,13 +541,13 @@ fn shared(with: &str, sharing: Sharing) -> KeepDecision {
     }
 }
 
-fn holds_foreign(what: &str) -> KeepDecision {
+fn holds_foreign(what: &str, detail: fn(Box<str>) -> KeepDetail) -> KeepDecision {
     let message = format!(
         "it holds {what}; remove them, or undeploy the whole {DESIGN} and {SET_DELETE_FOREIGN}"
     );
     KeepDecision {
         failure: Some(Reason::ForeignContents),
-        detail: KeepDetail::ForeignContents(capped(what).into()),
+        detail: detail(capped(what).into()),
         ..KeepDecision::new(KeepReason::ForeignContents, message)
     }
 }
@@ -615,7 +620,12 @@ impl Contents {
     pub(crate) fn objection(&self) -> Option<KeepDecision> {
         let (reason, failure, what) = match self {
             Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
-            Self { foreign: Some(what), .. } => return Some(holds_foreign(what)),
+            Self { foreign: Some(what), is_configuration: true, remaining: None, .. } => {
+                return Some(holds_foreign(what, KeepDetail::ForeignConfiguration));
+            }
+            Self { foreign: Some(what), .. } => {
+                return Some(holds_foreign(what, KeepDetail::ForeignContents));
+            }
             Self { remaining: Some(what), .. } => {
                 (KeepReason::StillNeeded, Some(Reason::ForeignContents), what)
             }
@@ -662,6 +672,12 @@ impl KeepDecision {
         );
         let failure = Failure::new(self.failure?, self.about(name));
         Some(Failure { retryable: failure.retryable && !is_final, ..failure })
+    }
+
+    /// Reports whether the object is a Namespace that stays only for Secrets and ConfigMaps, such as
+    /// operators leave behind. They need nothing else.
+    pub(crate) fn holds_only_configuration(&self) -> bool {
+        matches!(self.detail, KeepDetail::ForeignConfiguration(_))
     }
 
     /// Reports whether the object is no longer, or never was, the instance's to remove.

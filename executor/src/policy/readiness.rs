@@ -9,6 +9,7 @@ mod builtin;
 pub(crate) mod cause;
 pub(crate) mod containers;
 mod conventions;
+pub(crate) mod custom_cause;
 mod fresh;
 mod hints;
 pub(crate) mod log;
@@ -18,6 +19,7 @@ pub(crate) mod pods;
 pub(crate) mod restarts;
 mod rules;
 mod status;
+mod stopped;
 #[cfg(test)]
 mod tests;
 mod words;
@@ -31,6 +33,7 @@ pub(crate) use self::{
     fresh::{AwaitedWrite, SinceWrite, time_to_recover},
     hints::Hints,
     rules::HealthRules,
+    stopped::Stop,
 };
 use crate::plan::kind::group;
 pub(crate) use crate::plan::relations::is_custom;
@@ -69,7 +72,12 @@ pub(crate) struct ReadinessJudge<'a> {
     hints: &'a Hints,
     /// Whether only a Job or Pod that has completed counts.
     must_complete: bool,
+    /// `None` if the manifest is not known, so that every stop counts as intended.
+    is_intended: Option<StopCheck<'a>>,
 }
+
+/// Reports whether a deployment means its object to be stopped in this way.
+pub(crate) type StopCheck<'a> = &'a (dyn Fn(Stop) -> bool + Send + Sync);
 
 impl<'a> ReadinessJudge<'a> {
     pub(crate) fn new(
@@ -80,7 +88,14 @@ impl<'a> ReadinessJudge<'a> {
     ) -> Self {
         let rule = rules.find(api_version, kind);
         let is_custom = is_custom(api_version);
-        Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
+        Self {
+            rule,
+            is_custom,
+            has_status,
+            hints: Hints::NONE,
+            must_complete: false,
+            is_intended: None,
+        }
     }
 
     /// Returns the judge for a hook. A Job or Pod is not done while it runs or is suspended.
@@ -93,6 +108,7 @@ impl<'a> ReadinessJudge<'a> {
             has_status: !is_custom,
             hints: Hints::NONE,
             must_complete: matches!(kind, "Job" | "Pod"),
+            is_intended: None,
         }
     }
 
@@ -113,6 +129,10 @@ impl<'a> ReadinessJudge<'a> {
 
     pub(crate) fn with(self, hints: &'a Hints) -> Self {
         Self { hints, ..self }
+    }
+
+    pub(crate) fn with_stops(self, is_intended: Option<StopCheck<'a>>) -> Self {
+        Self { is_intended, ..self }
     }
 
     /// Reports whether objects of the kind are ready once they are stored, whatever they hold.
@@ -151,6 +171,14 @@ impl<'a> ReadinessJudge<'a> {
         }
         if status::is_behind(&object["status"], generation) {
             return status::unobserved(generation);
+        }
+
+        // A health rule is the user's own word on when the object is ready.
+        if let (None, Some(is_intended)) = (self.rule, self.is_intended)
+            && let Some(stop) = Stop::of(object)
+            && !is_intended(stop)
+        {
+            return ReadinessState::Progressing(stop.describe().into());
         }
 
         let general = if self.is_custom {

@@ -58,7 +58,7 @@ use crate::{
         deployment::RemainingObjects,
         responses::{
             classify::Verdict,
-            failure::{Failure, Reason},
+            failure::{Failure, Reason, capped},
         },
         resume::{Checkpoint, checkpoint},
     },
@@ -285,13 +285,31 @@ struct RunningUnit {
     /// Whether an attempt may have taken effect although its response was lost.
     lost: bool,
     wait: UnitWait,
+    /// What the API server has last said of a webhook that it could not call.
+    silent_webhook: Option<String>,
     /// The result that the unit would have if it ended now.
     end: UnitEnd,
 }
 
 impl RunningUnit {
     fn new(started: Instant) -> Self {
-        Self { started, lost: false, wait: UnitWait::new(started), end: UnitEnd::default() }
+        let wait = UnitWait::new(started);
+        Self { started, lost: false, wait, silent_webhook: None, end: UnitEnd::default() }
+    }
+
+    /// Adds the cause of the earlier attempts to a timeout. A webhook that hangs makes the last
+    /// attempt run out of time, which alone would blame the cluster.
+    fn explained(&mut self, mut failure: Failure) -> Failure {
+        match (failure.reason, &self.silent_webhook) {
+            (Reason::WebhookUnavailable | Reason::ConversionUnavailable, _) => {
+                self.silent_webhook = Some(failure.message.clone());
+            }
+            (Reason::Timeout, Some(earlier)) => {
+                failure.message = capped(&format!("{earlier}; then {}", failure.message));
+            }
+            _ => self.silent_webhook = None,
+        }
+        failure
     }
 }
 
@@ -526,6 +544,11 @@ impl<F: Actions> Driver<F> {
                 self.enter(step, target, UnitActivity::Written);
                 Some(ScheduleEvent::Written { step, target })
             }
+            // The other stages go in the inverse order, in which a webhook's backend comes last.
+            Update::LetsPass { step, target, passing } => {
+                let is_in_plan_order = matches!(self.stage, Stage::Forward | Stage::Restoring);
+                is_in_plan_order.then_some(ScheduleEvent::LetsPass { step, target, passing })
+            }
             Update::Waiting { step, target, ready } => {
                 self.enter(step, target, UnitActivity::Waiting(ready));
                 None
@@ -736,7 +759,7 @@ impl<F: Actions> Driver<F> {
                 (Err(failure), AttemptOutcome::Again { after, retry_policy, lost })
             }
         };
-        unit.end.last = Some(last);
+        unit.end.last = Some(last.map_err(|failure| unit.explained(failure)));
         ScheduleEvent::Ended { step, target, end }
     }
 

@@ -61,13 +61,16 @@ fn cause(FailureCause { field, reason, message }: &FailureCause) -> v1::Cause {
 
 fn kept_object(kept: &KeepDecision) -> v1::KeptObject {
     let contents = match &kept.detail {
-        KeepDetail::ForeignContents(contents) => contents,
+        KeepDetail::ForeignContents(contents) | KeepDetail::ForeignConfiguration(contents) => {
+            contents
+        }
         KeepDetail::None | KeepDetail::Shared(_) => "",
     };
     v1::KeptObject {
         reason: keep_reason_name(kept.reason).into(),
         message: kept.message.clone(),
         contents: contents.into(),
+        holds_only_configuration: kept.holds_only_configuration(),
     }
 }
 

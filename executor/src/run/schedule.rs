@@ -26,6 +26,7 @@
 //! that depends on it or uses it could not be reverted.
 
 mod build;
+mod passing;
 mod phases;
 
 use std::{
@@ -56,6 +57,8 @@ pub(crate) enum ScheduleEvent {
     /// An attempt gave up its place among the writes in flight, but continues because it waits for
     /// something.
     Written { step: StepIx, target: Target },
+    /// An attempt cannot succeed before these later steps, which therefore stop waiting for it.
+    LetsPass { step: StepIx, target: Target, passing: Vec<StepIx> },
     /// An attempt ended.
     Ended { step: StepIx, target: Target, end: AttemptOutcome },
     /// A pause is over.
@@ -343,6 +346,12 @@ impl Schedule {
                 // The report may arrive after the end of its attempt, which has then failed.
                 if matches!(self.units[unit as usize].state, UnitState::Running { .. }) {
                     self.pass_write(unit, &mut commands);
+                }
+            }
+            ScheduleEvent::LetsPass { step, target, passing } => {
+                let unit = self.unit(step, target);
+                if matches!(self.units[unit as usize].state, UnitState::Running { .. }) {
+                    self.let_pass(unit, &passing, &mut commands);
                 }
             }
             ScheduleEvent::Ended { step, target, end } => {

@@ -95,11 +95,15 @@ pub(crate) fn decide(facts: VerdictFacts) -> Verdict {
     let lacks_prune =
         prune == PruneStatus::Failed || (prune == PruneStatus::Pending && stopped_by.is_some());
 
+    // Nobody has cancelled a run that stops at its own failure.
+    let is_unfinished = cancelled > 0 || cancelled_indeterminate;
+    let is_cancelled = is_unfinished && stopped_by != Some(CancelledBy::Failure);
+
     if gives_up {
         Verdict::Failed
-    } else if cancelled > 0 || cancelled_indeterminate || facts.has_stopped_waiting() {
+    } else if is_cancelled || facts.has_stopped_waiting() {
         Verdict::Cancelled
-    } else if failed + withheld + indeterminate + rolled_back > 0 {
+    } else if is_unfinished || failed + withheld + indeterminate + rolled_back > 0 {
         if succeeded > 0 { Verdict::Partial } else { Verdict::Failed }
     } else if lacks_readiness || lacks_prune || stopped_by == Some(CancelledBy::Failure) {
         Verdict::Partial
@@ -177,16 +181,18 @@ mod tests {
         fn each_verdict_keeps_its_promise((outcomes, facts) in runs()) {
             let is_interrupted =
                 matches!(facts.stopped_by, Some(CancelledBy::Caller | CancelledBy::ExecutorLost),);
-            let is_unfinished = outcomes.contains(&Cancelled)
-                || facts.cancelled_indeterminate
-                || (is_interrupted && facts.lacks_readiness);
+            let has_cancelled_work = outcomes.contains(&Cancelled) || facts.cancelled_indeterminate;
+            let has_failed = facts.stopped_by == Some(CancelledBy::Failure);
+            let is_unfinished =
+                (has_cancelled_work && !has_failed) || (is_interrupted && facts.lacks_readiness);
             let is_pruned = facts.prune == PruneStatus::AsPlanned
                 || (facts.prune == PruneStatus::Pending && facts.stopped_by.is_none());
             let is_as_planned = outcomes.iter().all(|outcome| *outcome == Succeeded)
                 && is_pruned
                 && !facts.lacks_readiness
                 && facts.stopped_by != Some(CancelledBy::Failure);
-            let achieved_something = outcomes.is_empty() || outcomes.contains(&Succeeded);
+            let achieved_something =
+                (outcomes.is_empty() && !has_cancelled_work) || outcomes.contains(&Succeeded);
             let is_kept = match decide(facts) {
                 verdict if facts.gives_up => verdict == Verdict::Failed,
                 Verdict::Cancelled => is_unfinished,

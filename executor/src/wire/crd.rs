@@ -20,6 +20,22 @@ pub(crate) struct Spec {
     pub(crate) names: CrdNames,
     pub(crate) scope: String,
     pub(crate) versions: Vec<CrdVersionEntry>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    pub(crate) conversion: CrdConversion,
+}
+
+/// How objects get from one version of the kind to another.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct CrdConversion {
+    #[serde(deserialize_with = "null_as_default")]
+    strategy: String,
+}
+
+impl CrdConversion {
+    pub(crate) fn has_webhook(&self) -> bool {
+        self.strategy == "Webhook"
+    }
 }
 
 /// Names of the kind.
@@ -57,6 +73,8 @@ pub(crate) struct WrittenCrdSpec {
     pub(crate) names: WrittenCrdNames,
     #[serde(deserialize_with = "null_as_default")]
     pub(crate) versions: Vec<CrdVersionEntry>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub(crate) conversion: CrdConversion,
 }
 
 /// Like [`CrdNames`].

@@ -241,7 +241,7 @@ impl Request {
         self.options(|options| options.default_namespace = namespace.into())
     }
 
-    fn timeout(self, seconds: i64) -> Self {
+    pub(crate) fn timeout(self, seconds: i64) -> Self {
         self.options(|options| {
             options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 })
         })

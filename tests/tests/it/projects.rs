@@ -9,6 +9,7 @@ mod histories;
 mod lives;
 mod losses;
 mod masking;
+mod operators;
 mod schemas;
 mod stages;
 mod variables;

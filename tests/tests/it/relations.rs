@@ -3,12 +3,15 @@
 
 mod argo;
 mod deleting;
+mod gone;
 mod histories;
 mod hooks;
 mod last_look;
 mod model;
+mod owners;
 mod rollback;
 mod third_party;
+mod webhooks;
 mod writing;
 
 use serde_json::{Value, json};

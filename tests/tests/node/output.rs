@@ -19,7 +19,7 @@ async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
         .await
         .ends(0, &[]);
     let script =
-        format!(r"echo first; echo with $PW >&2; printf '\033[2Jcleared\n'; {HOLD}; echo last");
+        format!(r"echo first; echo with $PW >&2; printf '\033[2Jcleared\n'; {HOLD}; printf last");
     let migrate = with(container(&script), json!({"envFrom": [{"secretRef": {"name": "login"}}]}));
     let migrate = annotated(job(pod(migrate)), json!({"helm.sh/hook": "pre-install"}));
     let mut going = team

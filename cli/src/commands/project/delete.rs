@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use switchyard_proto::v1::{self, FollowUpPrune, SparedObject, StoredPlan, follow_up::Action};
+use switchyard_proto::v1::{
+    self, FollowUpPrune, Outcome, SparedObject, StoredPlan, follow_up::Action,
+};
 
 use super::work::ProjectContext;
 use crate::{
@@ -40,6 +42,27 @@ pub(super) fn found(left_over: &v1::LeftOver) -> Found {
 
 pub(super) fn found_in(run: &Run<'_>) -> Vec<Found> {
     run.left_overs.iter().map(|left_over| found(left_over)).collect()
+}
+
+/// Reports whether an undeploy has failed only because others have left Secrets or ConfigMaps in its
+/// Namespaces. Those need none of the deployment's needs.
+fn keeps_only_namespaces(recorded: &RecordedRun) -> bool {
+    let run = recorded.run();
+    let of_steps = run.targets.iter().chain(&run.recorded_hooks);
+    let results: Vec<_> = of_steps
+        .map(|result| (&result.error, &result.kept))
+        .chain(run.left_overs.iter().map(|left_over| (&left_over.error, &left_over.kept)))
+        .filter(|(error, _)| error.is_some())
+        .collect();
+
+    let was_attempted =
+        |step: &&v1::StepResult| matches!(step.outcome(), Outcome::Succeeded | Outcome::Failed);
+    let is_complete = run.summary.is_some() && run.steps.iter().all(was_attempted);
+    is_complete
+        && !results.is_empty()
+        && results
+            .iter()
+            .all(|(_, kept)| kept.as_ref().is_some_and(|kept| kept.holds_only_configuration))
 }
 
 fn object_on(cluster: &str, object: &v1::ObjectRef) -> ClusterObject {
@@ -382,7 +405,7 @@ impl ProjectContext<'_> {
             self.row(position).fail(error);
             return false;
         }
-        has_succeeded
+        has_succeeded || self.row(position).runs.last().is_some_and(keeps_only_namespaces)
     }
 
     /// Reports whether a deployment that has left the file no longer has a record. A deployment

@@ -1,11 +1,15 @@
-//! How the plans of a project's deployments relate: objects that two deployments hold, and the CRDs
-//! and Namespaces that one deployment provides for another. Pure.
+//! How the plans of a project's deployments relate: objects that two deployments hold, and the CRDs,
+//! Namespaces and webhooks that one deployment provides for another. Pure.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost::Message as _;
 use serde::Deserialize;
-use switchyard_proto::v1::{self, PlanPartKind, PlanStep, plan_step::Route};
+use serde_json::Value;
+use switchyard_proto::{
+    references,
+    v1::{self, PlanPartKind, PlanStep, plan_step::Route},
+};
 
 use crate::sources::project::declarations::{ClusterObject, group_of};
 use crate::{model::names::Label, plan::Plan, sources::chart::output::Api};
@@ -19,6 +23,10 @@ pub(crate) struct Provided {
     /// The names of its Namespaces, and of those that it creates if they are missing, each with a
     /// cluster.
     namespaces: HashSet<(String, String)>,
+    /// The names of its admission webhooks and the hosts of their Services, each with a cluster.
+    webhooks: BTreeSet<(String, String)>,
+    /// Whether it has a workload, which may be an operator.
+    pub(crate) has_workloads: bool,
 }
 
 struct Crd {
@@ -107,6 +115,23 @@ fn is_crd(step: &PlanStep) -> bool {
     step.object.as_ref().is_some_and(|object| object.kind == CRD)
 }
 
+fn configures_webhooks(step: &PlanStep) -> bool {
+    step.object.as_ref().is_some_and(|object| object.kind.ends_with("WebhookConfiguration"))
+}
+
+/// Returns the name of each webhook of a configuration, and the host of its Service.
+fn webhooks_in(manifest: &str) -> Vec<String> {
+    let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
+    let mut names = Vec::new();
+    for webhook in manifest["webhooks"].as_array().into_iter().flatten() {
+        let service = &webhook["clientConfig"]["service"];
+        let service = service["name"].as_str().zip(service["namespace"].as_str());
+        names.extend(webhook["name"].as_str().map(str::to_owned));
+        names.extend(service.map(|(name, namespace)| format!("{name}.{namespace}.svc")));
+    }
+    names
+}
+
 impl Provided {
     pub(crate) fn of(plan: &Plan) -> Self {
         let mut provided = Self::default();
@@ -114,6 +139,9 @@ impl Provided {
             plan.header.options.as_ref().is_some_and(|options| options.create_namespaces);
         for step in &plan.steps {
             let Some(object) = &step.object else { continue };
+            provided.has_workloads |=
+                references::is_workload(group_of(&object.api_version), &object.kind);
+
             let namespace = match object.kind.as_str() {
                 "Namespace" => &object.name,
                 _ if creates_namespaces => &object.namespace,
@@ -124,15 +152,25 @@ impl Provided {
             );
         }
 
-        if !plan.steps.iter().any(is_crd) {
+        let provides = |step: &PlanStep| is_crd(step) || configures_webhooks(step);
+        if !plan.steps.iter().any(provides) {
             return provided;
         }
 
         let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
-        for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(is_crd) {
+        for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(provides) {
+            let has_webhooks = configures_webhooks(&step);
             let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else {
                 continue;
             };
+            if has_webhooks {
+                for webhook in webhooks_in(&manifest) {
+                    let on_clusters = clusters.iter().map(|name| (webhook.clone(), name.clone()));
+                    provided.webhooks.extend(on_clusters);
+                }
+                continue;
+            }
+
             let Manifest { spec } = serde_json::from_str(&manifest).unwrap_or_default();
             provided.crds.push(Crd { step_id: step.id, clusters, spec, manifest });
         }
@@ -152,6 +190,15 @@ impl Provided {
             }));
         }
         apis
+    }
+
+    pub(crate) fn has_webhooks(&self) -> bool {
+        !self.webhooks.is_empty()
+    }
+
+    pub(crate) fn webhooks_on(&self, cluster: &str) -> impl Iterator<Item = String> {
+        let here = self.webhooks.iter().filter(move |(_, on)| on == cluster);
+        here.map(|(webhook, _)| webhook.clone())
     }
 
     /// Reports whether it has a CRD for an object of a plan.

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures::{StreamExt as _, stream};
-use prost::Message as _;
 use switchyard_proto::v1::{
-    Change, Failure, KeptObject, LeftOver, Outcome, PlanSource, Standing, TargetResult,
-    execute_response::Event,
+    Change, Failure, KeptObject, LeftOver, Outcome, Standing, TargetResult, execute_response::Event,
 };
 use tokio::sync::SetOnce;
 
@@ -18,6 +16,7 @@ use super::{
 };
 use crate::{
     args::Format,
+    commands::plan_sources::{by_cluster, grouped},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
@@ -122,7 +121,7 @@ impl ProjectContext<'_> {
         let before = sources.clone();
         for need in self.deployed_before(position) {
             let of_need = &provided[need];
-            let written = if of_need.defines_a_kind_of(&plan) {
+            let written = if of_need.defines_a_kind_of(&plan) || of_need.has_webhooks() {
                 Some(written[need].wait().await)
             } else {
                 None
@@ -131,6 +130,9 @@ impl ProjectContext<'_> {
                 of_need.add_to(source, &plan, cluster, &self.tasks[need].name, |step| {
                     written.is_some_and(|steps| steps.contains(&(step.to_owned(), cluster.clone())))
                 });
+                if written.is_some_and(|steps| steps.iter().any(|(_, on)| on == cluster)) {
+                    source.provided_webhooks.extend(of_need.webhooks_on(cluster));
+                }
             }
         }
 
@@ -145,8 +147,14 @@ impl ProjectContext<'_> {
         // Whether its left-overs are deleted is known only once all deployments have a preview.
         let format =
             if format == Format::Json && self.deletes(position) { Format::Text } else { format };
-        let events =
-            self.session(position, self.online.stop).preview(&plan, method, format).await?;
+        // An operator that runs already has registered its kinds, so a missing one is a mistake.
+        let mut session = self.session(position, self.online.stop);
+        session.has_needs &= self
+            .deployed_before(position)
+            .into_iter()
+            .any(|need| self.is_new(need) && provided[need].has_workloads);
+
+        let events = session.preview(&plan, method, format).await?;
         Ok(Some(RecordedRun { steps: plan.steps, events }))
     }
 
@@ -342,33 +350,4 @@ fn delete_once_empty(left_over: &mut LeftOver) {
     left_over.error = Some(Failure { message, ..Failure::default() });
     left_over.set_outcome(Outcome::Succeeded);
     left_over.set_change(Change::Removed);
-}
-
-/// Returns the source of each cluster of a plan.
-fn by_cluster(plan: &Plan) -> Vec<(String, PlanSource)> {
-    plan.header
-        .clusters
-        .iter()
-        .map(|cluster| {
-            let source = plan.sources.iter().find(|source| source.clusters.contains(cluster));
-            (
-                cluster.clone(),
-                PlanSource { clusters: Vec::new(), ..source.cloned().unwrap_or_default() },
-            )
-        })
-        .collect()
-}
-
-/// Merges the clusters that have equal sources.
-fn grouped(by_cluster: Vec<(String, PlanSource)>) -> Vec<PlanSource> {
-    let mut sources = Vec::<PlanSource>::new();
-    let mut positions = HashMap::new();
-    for (cluster, source) in by_cluster {
-        let position = *positions.entry(source.encode_to_vec()).or_insert(sources.len());
-        if position == sources.len() {
-            sources.push(source);
-        }
-        sources[position].clusters.push(cluster);
-    }
-    sources
 }

@@ -373,6 +373,7 @@ impl ProjectCommand<'_> {
             likenesses: &likenesses,
             attempt,
             has_follow_ups: self.has_follow_ups,
+            knows_needs: executor.knows("needs").await,
             preparations: preparations.into(),
             plans: plans.into(),
             outcome: outcome.into(),

@@ -58,6 +58,8 @@ pub(super) struct ProjectContext<'a> {
     /// The value of [`ATTEMPT_LABEL`], if the command is atomic and has no stages.
     pub(super) attempt: Option<String>,
     pub(super) has_follow_ups: bool,
+    /// Whether the executor can be told that a deployment has needs.
+    pub(super) knows_needs: bool,
     /// Each task takes its preparation out when it starts. A task that was refused or deferred has
     /// none.
     pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
@@ -168,6 +170,11 @@ impl<'a> ProjectContext<'a> {
         // An undeploy has none, since the record keeps the labels of a project through it.
         session.labels.extend(task.labels.clone());
         session.labels.extend(self.attempt.clone().map(|attempt| (ATTEMPT_LABEL.into(), attempt)));
+
+        // Nothing has to wait for the pods of a deployment whose needs stay.
+        let mut needs = self.needs[position].iter();
+        session.has_needs = self.knows_needs
+            && needs.any(|&need| !self.undeploys(position) || self.undeploys(need));
         session
     }
 

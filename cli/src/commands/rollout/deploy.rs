@@ -268,7 +268,7 @@ impl Staged {
         // trailer.
         let mut encoded = plan.parts.iter().cloned().map(Part::Encoded);
         parts.extend(encoded.next());
-        parts.extend(plan.sources.iter().cloned().map(Part::Source).chain(encoded));
+        parts.extend(session.sources(&plan).into_iter().map(Part::Source).chain(encoded));
         let requests =
             stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {

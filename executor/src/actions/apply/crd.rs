@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::hold::UntouchedObject;
 use crate::{
-    actions::{AttemptResult, Ready, task::ObjectTask},
+    actions::{AttemptResult, Ready, task::ObjectTask, wait},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
@@ -68,6 +68,7 @@ pub(in crate::actions) async fn before_apply(
         "the CRD was left as it is, since the planned one may destroy data: {loss}"
     ));
     let mut attempt = UntouchedObject::read(task, &live, vec![warning]).into_attempt(task);
+    wait::note_conversion(task);
     if let Ok(done) = &mut attempt.result {
         done.readiness =
             (task.options().wait_until_ready && !task.cx.plan.dry_run).then(Ready::served);

@@ -413,6 +413,7 @@ impl HookRun<'_> {
             },
             is_required: true,
             is_hook: true,
+            is_stop_intended: None,
             extension: None,
             last_repair: &|| None,
             report: &|report| {

@@ -8,12 +8,16 @@
 use std::{
     collections::{BTreeMap, HashSet},
     sync::{
-        Mutex,
+        Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{join, join_all},
+    stream,
+};
 use switchyard_proto::v1::{Change, KeepReason};
 use switchyard_service::wording::phrases::{DESIGN, PRUNE_DELETE};
 use tokio::{sync::OnceCell, time::Instant};
@@ -28,7 +32,9 @@ use crate::{
     kubernetes::{
         locks::DesignHistory,
         objects::{
-            DeploymentRecord, lease,
+            DeploymentRecord,
+            dependents::DependentSearch,
+            lease,
             listing::{self, ListError},
         },
     },
@@ -59,6 +65,8 @@ pub(in crate::actions) struct LeftOverSearches {
     pub(in crate::actions) pruned_ahead: Mutex<Vec<LeftOver>>,
     /// Whether one that had to go before the steps of an undeploy was not removed, on any cluster.
     pub(in crate::actions) has_failed_before_steps: AtomicBool,
+    /// Warnings about those that were pruned, whose results have no place for any.
+    warnings: Mutex<Vec<String>>,
 }
 
 /// Result of the search on one cluster.
@@ -93,7 +101,12 @@ impl LeftOverSearches {
             has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             pruned_ahead: Mutex::default(),
             has_failed_before_steps: AtomicBool::new(false),
+            warnings: Mutex::default(),
         }
+    }
+
+    pub(in crate::actions) fn warnings(&self) -> MutexGuard<'_, Vec<String>> {
+        self.warnings.lock().expect("nothing panics while it holds the lock")
     }
 
     /// Records what an attempt shows about the history of the design.
@@ -188,7 +201,7 @@ impl LeftOverSearch<'_> {
             }
             return self.dropped;
         }
-        let lists = inventory.lists(cx, at, deadline).await;
+        let (lists, ()) = join(inventory.lists(cx, at, deadline), self.list_owned().boxed()).await;
         let mut recorded = match design_history {
             Some(DesignHistory::Kinds(recorded)) => recorded.clone(),
             _ => lease::KindInventory {
@@ -243,6 +256,22 @@ impl LeftOverSearch<'_> {
         );
         needs::record(cx, at, lists, &dropped.objects, deadline).await;
         dropped
+    }
+
+    /// Lists what the objects of an undeploy may own, so that its first deletion need not wait for
+    /// that.
+    async fn list_owned(&self) {
+        let Self { cx, at, deadline, .. } = *self;
+        if !cx.plan.undeploys() || cx.plan.compares || cx.plan.options.keep_objects {
+            return;
+        }
+
+        let searches = namespaces(cx, at).into_iter().take(AT_ONCE).map(|namespace| {
+            let search = DependentSearch::new("v1", &namespace, cx.plan.dry_run);
+            cx.cluster(at).dependents(search, deadline)
+        });
+        // A search that fails is repeated by the deletion that needs it.
+        join_all(searches).await;
     }
 
     /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.

@@ -31,10 +31,8 @@ pub(in crate::actions) fn waves<'a>(
     let mut phases = HashMap::<&str, DeletionPhase>::new();
     for (found, (component, depends_on)) in objects {
         let mut phase = DeletionPhase::of(found.live().to_remove(), &found.relations, own);
-        let has_operator =
-            found.metadata.finalizers.iter().any(|finalizer| !finalizer.contains("kubernetes.io/"));
         // A claim also waits for its pods.
-        if has_operator
+        if found.live().has_finalizer_of_an_operator()
             && phase < DeletionPhase::Containers
             && !found.kind.kind.starts_with("PersistentVolume")
         {

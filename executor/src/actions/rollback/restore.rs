@@ -71,6 +71,9 @@ pub(super) async fn check(task: &ObjectTask<'_>, former: &Value) -> Result<(), V
             // A repair may still succeed, and a webhook may answer again once its own workload is
             // restored.
             Reason::Invalid | Reason::WebhookUnavailable | Reason::ConversionUnavailable => Ok(()),
+            Reason::WebhookDenied if task.refused_write().may_be_repaired(verdict.failure()) => {
+                Ok(())
+            }
             _ => Err(without_advice(&patch.subject, verdict)),
         },
     }

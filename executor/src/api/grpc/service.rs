@@ -40,7 +40,7 @@ const MAX_QUEUED_BATCHES: usize = 256 / BATCH;
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
-const FEATURES: [&str; 37] = [
+const FEATURES: [&str; 38] = [
     "encoded",
     "start",
     "existing",
@@ -78,6 +78,7 @@ const FEATURES: [&str; 37] = [
     "read_access",
     "get_cluster",
     "list_filters",
+    "needs",
 ];
 
 /// Further features, with a store.

@@ -63,6 +63,8 @@ pub(crate) struct Foreign {
     pub(crate) names: Vec<String>,
     /// Whether there are more objects than were counted.
     more: bool,
+    /// Whether some of them are neither Secrets nor ConfigMaps.
+    has_other_kinds: bool,
     /// Whether the owners of all these objects are gone, so that the garbage collector is about to
     /// remove them.
     orphaned: bool,
@@ -85,16 +87,17 @@ impl ContentDeletionRules<'_> {
 }
 
 impl Foreign {
-    fn add(&mut self, name: String) {
+    fn add(&mut self, item: &ContainedObject) {
         self.count += 1;
+        self.has_other_kinds |= !item.is_configuration;
         if self.names.len() < NAMED {
-            self.names.push(name);
+            self.names.push(item.label.clone());
         }
     }
 
     fn note(&mut self, item: &ContainedObject) {
         match item.ownership {
-            ContentOwnership::Foreign => self.add(item.label.clone()),
+            ContentOwnership::Foreign => self.add(item),
             ContentOwnership::Other(content) => self.others.push((content, item.label.clone())),
             ContentOwnership::NoLoss | ContentOwnership::Held(_) => {}
         }
@@ -127,6 +130,7 @@ impl Foreign {
                 .named(ContentClass::Kept)
                 .map(|names| format!("objects that are kept: {names}")),
             foreign: (self.count > 0).then_some(foreign),
+            is_configuration: self.count > 0 && !self.more && !self.has_other_kinds,
             remaining: self
                 .named(ContentClass::Remaining)
                 .map(|names| format!("objects that were not removed: {names}")),
@@ -142,6 +146,7 @@ impl Foreign {
         self.orphaned = other.orphaned && (self.count == 0 || self.orphaned);
         self.count += other.count;
         self.more |= other.more;
+        self.has_other_kinds |= other.has_other_kinds;
         self.names.extend(other.names);
         self.names.truncate(NAMED);
     }
@@ -308,7 +313,7 @@ impl StoredCrd {
 
     /// Returns the kind in a served version, preferably the stored one, which needs no conversion.
     fn kind(self) -> Option<Kind> {
-        let Spec { group, names, scope, versions } = self.spec;
+        let Spec { group, names, scope, versions, .. } = self.spec;
         let version = versions
             .iter()
             .find(|version| version.served && version.storage)
@@ -366,11 +371,11 @@ async fn of_crd(
 
     foreign.orphaned =
         foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
-    held.into_iter().for_each(|item| foreign.add(item.label));
+    held.iter().for_each(|item| foreign.add(item));
     Ok(foreign)
 }
 
-async fn fetch_crd(
+pub(super) async fn fetch_crd(
     cluster: &Cluster,
     name: &str,
     deadline: Instant,

@@ -201,7 +201,7 @@ async fn look(
         return Ok(Some(crd.why_not_established(|text| cluster.render(text))));
     }
 
-    let WrittenCrdSpec { group, names, versions } = &crd.spec;
+    let WrittenCrdSpec { group, names, versions, .. } = &crd.spec;
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
         // Discovery cached before now may be older than the CRD.

@@ -1,6 +1,8 @@
 //! Finds out from pods and events why a workload is not ready. Without the right to list them, it
 //! finds less or nothing.
 
+mod custom;
+
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use kube::client::Body;
@@ -14,6 +16,7 @@ use crate::{
     policy::readiness::{
         cause::{self, PodProblem},
         containers::Container,
+        is_custom,
         pods::{self, Culprit, PodRole, WorkloadPods},
         restarts::{self, Stability, Unstable, Waited},
     },
@@ -30,6 +33,8 @@ pub(crate) struct Diagnosis {
     /// Why the workload is not ready. The values of the Secrets that the pod uses are masked; other
     /// secrets still have to be.
     pub(crate) cause: Option<String>,
+    /// What speaks against a custom resource, and against the objects that it owns.
+    pub(crate) findings: Vec<String>,
     /// Whether nothing has gone wrong, and more time may be all that is needed.
     pub(crate) is_on_its_way: bool,
     /// Whether the workload waits for a pod that somebody has to delete.
@@ -44,10 +49,15 @@ pub(crate) struct Blamed {
     pub(super) container: String,
 }
 
-/// Returns the diagnosis of a workload or Pod; `None` for other objects, and if the pods cannot be
-/// read.
+/// Returns the diagnosis of a workload, Pod or custom resource; `None` for other objects, and if the
+/// pods cannot be read.
 pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis> {
     let reads = Reads::new(cluster, workload);
+    if workload["apiVersion"].as_str().is_some_and(is_custom) {
+        let findings = Box::pin(custom::findings(&reads)).await;
+        return Some(Diagnosis { findings, ..Diagnosis::default() });
+    }
+
     let mut listed_pods = vec![];
     let mut replica_sets = vec![];
     if pods::is_pod(workload) {
@@ -185,6 +195,14 @@ impl<'a> Reads<'a> {
                 state.map(|state| format!("; its state: {state}")).unwrap_or_default()
             )),
             PodRole::Late | PodRole::ShuttingDown if pods::is_pod(self.workload) => state,
+            // The pod of a node that is down has no state, and only its node tells why.
+            PodRole::Late | PodRole::ShuttingDown if self.workload["kind"] == "DaemonSet" => {
+                let state = state.unwrap_or_else(|| "it is not ready; check the node".into());
+                Some(match pods::node_of(pod) {
+                    Some(node) => format!("pod {name} on node {node}: {state}"),
+                    None => format!("pod {name}: {state}"),
+                })
+            }
             PodRole::Late | PodRole::ShuttingDown => {
                 state.map(|state| format!("pod {name}: {state}"))
             }
@@ -193,6 +211,7 @@ impl<'a> Reads<'a> {
         let blamed = if role == PodRole::ShuttingDown { None } else { container };
         Diagnosis {
             cause,
+            findings: Vec::new(),
             is_on_its_way: cause::is_on_its_way(culprit, &events, self.cluster.now()),
             is_stuck: role == PodRole::Stuck,
             blamed: blamed.map(|container| {

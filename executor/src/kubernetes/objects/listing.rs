@@ -300,7 +300,12 @@ pub(super) fn page<'a, T: Deserialize<'a>>(
 ) -> Result<List<T>, ListError> {
     let plural = &kind.resource.plural;
     if reply.status != StatusCode::OK {
-        let why = format!("listing {plural} of {} failed with {}", kind.api_version, reply.status);
+        let cause = if reply.blames_conversion() {
+            "because its conversion webhook does not work".to_owned()
+        } else {
+            format!("with {}", reply.status)
+        };
+        let why = format!("listing {plural} of {} failed {cause}", kind.api_version);
         return Err(match reply.status {
             StatusCode::FORBIDDEN => ListError::Forbidden(why),
             _ => ListError::Failed(why),

@@ -136,7 +136,8 @@ impl LogCursor {
             match logs::read(cluster, pod, container.name(), &query, deadline).await {
                 Ok(log) => {
                     is_cut |= log.len() >= MOST_READ;
-                    text += &position.advance(&log);
+                    let has_ended = !is_cut && (is_previous || !container.is_running());
+                    text += &position.advance(&log, has_ended);
                 }
                 Err(Unread::Forbidden) => {
                     return Some(self.close("the credentials may not read pods/log"));

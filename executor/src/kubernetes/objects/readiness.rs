@@ -6,6 +6,7 @@
 
 mod awaited;
 mod context;
+mod conversion;
 mod report;
 mod wait;
 
@@ -21,7 +22,7 @@ use crate::{
     kubernetes::client::discovery::Resource,
     policy::{
         readiness::{
-            ReadinessJudge, ReadinessState, SinceWrite,
+            ReadinessJudge, ReadinessState, SinceWrite, Stop, StopCheck,
             restarts::{Stability, Waited},
             time_to_recover,
         },
@@ -41,6 +42,7 @@ pub(crate) async fn until_ready(
         ReadinessJudge::of_hooks(&cluster.rules, subject.api_version, subject.kind)
     } else {
         ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status)
+            .with_stops(what.is_stop_intended)
     };
 
     let hints = if judge.wants_hints() {
@@ -106,6 +108,34 @@ pub(crate) async fn of_status(
         when,
         diagnosis::of(cluster, object).await.unwrap_or_default(),
     )
+}
+
+/// Returns the report on a workload or Job that somebody else has stopped, if that is so.
+pub(crate) fn of_stop(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    object: &Value,
+    is_intended: StopCheck<'_>,
+    when: &str,
+) -> Option<ReadinessReport> {
+    Stop::of(object)?;
+
+    let judge = ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, true);
+    let state = judge.with_stops(Some(is_intended)).state(object);
+    (!matches!(state, ReadinessState::Ready))
+        .then(|| ReadinessReport::of(Goal::Ready, &state, when, Default::default()))
+}
+
+/// Returns the report on a CRD whose objects cannot be read, if that is so.
+pub(crate) async fn of_conversion(
+    cluster: &Cluster,
+    crd: &str,
+    when: &str,
+    deadline: Instant,
+) -> Option<ReadinessReport> {
+    let why = conversion::failure(cluster, crd, deadline).await?;
+    let state = ReadinessState::Progressing(why);
+    Some(ReadinessReport::of(Goal::Ready, &state, when, Default::default()))
 }
 
 /// Returns the report on a workload whose status is good, if a container of it may be in a crash

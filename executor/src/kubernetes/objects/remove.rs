@@ -6,9 +6,10 @@
 //! watched, and the wait ends only when the API server itself reports that the object does not
 //! exist, or returns one with another UID. Finalizers are never changed.
 
+pub(crate) mod owned;
 mod response;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
@@ -20,6 +21,7 @@ use self::response::{After, after};
 use super::{
     Change, Cluster, Storing,
     contents::{self, ContentDeletionRules, DefaultObjects, Foreign},
+    dependents::Dependents,
     metadata::MetadataPatcher,
     object::{self, METADATA_ONLY, ReadResult},
 };
@@ -30,9 +32,11 @@ use crate::{
         warnings,
     },
     mask::Secrets,
-    plan::kind,
+    plan::{kind, relations::is_custom},
     policy::{
-        deletion::{ContentClass, DeletionDecision, DeletionJudge, KeepDecision, Live, Permit},
+        deletion::{
+            ContentClass, Contents, DeletionDecision, DeletionJudge, KeepDecision, Live, Permit,
+        },
         responses::{
             classify::{self, RequestEffect, Subject, Verdict},
             failure::{Failure, Reason},
@@ -86,11 +90,14 @@ pub(crate) struct Removed {
     pub(crate) proven_by_response: bool,
     /// Why the object stays, if it does.
     pub(crate) kept: Option<KeepDecision>,
+    /// Warnings about the objects that the garbage collector deletes with it.
+    pub(crate) about_owned: Vec<String>,
 }
 
 impl Removed {
     fn new(change: Change, uid: impl Into<String>) -> Self {
-        Self { change, uid: uid.into(), proven_by_response: false, kept: None }
+        let about_owned = Vec::new();
+        Self { change, uid: uid.into(), proven_by_response: false, kept: None, about_owned }
     }
 }
 
@@ -119,7 +126,7 @@ pub(crate) async fn remove(
     let mut log = RemovalProgress::default();
     let result =
         attempt(cluster, what, listed, response_deadline, deadline, accepted, &mut log).await;
-    log.outcome(what, result)
+    log.outcome(cluster, what, result)
 }
 
 /// Removes an object that has been judged already, and waits until it is gone.
@@ -151,7 +158,7 @@ pub(crate) async fn dry_run(
 ) -> RemovalOutcome {
     let mut log = RemovalProgress::default();
     let result = try_dry_run(cluster, what, deadline, &mut log).await;
-    log.outcome(what, result)
+    log.outcome(cluster, what, result)
 }
 
 /// Does everything but the DELETE, for an object that an adapter removes. The inner error is the
@@ -203,14 +210,30 @@ struct RemovalProgress {
     judged: Metadata,
     /// Names of the left-overs that are deleted with the object.
     left_overs: Option<String>,
+    /// The objects among which are those that the object owns.
+    dependents: Option<Arc<Dependents>>,
 }
 
 impl RemovalProgress {
-    fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> RemovalOutcome {
-        if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed)
+    fn outcome(
+        mut self,
+        cluster: &Cluster,
+        what: &Removal<'_>,
+        mut result: Result<Removed, Verdict>,
+    ) -> RemovalOutcome {
+        if let Ok(removed) = &mut result
+            && removed.change == Change::Removed
             && !self.judged.uid.is_empty()
         {
-            what.judge.removed(what.live(&self.judged));
+            let object = what.live(&self.judged);
+            what.judge.removed(object);
+
+            let dependents = self.dependents.unwrap_or_default();
+            removed.about_owned = owned::warnings(object, &dependents);
+            if is_custom(object.api_version) {
+                cluster.finalizing.deleted(object, &dependents.objects);
+            }
+
             self.warnings.extend(
                 self.left_overs
                     .map(|names| format!("left-overs of the {DESIGN} go with it: {names}")),
@@ -300,6 +323,7 @@ async fn permit(
     // read.
     if let Some(listed) = listed
         && let DeletionDecision::Delete(permit) = judge.decide(what.live(listed), None)
+        && !owns_what_stays(cluster, what, listed, storing, deadline, log).await?
     {
         first_seen.get_or_init(|| listed.uid.clone());
         log.judged = listed.clone();
@@ -325,7 +349,13 @@ async fn permit(
 
     let mut contents = None;
     let kept = loop {
-        let decision = judge.decide(what.live(&metadata), contents.as_ref());
+        let mut decision = judge.decide(what.live(&metadata), contents.as_ref());
+        if matches!(decision, DeletionDecision::Delete(_))
+            && owns_what_stays(cluster, what, &metadata, storing, deadline, log).await?
+        {
+            decision = judge.decide(what.live(&metadata), contents.as_ref());
+        }
+
         judge.record(what.live(&metadata), &decision);
         match decision {
             DeletionDecision::Delete(permit) => {
@@ -333,9 +363,7 @@ async fn permit(
                 return Ok(Ok(permit));
             }
             DeletionDecision::ListContents => {
-                let foreign = Box::pin(list_contents(cluster, what, deadline)).await?;
-                log.left_overs = foreign.named(ContentClass::LeftOver);
-                contents = Some(foreign.contents());
+                contents = Some(Box::pin(judge_contents(cluster, what, deadline, log)).await?);
             }
             DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
@@ -356,25 +384,95 @@ async fn permit(
     Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
 }
 
+/// Reports whether the object owns one that has to stay, and tells the judge if so.
+async fn owns_what_stays(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    metadata: &Metadata,
+    storing: Storing,
+    deadline: Instant,
+    log: &mut RemovalProgress,
+) -> Result<bool, Verdict> {
+    let object = what.live(metadata);
+    let is_preview = storing == Storing::No;
+    let search = owned::candidates(cluster, &what.subject, object, is_preview, deadline);
+    let found = log.dependents.insert(Box::pin(search).await?);
+    Ok(what.judge.keep_for_owned(object, &found.objects))
+}
+
+/// Returns what speaks against deleting the contents of a Namespace or CRD.
+async fn judge_contents(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+    log: &mut RemovalProgress,
+) -> Result<Contents, Verdict> {
+    let going = Mutex::default();
+    let foreign = list_contents(cluster, what, &going, deadline).await?;
+    log.left_overs = foreign.named(ContentClass::LeftOver);
+
+    let mut contents = foreign.contents();
+    if contents.objection().is_none() {
+        let going = going.into_inner().expect("nothing panics while it holds the lock");
+        let owners: Vec<Live<'_>> = going.iter().map(GoingResource::live).collect();
+        let kept = owned::kept_with_any(cluster, &what.subject, what.judge, owners, deadline);
+        contents.kept = kept.await?;
+    }
+    Ok(contents)
+}
+
+/// A custom resource that would be deleted with its CRD.
+struct GoingResource {
+    api_version: String,
+    plural: String,
+    metadata: Metadata,
+}
+
+impl GoingResource {
+    fn of(object: Live<'_>) -> Self {
+        let Metadata { name, namespace, uid, .. } = object.metadata.clone();
+        Self {
+            api_version: object.api_version.to_owned(),
+            plural: object.plural.to_owned(),
+            metadata: Metadata { name, namespace, uid, ..Metadata::default() },
+        }
+    }
+
+    fn live(&self) -> Live<'_> {
+        let Self { api_version, plural, metadata } = self;
+        Live { api_version, kind: "", plural, metadata }
+    }
+}
+
 /// Returns the warning about a new object, with this UID, that has the name of the deleted one.
 fn recreated(uid: &str) -> String {
     format!("it has been created again, with uid {uid}; the new object is left in place")
 }
 
-/// Lists the objects that would be deleted with a Namespace or CRD.
+/// Lists the objects that would be deleted with a Namespace or CRD. Adds those of a CRD to `going`
+/// if nothing speaks against that, since they may own objects of other kinds.
 async fn list_contents(
     cluster: &Cluster,
     what: &Removal<'_>,
+    going: &Mutex<Vec<GoingResource>>,
     deadline: Instant,
 ) -> Result<Foreign, Verdict> {
     let subject = &what.subject;
     let deletes_foreign = what.judge.deletes_foreign();
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
-    let rules = ContentDeletionRules {
-        judge: &|object| what.judge.content(object, deletes_foreign),
-        deletes_foreign,
-        deletes_crd,
+    let judge = &|object: Live<'_>| {
+        let class = what.judge.content(object, deletes_foreign);
+        if matches!(class, ContentClass::NoLoss | ContentClass::LeftOver)
+            && kind::is_crd(subject.api_version, subject.kind)
+            && !object.is_terminating()
+            && !what.judge.state.has_removed(what.judge.at, object)
+        {
+            let mut going = going.lock().expect("nothing panics while it holds the lock");
+            going.push(GoingResource::of(object));
+        }
+        class
     };
+    let rules = ContentDeletionRules { judge, deletes_foreign, deletes_crd };
 
     let listing = async {
         if kind::is_namespace(subject.api_version, subject.kind) {

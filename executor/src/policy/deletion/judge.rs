@@ -125,8 +125,9 @@ impl DeletionJudge<'_> {
         };
 
         let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
-        let need =
-            self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
+        let by_owned = state.by_owned.get(&metadata.uid).cloned();
+        let needs = [self.need(&clusters, object), by_pods, by_owned];
+        let need = needs.into_iter().flatten().max_by_key(|need| need.stay);
 
         // Without a prune, a left-over is only reported, and needs no approval for that.
         let needs_approval = if self.step.is_some() { plan.undeploys() } else { plan.prunes() };

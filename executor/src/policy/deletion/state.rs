@@ -50,6 +50,8 @@ pub(super) struct ClusterDeletionState {
     /// The objects that pods use. Unlike `needs`, these are looked up on demand, and again by the
     /// run's next owner.
     pub(super) by_pods: HashMap<Name, DependentObject>,
+    /// The owners of objects that have to stay, by uid. They are looked up in the same way.
+    pub(super) by_owned: HashMap<String, DependentObject>,
     /// What the plan's objects used before the run, each with one of its users.
     pub(super) used_before: HashMap<Name, String>,
     /// Whether `needs` has a [`DeletionKey::PodsOf`].
@@ -220,7 +222,7 @@ impl DeletionState {
     pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&KeepDecision>) {
         let is_foreign =
             kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
-        if is_foreign {
+        if is_foreign || kept.is_some_and(KeepDecision::holds_only_configuration) {
             return;
         }
 
@@ -232,6 +234,23 @@ impl DeletionState {
 
         self.note_needed(at, &keys, &need);
         self.lock()[at].need(keys, &need);
+    }
+
+    /// Records that an object has not been finalized in time, so that whatever may be its operator
+    /// stays.
+    pub(crate) fn not_finalized(&self, at: ClusterIx, object: &str) {
+        let by =
+            format!("{object}, which its operator has not finalized; run again once it is gone");
+        let need = DependentObject { by, stay: Stay::Failed };
+        let keys = [DeletionKey::Operators, DeletionKey::OwnRights];
+
+        self.note_needed(at, &keys, &need);
+        self.lock()[at].need(keys, &need);
+    }
+
+    /// Reports whether the run has deleted the object with this uid.
+    pub(crate) fn has_removed_uid(&self, at: ClusterIx, uid: &str) -> bool {
+        self.lock()[at].gone.contains(&DeletionKey::Uid(uid.to_owned()))
     }
 
     /// Reports whether the run has deleted the CRD with this name, or is doing so.
@@ -321,8 +340,7 @@ impl DeletionState {
 
     /// Reports whether the run has deleted an object, by itself or with its Namespace or CRD.
     pub(crate) fn has_removed(&self, at: ClusterIx, object: Live<'_>) -> bool {
-        let is_gone = self.lock()[at].gone.contains(&DeletionKey::Uid(object.metadata.uid.clone()));
-        is_gone || self.went_with_another(at, object)
+        self.has_removed_uid(at, &object.metadata.uid) || self.went_with_another(at, object)
     }
 
     /// Returns the number of objects that are needed on a cluster. The number only grows.

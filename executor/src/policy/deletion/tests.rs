@@ -156,7 +156,11 @@ fn namespace_is_deleted_only_if_its_contents_are_known_to_be_no_loss() {
     assert_eq!(decided("Namespace", &[], None), DeletionDecision::ListContents);
     for some in 0..8 {
         let [kept, foreign, remaining] = [1, 2, 4].map(|bit| (some & bit != 0).then(String::new));
-        let decision = decided("Namespace", &[], Some(&Contents { kept, foreign, remaining }));
+        let decision = decided(
+            "Namespace",
+            &[],
+            Some(&Contents { is_configuration: false, kept, foreign, remaining }),
+        );
         assert_eq!(matches!(decision, DeletionDecision::Delete(_)), some == 0, "{decision:?}");
     }
 }

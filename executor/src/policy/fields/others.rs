@@ -174,6 +174,13 @@ struct ForeignFieldWalk<'a> {
 }
 
 impl ForeignFieldWalk<'_> {
+    /// Reports whether the field at the present path is one of those that identify a list item.
+    fn is_key_of_item(&self, field: &str) -> bool {
+        let item = self.path.iter().rev().nth(1).and_then(|member| member.strip_prefix("k:"));
+        item.and_then(|keys| serde_json::from_str::<Value>(keys).ok())
+            .is_some_and(|keys| keys.get(field).is_some())
+    }
+
     fn below(&mut self, theirs: &Fields, ours: Option<&Fields>, parent: &Value) {
         for (member, theirs) in member::all(theirs) {
             let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member))
@@ -196,6 +203,9 @@ impl ForeignFieldWalk<'_> {
                         self.found.push(self.path.clone());
                     }
                 }
+                // Whoever applies one field of a list item has to name the item, as an injector of
+                // certificates does with a webhook.
+                (Some(key), Some(_)) if self.is_key_of_item(key) => {}
                 (_, Some(ours)) => self.shares |= member::is_leaf(ours),
             }
             self.path.pop();

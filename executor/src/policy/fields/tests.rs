@@ -28,6 +28,22 @@ fn policy(kind: &str, annotations: &Value) -> Policy {
     )
 }
 
+#[test]
+fn controller_that_adds_a_field_to_a_list_item_is_not_taken_for_a_former_deployment() {
+    let item = |fields: Value| json!({"f:webhooks": {r#"k:{"name":"a"}"#: fields}});
+    let ours = item(json!({".": {}, "f:name": {}, "f:sideEffects": {}}));
+    let injected = item(json!({".": {}, "f:name": {}, "f:caBundle": {}}));
+    let deployed = item(json!({".": {}, "f:name": {}, "f:caBundle": {}, "f:sideEffects": {}}));
+    let object = json!({"webhooks": [{"name": "a", "sideEffects": "None", "caBundle": "YQ=="}]});
+    let nobody =
+        TakeoverManagers { named: &[], forces: false, has_kubectl: false, has_meshery: false };
+
+    for (theirs, warned) in [(injected, 0), (deployed, 1)] {
+        let object = owned(object.clone(), &[(OURS, ours.clone()), ("other", theirs)]);
+        assert_eq!(nobody.undeclared(&object, OURS, &[]).1.len(), warned);
+    }
+}
+
 fn adjusted(mut manifest: Value, live: &Value, pointers: &str) -> Value {
     ignore::adjust(
         &mut manifest,

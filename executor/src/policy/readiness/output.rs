@@ -28,17 +28,20 @@ impl LogPosition {
     }
 
     /// Returns the new lines of a log, without their timestamps, and moves the position past these
-    /// lines.
-    pub(crate) fn advance(&mut self, log: &str) -> String {
+    /// lines. `has_ended` says that the log is whole, and that nothing will be added to it.
+    pub(crate) fn advance(&mut self, log: &str, has_ended: bool) -> String {
         let last_read = self.0;
         let mut new = String::new();
-        // A last line without its end has been cut, perhaps in the middle of a secret that could
-        // then not be masked.
-        let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        // Otherwise a last line without its end has been cut, perhaps in the middle of a secret
+        // that could then not be masked.
+        let whole = log.split_inclusive('\n').filter(|line| has_ended || line.ends_with('\n'));
         for (time, line) in whole.filter_map(stamped).filter(|(time, _)| Some(*time) > last_read) {
             // Standard output and standard error may overtake each other.
             self.0 = self.0.max(Some(time));
             new += line;
+            if !line.ends_with('\n') {
+                new.push('\n');
+            }
         }
         new
     }
@@ -73,13 +76,13 @@ mod tests {
         ];
         let mut position = LogPosition::default();
         assert_eq!(
-            (position.query(), position.advance(&log[..2].concat())),
+            (position.query(), position.advance(&log[..2].concat(), false)),
             (String::new(), "out\nerr\n".into())
         );
         assert_eq!(position.query(), "&sinceTime=2026-01-01T00:00:00Z");
-        assert_eq!(position.advance(log.concat().trim_end_matches("rds\n")), "\n");
-        assert_eq!(position.advance(&log.concat()), "last words\n");
-        assert_eq!(position.advance(&log.concat()), "");
+        assert_eq!(position.advance(log.concat().trim_end_matches("rds\n"), false), "\n");
+        assert_eq!(position.advance(log.concat().trim_end(), true), "last words\n");
+        assert_eq!(position.advance(&log.concat(), true), "");
     }
 
     #[test]

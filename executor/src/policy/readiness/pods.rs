@@ -64,6 +64,14 @@ pub(crate) fn is_pod(object: &Value) -> bool {
     object["apiVersion"] == "v1" && object["kind"] == "Pod"
 }
 
+/// Returns the node of a pod. That of a DaemonSet names its node before it is scheduled.
+pub(crate) fn node_of(pod: &Value) -> Option<&str> {
+    const AFFINITY: &str = "/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution\
+                            /nodeSelectorTerms/0/matchFields/0/values/0";
+    let spec = &pod["spec"];
+    spec["nodeName"].as_str().or_else(|| spec.pointer(AFFINITY)?.as_str())
+}
+
 /// Reports whether an object is a Pod, or a Job that has not ended. The output of a Job that has
 /// ended is that of an earlier run.
 pub(crate) fn has_output_to_come(object: &Value) -> bool {

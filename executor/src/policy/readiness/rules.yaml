@@ -33,7 +33,12 @@
   current: status.phase == 'Succeeded'
 - apiVersion: cert-manager.io/v1
   kind: Certificate
-  inProgress: status.conditions.exists(c, c.type == 'Issuing' && c.status == 'True')
+  # A certificate that is being renewed is still valid, and `Ready` says so.
+  inProgress: >-
+    status.conditions.exists(c, c.type == 'Issuing' && c.status == 'True' && !(c.?reason.orValue('') in ['Renewing', 'ManuallyTriggered']))
+  current: >-
+    status.conditions.exists(c,
+      c.type == 'Ready' && c.status == 'True' && c.?observedGeneration.orValue(metadata.?generation.orValue(0)) >= metadata.?generation.orValue(0))
 - apiVersion: cert-manager.io/v1
   kind: CertificateRequest
   failed: status.conditions.exists(c, c.type == 'Ready' && c.reason in ['Failed', 'Denied'])

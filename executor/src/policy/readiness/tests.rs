@@ -44,6 +44,24 @@ fn name(state: &ReadinessState) -> &'static str {
 }
 
 #[test]
+fn certificate_is_ready_while_it_is_renewed_but_not_while_it_is_replaced() {
+    for (all, wanted) in [
+        ("Ready=True Issuing=True:Renewing", "ready"),
+        ("Ready=True Issuing=False:Failed", "ready"),
+        ("Ready=True Issuing=True:RequestChanged", "progressing"),
+        ("Ready=False:Expired Issuing=True:Renewing", "progressing"),
+    ] {
+        let mut certificate = widget(conditions(all));
+        certificate["apiVersion"] = "cert-manager.io/v1".into();
+        certificate["kind"] = "Certificate".into();
+        assert_eq!(name(&judge(&certificate)), wanted, "{all}");
+
+        certificate["status"]["conditions"][0]["observedGeneration"] = 1.into();
+        assert_eq!(name(&judge(&certificate)), "progressing", "{all}");
+    }
+}
+
+#[test]
 fn conditions_are_read_by_their_polarity() {
     for (all, wanted) in [
         ("Ready=True", "ready"),

@@ -33,7 +33,10 @@ pub(crate) use self::{
     discovery::{discovery_failed, kind_unknown, no_version},
     helm::{helm_failed, object_in_the_way},
     no_response::{NoResponse, Obstacle, RequestEffect, classify_no_response, lock_lost, unread},
-    provided::{Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_dry_run},
+    provided::{
+        Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_dry_run,
+        webhook_undetermined,
+    },
     response::{ErrorResponse, classify_response},
 };
 use crate::{
@@ -190,6 +193,15 @@ pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
         capped(why)
     );
     Verdict::Refused(Failure::new(Reason::ApiUnavailable, text))
+}
+
+/// Returns the verdict on an object whose dependents cannot be checked. It is not deleted, since
+/// one that has to be kept could go with it.
+pub(crate) fn owned_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
+    let text =
+        format!("{} was not deleted: cannot check what it owns: {}", name(subject), capped(why));
+    let failure = Failure::new(Reason::ApiUnavailable, text);
+    Verdict::Again { failure, after: None, retry_policy: UNREACHABLE, lost: false }
 }
 
 /// Returns the name of an object for messages.

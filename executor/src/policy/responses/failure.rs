@@ -107,6 +107,11 @@ impl Reason {
         matches!(self, Self::Throttled | Self::ApiUnavailable | Self::Timeout)
     }
 
+    /// Reports whether an admission or conversion webhook has refused a request, or did not answer.
+    pub(crate) fn is_of_a_webhook(self) -> bool {
+        matches!(self, Self::WebhookDenied | Self::WebhookUnavailable | Self::ConversionUnavailable)
+    }
+
     /// Reports whether the failure lies outside the design, so that any version of the design would
     /// have failed: something does not respond, or the credentials are not enough.
     pub(crate) fn is_of_surroundings(self) -> bool {

@@ -130,8 +130,9 @@ impl ClusterStateCollector {
             // What a hook did stays, and does not keep a cluster from counting as rolled back.
             let is_of_hook = step.is_hook() && work_result.effect == ClusterEffect::Changed;
             // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to
-            // go.
-            if tolerates_kept_objects && result.is_some_and(|result| result.kept.is_some()) {
+            // go, and so would any run for a Namespace in which an operator has left a Secret.
+            let kept = result.and_then(|result| result.kept.as_ref());
+            if kept.is_some_and(|kept| tolerates_kept_objects || kept.holds_only_configuration) {
                 *work_result = WorkResult { is_reached: false, effect: ClusterEffect::Reverted };
             } else if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
                 *work_result = work_result.reverted(result);

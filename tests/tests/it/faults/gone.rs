@@ -103,7 +103,10 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
     let down = names
         .iter()
         .fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
+    let began = std::time::Instant::now();
     assert_removed(&deployed.stage.run(&down).await, Evidence::Written);
+    let took = began.elapsed();
+
     let prefix = deployed.path("");
     let (of_objects, others): (Vec<_>, Vec<_>) =
         deployed.stage.east.seen().into_iter().partition(|seen| seen.path.starts_with(&prefix));
@@ -111,12 +114,18 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
     assert_eq!(of_objects.len(), names.len());
     let others: Vec<_> =
         others.iter().map(|seen| format!("{} {}?{}", seen.method, seen.path, seen.query)).collect();
+    let (of_owned, others): (Vec<_>, Vec<_>) = others.iter().partition(|seen| {
+        seen.starts_with("GET /api/v1/namespaces/") && seen.ends_with("?limit=500")
+    });
     assert_eq!(
         others.iter().filter(|seen| seen.contains("/configmaps?")).count(),
         1,
         "{others:#?}"
     );
     assert!(others.len() <= ONCE, "{others:#?}");
+    // The search for what the objects own has three kinds, and is repeated only after two seconds.
+    let searches = 1 + took.as_secs() as usize / 2;
+    assert!((3..=3 * searches).contains(&of_owned.len()), "{of_owned:#?}");
     for name in ["map-0", "map-199"] {
         assert!(!deployed.has(name).await);
     }

@@ -137,7 +137,7 @@ async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_res
     );
     assert_eq!(
         (outcome.verdict(), outcome.summary.cancelled_by()),
-        (Verdict::Cancelled, CancelledBy::Failure)
+        (Verdict::Partial, CancelledBy::Failure)
     );
     assert!(design.object("slow").await.is_some(), "what was applied stays");
     assert_eq!(design.stage.east.applies("/later"), 0);

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use serde_json::json;
 use switchyard_proto::v1::{Change, OnFailure, RunOptions, Verdict, execute_response::Event};
-use switchyard_tests::fault::{Canned, Fault, Rule, Seen};
-use tokio::time::sleep;
+use switchyard_tests::fault::{Canned, Fault, Proxy, Rule, Seen};
+use tokio::time::{Instant, sleep};
 
-use super::{ScriptedCase, changed, controlled_stage, in_shop, manifests, reconcile, workload};
+use super::{
+    ScriptedCase, changed, controlled_stage, in_shop, manifests, owners::create_owned, reconcile,
+    workload,
+};
 use crate::{
     deletion::{path, with},
+    stage::Stage,
     world::eventually,
 };
 
@@ -98,4 +102,105 @@ async fn object_is_read_if_its_watch_keeps_failing() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(changed(&outcome, Change::Created), 1);
     assert!(stage.east.count(Seen::is_watch) > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unchanged_workload_is_watched_for_a_moment_after_its_settings_have_changed() {
+    let stage = controlled_stage().await;
+    let settings = |mode| with(&in_shop("ConfigMap", "settings"), "data mode", mode);
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[&settings("good")]);
+    let request = |mode| manifests(&[&settings(mode), &web]).options(atomic).timeout(10).0;
+    stage.run_design(request("good")).await;
+
+    let began = Instant::now();
+    assert_eq!(stage.run_design(request("good")).await.verdict(), Verdict::Succeeded);
+    assert!(began.elapsed() < Duration::from_secs(1));
+
+    let reloader = async {
+        sleep(Duration::from_secs(1)).await;
+        stage
+            .east
+            .scripted()
+            .edit(&path(&web), |web| web["status"]["availableReplicas"] = 0.into());
+    };
+    let (outcome, ()) = tokio::join!(stage.run_design(request("bad")), reloader);
+
+    assert_eq!(outcome.verdict(), Verdict::Partial);
+    assert_eq!(stage.object("v1/configmaps", "settings").await.unwrap()["data"]["mode"], "good");
+}
+
+#[tokio::test(start_paused = true)]
+async fn workload_or_job_is_not_ready_if_somebody_else_has_stopped_it() {
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let pod = with(&web["spec"]["template"], "spec restartPolicy", "Never");
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job"}, "spec": {"template": pod}});
+
+    for (object, field, stopped) in [(web, "replicas", json!(0)), (job, "suspend", json!(true))] {
+        let declared = with(&object, &format!("spec {field}"), stopped.clone());
+        for (manifest, verdict) in [(object, Verdict::Partial), (declared, Verdict::Succeeded)] {
+            let stage = Stage::in_memory().await;
+            let stopped = stopped.clone();
+            stage.east.scripted().control(move |object| {
+                if object["spec"]["template"].is_object() {
+                    object["spec"][field] = stopped.clone();
+                    reconcile(object);
+                }
+            });
+            let request = manifests(&[&manifest]).options(|options| options.require_ready = true);
+
+            let outcome = stage.run_design(request.timeout(10).0).await;
+
+            assert_eq!(outcome.verdict(), verdict, "{:#?}", outcome.summary);
+            let blames_others = outcome.summary.rows[0].because.contains("somebody else has");
+            assert_eq!(blames_others, verdict == Verdict::Partial);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_that_fails_while_another_recovers_fails_the_run() {
+    let stage = controlled_stage().await;
+    stage.west.scripted().control(reconcile);
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let mut request =
+        manifests(&[&web]).options(|options| options.require_ready = true).timeout(20).0;
+    request.clusters.push("west".into());
+    let set_available = |cluster: &Proxy, replicas: u32| {
+        cluster
+            .scripted()
+            .edit(&path(&web), |web| web["status"]["availableReplicas"] = replicas.into());
+    };
+    let pods = async {
+        sleep(Duration::from_secs(1)).await;
+        set_available(&stage.east, 0);
+        sleep(Duration::from_secs(8)).await;
+        set_available(&stage.west, 0);
+        set_available(&stage.east, 1);
+    };
+
+    let (outcome, ()) = tokio::join!(stage.run_design(request), pods);
+
+    assert_eq!(outcome.verdict(), Verdict::Partial);
+    assert!(outcome.summary.rows[0].because.contains("west"), "{:#?}", outcome.summary);
+}
+
+#[tokio::test(start_paused = true)]
+async fn daemon_set_names_the_node_on_which_its_pod_does_not_start() {
+    let stage = Stage::in_memory().await;
+    let mut agent = with(&in_shop("Deployment", "agent"), "kind", "DaemonSet");
+    agent["spec"].as_object_mut().unwrap().remove("replicas");
+    let controller = async {
+        sleep(Duration::from_secs(1)).await;
+        let status = json!({"observedGeneration": 1, "desiredNumberScheduled": 1, "updatedNumberScheduled": 1});
+        stage.east.scripted().edit(&path(&agent), |agent| agent["status"] = status);
+        let metadata = json!({"name": "agent-a", "namespace": "shop", "labels": {"app": "agent"}});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"nodeName": "down"}});
+        create_owned(&stage, &agent, &pod);
+    };
+    let request = manifests(&[&agent]).options(|options| options.require_ready = true).timeout(10);
+
+    let (outcome, ()) = tokio::join!(stage.run_design(request.0), controller);
+
+    let because = &outcome.summary.rows[0].because;
+    assert!(because.contains("pod agent-a on node down"), "{because}");
 }

@@ -27,6 +27,8 @@ pub(super) struct ContainedObject {
     /// Resource and name, if other objects can belong to this one by name.
     named: Option<(&'static str, String)>,
     pub(super) ownership: ContentOwnership,
+    /// Whether the object is a Secret or ConfigMap.
+    pub(super) is_configuration: bool,
 }
 
 impl ContainedObject {
@@ -164,7 +166,9 @@ fn item(
         _ if namespace.is_empty() => format!("{} {name}", kind.resource.plural),
         _ => format!("{} {namespace}/{name}", kind.resource.plural),
     };
-    ContainedObject { label, namespace, uid, named, ownership }
+    let is_configuration =
+        kind.api_version == "v1" && matches!(&*kind.kind, "Secret" | "ConfigMap");
+    ContainedObject { label, namespace, uid, named, ownership, is_configuration }
 }
 
 fn owners(metadata: &Metadata) -> Vec<Holder> {
@@ -232,7 +236,7 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
         && held.iter().all(|item| {
             item.holders().iter().all(|holder| rooted.has(holder) || is_gone(holder, &kinds))
         });
-    held.into_iter().for_each(|item| foreign.add(item.label.clone()));
+    held.into_iter().for_each(|item| foreign.add(item));
     foreign
 }
 

@@ -6,7 +6,10 @@ use super::report::ReadinessReport;
 use crate::{
     kubernetes::client::discovery::Resource,
     plan::Extension,
-    policy::{readiness::AwaitedWrite, responses::classify::Subject},
+    policy::{
+        readiness::{AwaitedWrite, StopCheck},
+        responses::classify::Subject,
+    },
 };
 
 /// An object to wait for.
@@ -21,6 +24,9 @@ pub(crate) struct ReadinessTarget<'a> {
     pub(crate) is_required: bool,
     /// Whether the object belongs to a hook, and so has to complete.
     pub(crate) is_hook: bool,
+    /// `None` for a hook, which has to complete in any case, and for an object that an adapter has
+    /// written.
+    pub(crate) is_stop_intended: Option<StopCheck<'a>>,
     /// More time for a workload that makes progress; `None` if the deadline holds.
     pub(crate) extension: Option<Extension>,
     /// Returns when the run has last changed, or is expected to change, something else that may

@@ -62,10 +62,14 @@ impl ReadinessReport {
             ReadinessState::Stalled(why) => {
                 (Readiness::Stalled, never.to_owned(), explain(why, &diagnosis))
             }
-            ReadinessState::Silent => unknown(format!(
-                "no status was reported; check that its controller runs. If it has none, \
-                 {RULE_HINT}"
-            )),
+            ReadinessState::Silent => unknown(if diagnosis.findings.is_empty() {
+                format!(
+                    "no status was reported; check that its controller runs. If it has none, \
+                     {RULE_HINT}"
+                )
+            } else {
+                explain("no status was reported", &diagnosis)
+            }),
             ReadinessState::Unclear(why) => unknown(format!("{why}; {RULE_HINT}")),
             ReadinessState::Outdated => unknown(
                 "its status may be about an earlier generation, since it has not changed after \
@@ -97,6 +101,12 @@ impl ReadinessReport {
         Self { note: Some(note.into()), ..Self::READY }
     }
 
+    /// Adds a further cause, which is masked already.
+    pub(crate) fn and(self, cause: &str) -> Self {
+        let add = |text: Unmasked| text.followed_by(&format!("; {cause}"));
+        Self { note: self.note.map(add), cause: self.cause.map(add), ..self }
+    }
+
     pub(crate) fn unknown(note: String) -> Self {
         Self { readiness: Readiness::Unknown, note: Some(note.into()), ..Self::READY }
     }
@@ -109,14 +119,17 @@ impl ReadinessReport {
     }
 }
 
-/// Joins the reason in an object's status with the cause that its pods show.
+/// Joins the reason in an object's status with the cause that its pods or other objects show.
 fn explain(why: &str, diagnosis: &Diagnosis) -> String {
-    match diagnosis.cause.as_deref() {
+    let explained = match diagnosis.cause.as_deref() {
         // For a Pod, the cause repeats the status and adds details.
         Some(cause) if cause.starts_with(why) => cause.to_owned(),
         Some(cause) => format!("{why}; {cause}"),
         None => why.to_owned(),
-    }
+    };
+
+    let news = diagnosis.findings.iter().filter(|finding| !why.contains(finding.as_str()));
+    news.fold(explained, |text, finding| format!("{text}; {finding}"))
 }
 
 fn not_known(when: &str) -> String {

@@ -62,6 +62,8 @@ pub(crate) struct Provided<'a> {
     /// Whether an adapter carries out the component. The adapter may provide the kind or the
     /// namespace, or they may be known only to the adapter.
     pub(crate) adapter: bool,
+    /// Whether the component comes after something that may be the operator of its kind.
+    pub(crate) operator: bool,
     /// Whether the run, or a deployment before it, creates the namespace if it is missing.
     pub(crate) creates_namespaces: bool,
 }
@@ -124,6 +126,10 @@ pub(crate) fn in_light_of_dry_run(
             &failure,
             &format!("{}; the chart that it needs would be installed first", failure.message),
         ),
+        None if provided.operator => undetermined(
+            &failure,
+            &format!("{}; an operator that it depends on may define the kind", failure.message),
+        ),
         None if provided.adapter && failure.reason != Reason::NotFound => undetermined(
             &failure,
             &format!("{}; its adapter may take care of that", failure.message),
@@ -166,6 +172,12 @@ fn missed<'a>(
         }
         _ => return None,
     })
+}
+
+/// Returns the verdict of a dry run on a write that a webhook has refused, if the real run would
+/// change or wait for that webhook first.
+pub(crate) fn webhook_undetermined(failure: &Failure) -> Verdict {
+    undetermined(failure, &format!("the webhook may be repaired first; {}", failure.message))
 }
 
 fn refused(failure: Failure, message: String) -> Verdict {

@@ -178,3 +178,71 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #![
+        proptest_config(
+            ProptestConfig {
+                cases: 2_000,
+                rng_seed: RngSeed::Fixed(2),
+                ..ProptestConfig::default()
+            }
+        )
+    ]
+
+    /// While the first step is refused, the steps that it lets pass end, unless a declared
+    /// dependency holds them back. No other step overtakes it, and the run ends afterwards.
+    #[test]
+    fn refused_step_is_passed_only_by_those_that_it_names(
+        mut nodes in nodes(),
+        drawn in prop::collection::vec(any::<Index>(), 1..4),
+    ) {
+        for node in &mut nodes {
+            node.targets = vec![EAST];
+            node.phase = None;
+        }
+        let passing: Vec<StepIx> = drawn.iter().map(|step| step.index(nodes.len()).into()).collect();
+        let mut is_behind = vec![true];
+        let mut is_declared_behind = vec![false];
+        for node in &nodes[1..] {
+            let behind = |steps: &[StepIx], flags: &[bool]| steps.iter().any(|step| flags[usize::from(*step)]);
+            let all = [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat();
+            is_declared_behind.push(behind(&node.depends_on, &is_behind) || behind(&all, &is_declared_behind));
+            is_behind.push(behind(&all, &is_behind));
+        }
+
+        let now = Instant::now();
+        let mut schedule = schedule(&nodes, 16);
+        let mut commands = schedule.handle(ScheduleEvent::Begin, now);
+        let lets_pass = ScheduleEvent::LetsPass { step: StepIx(0), target: EAST, passing: passing.clone() };
+        commands.extend(schedule.handle(lets_pass, now));
+        let ended = succeed_with_all_but_the_first(&mut schedule, commands);
+
+        for step in 1..nodes.len() {
+            let passes = passing.contains(&step.into());
+            if !is_behind[step] || (passes && !is_declared_behind[step]) {
+                prop_assert!(ended.contains(&(step as u32)), "step {step} is held back");
+            } else if !passes {
+                prop_assert!(!ended.contains(&(step as u32)), "step {step} has overtaken");
+            }
+        }
+
+        let commands = schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now);
+        let rest = succeed_with_all_but_the_first(&mut schedule, commands);
+        prop_assert_eq!(1 + ended.len() + rest.len(), nodes.len());
+    }
+}
+
+/// Lets every attempt succeed but that of the first step, and returns their steps.
+fn succeed_with_all_but_the_first(schedule: &mut Schedule, commands: Vec<Command>) -> Vec<u32> {
+    let mut running = started(&commands);
+    let mut ended = Vec::new();
+    while let Some((step, _)) = running.pop() {
+        if step != 0 {
+            let event = end(step, EAST, AttemptOutcome::Succeeded);
+            running.extend(started(&schedule.handle(event, Instant::now())));
+            ended.push(step);
+        }
+    }
+    ended
+}

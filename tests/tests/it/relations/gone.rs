@@ -1,0 +1,178 @@
+//! What others need is deleted only when those are really gone.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{PlanRequest, Verdict};
+use switchyard_tests::fault::{Canned, Fault, Rule};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    CRD, FINALIZER, controlled_stage, in_shop, manifests,
+    owners::{create_owned, define_widgets, exists, warnings},
+    workload,
+};
+use crate::{
+    deletion::{object, path, with},
+    stage::Stage,
+};
+
+const A_WHILE: Duration = Duration::from_secs(5);
+
+/// Returns an undeploy of `objects` in which they are steps, and one in which they are left-overs.
+fn undeploys(objects: &[&Value]) -> [PlanRequest; 2] {
+    let unrelated = in_shop("ConfigMap", "unrelated");
+    let by_prune =
+        manifests(&[&unrelated]).prune().options(|options| options.allow_prune_all = true);
+    [manifests(objects), by_prune].map(|request| request.undeploy().timeout(40).0)
+}
+
+fn with_finalizer(object: &Value) -> Value {
+    with(object, "metadata finalizers", json!([FINALIZER]))
+}
+
+/// Does what the garbage collector and the operator do with an object whose owner is gone.
+async fn finalize(stage: &Stage, object: &Value) {
+    stage
+        .east
+        .scripted()
+        .edit(&path(object), |object| object["metadata"]["finalizers"] = json!([]));
+    if exists(stage, object) {
+        stage.delete(&stage.east, &path(object)).await;
+    }
+}
+
+/// Returns a pod of the Deployment `web`.
+fn pod() -> Value {
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d", "uid": "1"});
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": "web-5d-a",
+            "namespace": "shop",
+            "labels": {"pod-template-hash": "5d"},
+            "ownerReferences": [owner],
+        },
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn service_account_and_dependency_outlast_the_pods_of_a_workload() {
+    let account = in_shop("ServiceAccount", "robot");
+    let server = in_shop("ConfigMap", "server");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let dependency =
+        json!({"config.kubernetes.io/depends-on": "/namespaces/shop/ConfigMap/server"});
+
+    for (needed, web) in [
+        (&account, with(&web, "spec template spec serviceAccountName", "robot")),
+        (&server, with(&web, "metadata annotations", dependency)),
+    ] {
+        for undeploy in undeploys(&[needed, &web]) {
+            let stage = controlled_stage().await;
+            stage.run_design(manifests(&[needed, &web]).0).await;
+            stage.east.scripted().create(&pod());
+            let kubelet = async {
+                sleep(A_WHILE).await;
+                assert!(!exists(&stage, &web) && exists(&stage, needed));
+                stage.delete(&stage.east, &path(&pod())).await;
+            };
+
+            let (outcome, ()) = tokio::join!(stage.run_design(undeploy), kubelet);
+
+            assert_eq!((outcome.verdict(), &*warnings(&outcome)), (Verdict::Succeeded, ""));
+            assert!(!exists(&stage, needed));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_are_waited_for_only_if_something_follows_and_only_until_the_timeout() {
+    let account = in_shop("ServiceAccount", "robot");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let web = with(&web, "spec template spec serviceAccountName", "robot");
+
+    for (objects, waits) in [(&[&web][..], false), (&[&account, &web], true)] {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(objects).0).await;
+        stage.east.scripted().create(&with_finalizer(&pod()));
+        stage.delete(&stage.east, &path(&pod())).await;
+        let began = Instant::now();
+
+        let outcome = stage.run_design(manifests(objects).undeploy().timeout(40).0).await;
+
+        assert_eq!(outcome.verdict(), Verdict::Succeeded);
+        assert_eq!(began.elapsed().as_secs(), if waits { 39 } else { 0 });
+        assert_eq!(warnings(&outcome).contains("shop/web-5d-a has not ended"), waits);
+    }
+}
+
+/// The operator has registered the kind itself, so only the owner references lead to the object.
+#[tokio::test(start_paused = true)]
+async fn operator_stays_until_it_has_finalized_what_a_resource_has_owned() {
+    let operator = workload(&in_shop("Deployment", "operator"), "v1", &[]);
+    let order = in_shop("Widget", "order");
+    let link = in_shop("ConfigMap", "link");
+    let task = with_finalizer(&in_shop("Widget", "task"));
+
+    for undeploy in undeploys(&[&operator, &order]) {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        stage.run_design(manifests(&[&operator, &order]).0).await;
+        create_owned(&stage, &order, &link);
+        create_owned(&stage, &link, &task);
+        let controllers = async {
+            sleep(A_WHILE).await;
+            assert!(!exists(&stage, &order) && exists(&stage, &operator));
+            finalize(&stage, &task).await;
+        };
+
+        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), controllers);
+
+        assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+        assert!(!exists(&stage, &operator));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn operator_stays_for_a_terminating_object_of_its_kinds_until_a_later_run() {
+    let keep = json!({"helm.sh/resource-policy": "keep"});
+    let crd = with(&object(CRD, "shop", "shop"), "metadata annotations", keep);
+    let operator = workload(&in_shop("Deployment", "operator"), "v1", &[]);
+    let task = with(&with_finalizer(&in_shop("Widget", "task")), "metadata namespace", "default");
+
+    for undeploy in undeploys(&[&crd, &operator]) {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&[&crd, &operator]).0).await;
+        stage.east.scripted().create(&task);
+        stage.delete(&stage.east, &path(&task)).await;
+
+        let stuck = stage.run_design(undeploy.clone()).await;
+        assert_ne!(stuck.verdict(), Verdict::Succeeded);
+        assert!(format!("{:?}", stuck.events).contains("default/task, which its operator has not"));
+        assert!(exists(&stage, &operator));
+
+        finalize(&stage, &task).await;
+        assert_eq!(stage.run_design(undeploy).await.verdict(), Verdict::Succeeded);
+        assert!(!exists(&stage, &operator));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kind_whose_conversion_is_broken_does_not_delay_the_undeploy_of_others() {
+    let stage = controlled_stage().await;
+    define_widgets(&stage);
+    let settings = in_shop("ConfigMap", "settings");
+    stage.run_design(manifests(&[&settings]).0).await;
+    let message = "storage is (re)initializing: conversion webhook for shop/v1, Kind=Widget failed";
+    let refusal = Canned::refusal(429, "TooManyRequests", message, Value::Null).retry_after(5);
+    stage.east.add(Rule::get("/widgets", Fault::Respond(refusal)));
+    let began = Instant::now();
+
+    let outcome = stage.run_design(manifests(&[&settings]).undeploy().prune().0).await;
+
+    assert!(began.elapsed() < Duration::from_secs(1) && !exists(&stage, &settings));
+    assert!(warnings(&outcome).contains("its conversion webhook does not work"));
+}

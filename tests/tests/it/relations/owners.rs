@@ -1,0 +1,213 @@
+//! The garbage collector deletes what an object owns, so an owner stays for what has to be kept.
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
+use switchyard_tests::{
+    client::Outcome,
+    fault::{Canned, Fault, Rule},
+};
+use tokio::time::{Duration, sleep};
+
+use super::{CRD, PVC, controlled_stage, in_shop, manifests, workload};
+use crate::{
+    deletion::{left_overs, object, path, with},
+    stage::Stage,
+};
+
+/// Creates an object as a controller does for its owner, and returns it.
+pub(super) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
+    let cluster = stage.east.scripted();
+    let owner = cluster.get(&path(owner)).unwrap();
+    let reference = json!({
+        "apiVersion": owner["apiVersion"],
+        "kind": owner["kind"],
+        "name": owner["metadata"]["name"],
+        "uid": owner["metadata"]["uid"],
+    });
+    cluster.create(&with(object, "metadata ownerReferences", json!([reference])))
+}
+
+pub(super) fn exists(stage: &Stage, object: &Value) -> bool {
+    stage.east.scripted().get(&path(object)).is_some()
+}
+
+/// Creates the CRD of Widgets, which then belongs to no deployment.
+pub(super) fn define_widgets(stage: &Stage) {
+    stage.east.scripted().create(&object(CRD, "shop", "shop"));
+}
+
+/// Returns all warnings of a run.
+pub(super) fn warnings(outcome: &Outcome) -> String {
+    let of_targets = outcome.targets().flat_map(|target| &target.warnings);
+    of_targets.chain(&outcome.summary.warnings).cloned().collect::<Vec<_>>().join("\n")
+}
+
+fn kept(object: &Value) -> Value {
+    with(object, "metadata annotations", json!({"switchyard.dev/keep": "true"}))
+}
+
+/// Returns the requests that would delete `doomed`: two undeploys and a prune.
+fn removals(doomed: &[&Value], staying: &Value) -> [PlanRequest; 3] {
+    let all = [doomed, &[staying]].concat();
+    [
+        manifests(&all).undeploy().0,
+        manifests(&[staying]).undeploy().prune().0,
+        manifests(&[staying]).prune().0,
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn owner_of_a_kept_object_stays_at_any_depth_with_what_it_uses() {
+    let settings = in_shop("ConfigMap", "settings");
+    let other = in_shop("ConfigMap", "other");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[&settings]);
+    let widget = in_shop("Widget", "one");
+    let link = in_shop("ServiceAccount", "link");
+
+    for (owner, owned) in [
+        (&web, in_shop(PVC, "data")),
+        (&settings, in_shop("Secret", "key")),
+        (&widget, in_shop("Widget", "state")),
+    ] {
+        for removal in removals(&[&settings, &web, &widget], &other) {
+            let stage = controlled_stage().await;
+            define_widgets(&stage);
+            stage.run_design(manifests(&[&settings, &web, &widget, &other]).0).await;
+            create_owned(&stage, owner, &link);
+            create_owned(&stage, &link, &kept(&owned));
+
+            let preview = stage.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
+            let run = stage.run_design(removal).await;
+
+            for outcome in [preview, run] {
+                assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
+                let of_steps = outcome.targets().flat_map(|target| &target.kept);
+                let mut reasons = of_steps.chain(left_overs(&outcome).flat_map(|left| &left.kept));
+                let name = format!(
+                    "shop/{}, which has a keep",
+                    owned["metadata"]["name"].as_str().unwrap()
+                );
+                assert!(reasons.any(|kept| kept.message.contains(&name)), "{:#?}", outcome.events);
+            }
+            let staying = [&web, &settings, &widget].map(|object| exists(&stage, object));
+            assert_eq!(staying, [*owner == web, *owner != widget, *owner == widget]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn preview_names_the_claims_that_go_with_their_owner() {
+    let other = in_shop("ConfigMap", "other");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+
+    for removal in removals(&[&web], &other) {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&[&web, &other]).0).await;
+        create_owned(&stage, &web, &in_shop(PVC, "data"));
+        // A ReplicaSet keeps the annotations that its Deployment once had.
+        let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web-1", "namespace": "shop"}});
+        create_owned(&stage, &web, &kept(&set));
+        let pod = with(&with(&set, "apiVersion", "v1"), "kind", "Pod");
+        create_owned(&stage, &set, &pod);
+        create_owned(&stage, &pod, &kept(&in_shop(PVC, "scratch")));
+
+        let preview = stage.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
+        assert!(
+            warnings(&preview).contains("deleted with it: shop/data;"),
+            "{:#?}",
+            preview.events
+        );
+
+        assert_eq!(stage.run_design(removal).await.verdict(), Verdict::Succeeded);
+        assert!(!exists(&stage, &web));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_leaves_a_new_owner_of_a_kept_claim() {
+    let stage = controlled_stage().await;
+    let web = workload(&in_shop("Deployment", "web"), "never", &[]);
+    let atomic = manifests(&[&web]).options(|options| {
+        options.require_ready = true;
+        options.set_on_failure(OnFailure::RollBack);
+    });
+    let controller = async {
+        sleep(Duration::from_secs(1)).await;
+        create_owned(&stage, &web, &kept(&in_shop(PVC, "data")));
+    };
+
+    let (outcome, ()) = tokio::join!(stage.run_design(atomic.timeout(10).0), controller);
+
+    assert!(outcome.summary.rows[0].because.contains("shop/data"), "{:#?}", outcome.summary);
+    assert!(exists(&stage, &web));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_deleted_while_the_claims_cannot_be_checked_unless_that_is_forbidden() {
+    let stage = controlled_stage().await;
+    define_widgets(&stage);
+    let widget = in_shop("Widget", "one");
+    let undeploy_with = async |status| {
+        stage.east.clear();
+        stage
+            .east
+            .add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(status))));
+        stage.run_design(manifests(&[&widget]).undeploy().0).await
+    };
+    stage.run_design(manifests(&[&widget]).0).await;
+
+    let failed = undeploy_with(500).await;
+    assert!(failed.summary.rows[0].because.contains("cannot check what it owns"));
+    assert!(exists(&stage, &widget));
+
+    let forbidden = undeploy_with(403).await;
+    assert!(warnings(&forbidden).contains("may not list PersistentVolumeClaims"));
+    assert!(!exists(&stage, &widget));
+}
+
+#[tokio::test(start_paused = true)]
+async fn crd_stays_if_a_resource_that_would_go_with_it_owns_a_kept_claim() {
+    let stage = controlled_stage().await;
+    let crd = object(CRD, "shop", "shop");
+    stage.run_design(manifests(&[&crd]).0).await;
+    let widget = stage.east.scripted().create(&in_shop("Widget", "theirs"));
+    create_owned(&stage, &widget, &kept(&in_shop(PVC, "data")));
+
+    let undeploy = manifests(&[&crd]).undeploy().options(|options| options.delete_foreign = true);
+    let outcome = stage.run_design(undeploy.0).await;
+
+    assert!(
+        warnings(&outcome).contains("widgets shop/theirs, which owns"),
+        "{:#?}",
+        outcome.events
+    );
+    assert!(exists(&stage, &crd));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_is_complete_if_a_new_namespace_stays_only_for_a_secret() {
+    for (kind, state) in
+        [("Secret", DeploymentState::RolledBack), (PVC, DeploymentState::PartlyChanged)]
+    {
+        let stage = controlled_stage().await;
+        let namespace = object("Namespace", "own", "");
+        let web = workload(&in_shop("Deployment", "web"), "never", &[]);
+        let atomic = manifests(&[&namespace, &web]).options(|options| {
+            options.require_ready = true;
+            options.set_on_failure(OnFailure::RollBack);
+        });
+        let operator = async {
+            sleep(Duration::from_secs(1)).await;
+            stage.east.scripted().create(&with(
+                &in_shop(kind, "left"),
+                "metadata namespace",
+                "own",
+            ));
+        };
+
+        let (outcome, ()) = tokio::join!(stage.run_design(atomic.timeout(10).0), operator);
+
+        assert_eq!(outcome.summary.state(), state);
+        assert!(outcome.summary.rows[0].because.contains("own/left"), "{:#?}", outcome.summary);
+    }
+}
