@@ -95,6 +95,7 @@ pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Resul
     let mut view = View::before_events(id);
     follow(executor, &mut view, |_| true, screen, |_| {}).await?;
     view.is_unattended = state.unattended;
+    view.failed_deliveries = state.failed_deliveries;
     Ok(view)
 }
 

@@ -4,6 +4,7 @@
 pub(crate) mod adapter;
 pub(crate) mod addresses;
 mod endpoint;
+mod handshake;
 pub(crate) mod helm;
 pub(crate) mod prometheus;
 pub(crate) mod user_agent;

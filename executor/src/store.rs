@@ -9,6 +9,7 @@ mod connection;
 mod contexts;
 mod database;
 pub(crate) mod deliveries;
+pub(crate) mod delivery_failures;
 mod expire;
 mod index;
 mod keys;

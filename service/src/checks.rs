@@ -3,8 +3,13 @@
 
 mod address;
 mod query;
+mod selectors;
 
-pub use self::{address::Address, query::Query};
+pub use self::{
+    address::{Address, has_valid_port},
+    query::Query,
+    selectors::{AGE_LABEL, Selectors},
+};
 
 /// Maximum number of checks of a stage.
 pub const MAX_CHECKS: usize = 20;

@@ -24,6 +24,8 @@ pub(crate) struct View {
     pub(crate) clusters: Vec<RolloutCluster>,
     pub(crate) sequence: u64,
     pub(crate) is_unattended: bool,
+    /// As they were when the state was read. No event tells of them.
+    pub(crate) failed_deliveries: Vec<v1::FailedDelivery>,
     positions: HashMap<String, usize>,
 }
 
@@ -42,8 +44,15 @@ impl Badge {
 
 impl From<v1::GetRolloutResponse> for View {
     fn from(response: v1::GetRolloutResponse) -> Self {
-        let v1::GetRolloutResponse { rollout, stages, clusters, last_sequence, unattended, .. } =
-            response;
+        let v1::GetRolloutResponse {
+            rollout,
+            stages,
+            clusters,
+            last_sequence,
+            unattended,
+            failed_deliveries,
+            ..
+        } = response;
         let positions = clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
         Self {
             info: rollout.unwrap_or_default(),
@@ -51,6 +60,7 @@ impl From<v1::GetRolloutResponse> for View {
             clusters,
             sequence: last_sequence,
             is_unattended: unattended,
+            failed_deliveries,
             positions,
         }
     }
@@ -67,6 +77,7 @@ impl View {
     pub(crate) fn take(&mut self, event: v1::WatchRolloutResponse) {
         self.sequence = event.sequence;
         self.is_unattended = false;
+        self.failed_deliveries.clear();
         match event.event {
             Some(Event::Rollout(info)) => self.info = info,
             Some(Event::Stage(stage)) => {
@@ -100,6 +111,7 @@ impl View {
             clusters_left_out: 0,
             last_sequence: self.sequence,
             unattended: self.is_unattended,
+            failed_deliveries: self.failed_deliveries.clone(),
         }
     }
 

@@ -190,13 +190,40 @@ pub(crate) fn overview(view: &View) -> String {
 pub(super) fn status(view: &View) -> String {
     let info = &view.info;
     let title = paint(STRONG, &format!("rollout {} of {}", info.rollout_id, subject(info)));
-    let mut lines =
-        vec![overview(view), String::new(), format!("{title}: {}", painted(&rollout_badge(info)))];
+    let mut lines = vec![overview(view)];
+    if !view.failed_deliveries.is_empty() {
+        lines.push(String::new());
+        lines.extend(failed_deliveries(view));
+    }
+    lines.extend([String::new(), format!("{title}: {}", painted(&rollout_badge(info)))]);
     if !info.message.is_empty() {
         lines.push(paragraph("  ", &info.message, ""));
     }
     lines.extend(next_steps(view));
     lines.join("\n")
+}
+
+/// Returns a warning for each event that a webhook has not accepted.
+fn failed_deliveries(view: &View) -> Vec<String> {
+    let all = &view.failed_deliveries;
+    let mut lines = Vec::new();
+    for delivery in all.iter().take(WARNINGS) {
+        let v1::FailedDelivery { webhook, event_type, attempts, cause, .. } = delivery;
+        let tried = match attempts {
+            0 => "no attempt".to_owned(),
+            1 => format!("1 attempt, at {}", time(delivery.time)),
+            _ => format!("{attempts} attempts, the last at {}", time(delivery.time)),
+        };
+        let fate = if delivery.given_up { "was given up" } else { "is still to be sent" };
+        let why = if cause.is_empty() { String::new() } else { format!(": {cause}") };
+        lines.push(caution(&format!(
+            "the event {event_type} for webhook {webhook} {fate} ({tried}){why}"
+        )));
+    }
+    if all.len() > WARNINGS {
+        lines.push(format!("`-o json` has {} further events that fail", all.len() - WARNINGS));
+    }
+    lines
 }
 
 /// Returns the lines that say what a person can do now.

@@ -125,7 +125,7 @@ pub(crate) fn prometheus(
 /// Returns the webhooks of `file`, if there is one.
 pub(crate) fn webhooks(file: Option<&Path>) -> Result<Vec<Webhook>, program::Error> {
     let Some(file) = file else { return Ok(Vec::new()) };
-    webhook::read(file, &notice::TYPES.map(|(_, event_type)| event_type))
+    webhook::read(file, &notice::event_types())
         .map_err(|why| program::Error::usage(format!("--webhooks {}: {why}", file.display())))
 }
 

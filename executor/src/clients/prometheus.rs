@@ -10,20 +10,30 @@ use std::{
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::Deserialize;
 use switchyard_service::checks::Address;
 use tokio::{sync::Semaphore, time::timeout};
 use tower::BoxError;
 
-use super::endpoint::{Credentials, Endpoint, read_items};
+use super::{
+    endpoint::{Credentials, Endpoint, read_items},
+    handshake,
+};
 use crate::mask::{Secrets, sources};
 
 /// Number of queries that one executor has in flight at one URL. By default, Prometheus works on 20
 /// at once.
 const AT_ONCE: usize = 16;
-/// Largest response that is read, in bytes.
-const MAX_RESPONSE: usize = 4 << 20;
+
+/// Why a query has no response that can be read.
+pub(crate) enum PrometheusError {
+    /// That may change by itself.
+    Unavailable(String),
+    /// A setting or a certificate is wrong.
+    Unusable(String),
+    TooLarge,
+}
 
 /// What becomes of a URL that the file does not list.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,30 +135,43 @@ impl PrometheusServer {
         path: &str,
         queue_limit: Duration,
         query_limit: Duration,
-    ) -> Result<(StatusCode, Bytes), String> {
+        most_bytes: usize,
+    ) -> Result<(StatusCode, Bytes), PrometheusError> {
         let url = &self.url;
         let Ok(_place) = timeout(queue_limit, self.places.acquire()).await else {
-            return Err(format!(
+            return Err(PrometheusError::Unavailable(format!(
                 "{url} is too slow for the queries of so many clusters; a lower `atOnce` sends \
                  fewer"
-            ));
+            )));
         };
         let exchange = async {
             let request = Request::get(format!("{url}{path}")).body(Bytes::new())?;
             let (head, body) = self.endpoint.send(request).await?.into_parts();
             Ok::<_, BoxError>((
                 head.status,
-                Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes(),
+                Limited::new(body, most_bytes).collect().await?.to_bytes(),
             ))
         };
         match timeout(query_limit, exchange).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(error)) => Err(format!(
-                "no response from {url}: {}",
-                self.secrets().render(&sources::innermost(&*error))
-            )),
-            Err(_) => Err(format!("no response from {url} within {query_limit:?}")),
+            Ok(Err(error)) => Err(self.explain(&error)),
+            Err(_) => Err(PrometheusError::Unavailable(format!(
+                "no response from {url} within {query_limit:?}"
+            ))),
         }
+    }
+
+    fn explain(&self, error: &BoxError) -> PrometheusError {
+        let url = &self.url;
+        if error.is::<LengthLimitError>() {
+            return PrometheusError::TooLarge;
+        }
+        if let Some(why) = handshake::explain(&**error, "--prometheus-config") {
+            return PrometheusError::Unusable(format!("{url} cannot be used: {why}"));
+        }
+
+        let cause = self.secrets().render(&sources::innermost(&**error));
+        PrometheusError::Unavailable(format!("no response from {url}: {cause}"))
     }
 
     /// Returns the credentials that a response might repeat.

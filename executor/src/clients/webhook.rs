@@ -9,24 +9,41 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use http::{Request, StatusCode, Uri, header};
+use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
+use percent_encoding::percent_decode_str;
 use ring::hmac;
 use serde::{Deserialize, Deserializer};
 use switchyard_proto::v1;
-use switchyard_service::text::{design_name, is_unsafe};
+use switchyard_service::{
+    checks::has_valid_port,
+    cluster::throttle,
+    status::capped,
+    text::{design_name, is_unsafe},
+};
 use tokio::time::timeout;
 use wildmatch::WildMatch;
 
-use super::endpoint::{Credentials, Endpoint, read_items};
+use super::{
+    endpoint::{Credentials, Endpoint, read_items},
+    handshake,
+};
 use crate::mask::{Secrets, sources};
 
-/// Time limit for the response to one event.
-pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+/// Time limit for the response to one event. Standard Webhooks recommends 15 to 30 seconds.
+pub(crate) const LIMIT: Duration = Duration::from_secs(20);
+/// Limits for the body of a response that refuses an event, and for the part of it that is shown.
+const BODY_LIMIT: Duration = Duration::from_secs(2);
+const MAX_BODY: usize = 8 << 10;
+const MAX_REASON: usize = 200;
+/// Least length of a part of the URL that is masked by itself. A shorter one is no secret.
+const LEAST_PART: usize = 4;
 /// Least size of a secret, in bytes, as Standard Webhooks has it.
 const LEAST_SECRET: usize = 24;
 const MAX_NAME: usize = 63;
-const KEYS: &str = "`name` and `url`, and may have `secret`, `events`, `deployments`, `callers`, \
-                    `flags`, `textOnly`, `tokenFile`, `ca` and `headers`";
+const KEYS: &str = "`name` and `url`, and may have `secret`, `previousSecret`, `events`, \
+                    `deployments`, `callers`, `flags`, `textOnly`, `tokenFile`, `ca` and `headers`";
 
 /// An item of the file.
 #[derive(Deserialize)]
@@ -36,6 +53,8 @@ struct WebhookSettings {
     url: String,
     #[serde(default, deserialize_with = "present")]
     secret: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    previous_secret: Option<String>,
     #[serde(default, deserialize_with = "present")]
     events: Option<Vec<String>>,
     #[serde(default, deserialize_with = "present")]
@@ -71,8 +90,25 @@ pub(crate) struct Webhook {
     events: Vec<WildMatch>,
     deployments: Vec<WildMatch>,
     callers: Vec<WildMatch>,
-    key: Option<hmac::Key>,
+    /// Each event gets a signature with each, so that a receiver can change its secret at any time.
+    keys: Vec<hmac::Key>,
+    /// The URL, its parts and the secrets, which a response may repeat.
+    private_texts: Vec<String>,
     endpoint: Endpoint,
+}
+
+/// An attempt that the receiver has not accepted.
+pub(crate) struct FailedAttempt {
+    /// `None` if there was no response.
+    pub(crate) status: Option<StatusCode>,
+    pub(crate) retry_after: Option<Duration>,
+    pub(crate) why: String,
+}
+
+impl FailedAttempt {
+    fn without_response(why: String) -> Self {
+        Self { status: None, retry_after: None, why }
+    }
 }
 
 /// Reads the file. `types` are those that events can have. The error says what is wrong, and quotes
@@ -101,6 +137,7 @@ impl Webhook {
             name,
             url,
             secret,
+            previous_secret,
             events,
             deployments,
             callers,
@@ -130,7 +167,20 @@ impl Webhook {
                 "`flags` must be one line, such as --executor https://switchyard.example".into()
             );
         }
+        if secret.is_none() && previous_secret.is_some() {
+            return Err("`previousSecret` needs `secret`, which has the new one".into());
+        }
+
         let url = checked_url(url.trim())?;
+        let mut keys = Vec::new();
+        let mut private_texts = parts_of(&url);
+        for (setting, secret) in [("secret", secret), ("previousSecret", previous_secret)] {
+            let Some(secret) = secret else { continue };
+            let encoded = secret.trim().strip_prefix("whsec_").unwrap_or(secret.trim());
+            keys.push(key(setting, encoded)?);
+            private_texts.push(encoded.to_owned());
+        }
+
         Ok(Self {
             name,
             flags,
@@ -138,7 +188,8 @@ impl Webhook {
             events,
             deployments: patterns("deployments", deployments)?,
             callers: patterns("callers", callers)?,
-            key: secret.as_deref().map(key).transpose()?,
+            keys,
+            private_texts,
             endpoint: Endpoint::new(url.clone(), Credentials { token_file, ca, headers }, file)?,
             url,
         })
@@ -153,19 +204,54 @@ impl Webhook {
             && has(&self.callers, &rollout.caller)
     }
 
-    /// Sends one event. The error says why the receiver has not accepted it.
-    pub(crate) async fn post(&self, id: &str, body: String) -> Result<(), String> {
+    /// Sends one event. Only a 2xx status accepts it.
+    pub(crate) async fn post(&self, id: &str, body: String) -> Result<(), FailedAttempt> {
         let request = self.request(id, body, SystemTime::now());
-        // The body of the response is not read, since it may repeat the URL.
         match timeout(LIMIT, self.endpoint.send(request)).await {
-            Ok(Ok(response)) => judge(response.status()),
+            Ok(Ok(response)) if response.status().is_success() => Ok(()),
+            Ok(Ok(response)) => Err(self.explain(response).await),
             Ok(Err(error)) => {
-                // An error of TLS names the host, which is the secret part of some URLs.
-                let cause = Secrets::of_values(self.url.host()).render(&sources::innermost(&error));
-                Err(format!("there was no response: {cause}"))
+                // An error may name the host, which is the secret part of some URLs.
+                let cause = handshake::explain(&error, "--webhooks").unwrap_or_else(|| {
+                    Secrets::of_values(self.url.host()).render(&sources::innermost(&error))
+                });
+                Err(FailedAttempt::without_response(format!("there was no response: {cause}")))
             }
-            Err(_) => Err(format!("there was no response within {LIMIT:?}")),
+            Err(_) => {
+                let why = format!("there was no response within {LIMIT:?}");
+                Err(FailedAttempt::without_response(why))
+            }
         }
+    }
+
+    async fn explain(&self, response: Response<Incoming>) -> FailedAttempt {
+        let (head, body) = response.into_parts();
+        let status = head.status;
+        let mut why = format!("the response was {status}");
+        if status.is_redirection() {
+            // Its body has the new URL, which is as secret as the old one.
+            why += "; redirects are not followed, so put the new address into `url`";
+        } else if let Ok(Ok(body)) =
+            timeout(BODY_LIMIT, Limited::new(body, MAX_BODY).collect()).await
+            && let Some(reason) = self.reason_in(&body.to_bytes())
+        {
+            why += &format!(": {reason}");
+        }
+
+        let retry_after = retry_after(&head.headers, SystemTime::now());
+        FailedAttempt { status: Some(status), retry_after, why }
+    }
+
+    /// Returns the beginning of a body as one line; `None` if it is empty, a web page or no text.
+    fn reason_in(&self, body: &[u8]) -> Option<String> {
+        let text = str::from_utf8(body).ok()?.trim();
+        if text.is_empty() || text.starts_with('<') {
+            return None;
+        }
+
+        let secrets = Secrets::of_values(self.private_texts.iter().map(String::as_str));
+        let masked = secrets.and(self.endpoint.secrets()).mask(text).replace(is_unsafe, " ");
+        Some(capped(&Vec::from_iter(masked.split_whitespace()).join(" "), MAX_REASON))
     }
 
     /// The headers are those of Standard Webhooks. The time is that of the attempt, since receivers
@@ -176,26 +262,36 @@ impl Webhook {
             .header(header::CONTENT_TYPE, "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds);
-        if let Some(key) = &self.key {
-            let signature = hmac::sign(key, format!("{id}.{seconds}.{body}").as_bytes());
-            request = request
-                .header("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(signature)));
+        if !self.keys.is_empty() {
+            let signed = format!("{id}.{seconds}.{body}");
+            let signatures = self.keys.iter().map(|key| {
+                format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(key, signed.as_bytes())))
+            });
+            request = request.header("webhook-signature", Vec::from_iter(signatures).join(" "));
         }
         request.body(body.into()).expect("an id has only hexadecimal digits")
     }
 }
 
-fn judge(status: StatusCode) -> Result<(), String> {
-    if status.is_success() {
-        Ok(())
-    } else if status.is_redirection() {
-        Err(format!(
-            "the response was {status}; redirects are not followed, so put the new address into \
-             `url`"
-        ))
-    } else {
-        Err(format!("the response was {status}"))
-    }
+/// Reads `Retry-After`, which has seconds or a date. A date is compared with that of the response,
+/// since the receiver's clock may differ.
+fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let date = |name| httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok();
+    throttle::retry_after(headers).or_else(|| {
+        date(header::RETRY_AFTER)?.duration_since(date(header::DATE).unwrap_or(now)).ok()
+    })
+}
+
+/// Returns a URL and each part of it that may be its secret, also decoded.
+fn parts_of(url: &Uri) -> Vec<String> {
+    let host = url.host().unwrap_or_default();
+    let path = url.path_and_query().map_or("", |path| path.as_str());
+    let pieces = path.split(['/', '?', '&', '=', ':']).chain(host.split('.').take(1));
+    let parts = [host, path, url.path()].into_iter().chain(pieces);
+    let spellings = parts
+        .filter(|part| part.len() >= LEAST_PART)
+        .flat_map(|part| [part.to_owned(), percent_decode_str(part).decode_utf8_lossy().into()]);
+    spellings.chain([url.to_string()]).collect()
 }
 
 /// Without the key, everything matches.
@@ -215,24 +311,21 @@ fn checked_url(url: &str) -> Result<Uri, &'static str> {
         return Err("`url` must have no user or password; send them in `headers`, as \
                     `Authorization: Basic …`");
     }
-    // The client would go to the default port if this one is no number.
-    let has_bad_port = authority.port().is_none() && authority.as_str() != authority.host();
     if !matches!(parsed.scheme_str(), Some("http" | "https"))
         || authority.host().is_empty()
-        || has_bad_port
+        || !has_valid_port(&parsed)
     {
         return Err(FORM);
     }
     Ok(parsed)
 }
 
-fn key(secret: &str) -> Result<hmac::Key, String> {
-    let secret = secret.trim();
-    match BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)) {
+fn key(setting: &str, encoded: &str) -> Result<hmac::Key, String> {
+    match BASE64_STANDARD.decode(encoded) {
         Ok(bytes) if bytes.len() >= LEAST_SECRET => Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes)),
         _ => Err(format!(
-            "`secret` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand -base64 \
-             32` prints"
+            "`{setting}` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand \
+             -base64 32` prints"
         )),
     }
 }
@@ -315,6 +408,7 @@ mod tests {
             (with("token: planted").map(drop), "line 1, column"),
             (with("secret: planted0").map(drop), "at least 24 bytes"),
             (with("secret: null").map(drop), "at least 24 bytes"),
+            (with("previousSecret: planted0").map(drop), "needs `secret`"),
             (with("events: [paused]").map(drop), "the types are rollout.paused, rollout.failed"),
             (with("callers: null").map(drop), "`callers` is empty"),
             (with("deployments: []").map(drop), "`deployments` is empty"),
@@ -323,5 +417,57 @@ mod tests {
             let error = result.unwrap_err();
             assert!(error.contains(wanted) && !error.contains("planted"), "{error}");
         }
+    }
+
+    #[test]
+    fn event_has_a_signature_for_the_secret_and_for_the_previous_one() {
+        let [new, old] = [[7; 32], [8; 32]].map(|bytes| BASE64_STANDARD.encode(bytes));
+        let signature = |keys: String| {
+            let request = with(&keys).unwrap().request("0a", "{}".into(), SystemTime::UNIX_EPOCH);
+            request.headers()["webhook-signature"].to_str().unwrap().to_owned()
+        };
+        assert_eq!(
+            signature(format!("secret: '{new}', previousSecret: 'whsec_{old}'")),
+            [&new, &old].map(|secret| signature(format!("secret: '{secret}'"))).join(" ")
+        );
+    }
+
+    #[test]
+    fn reason_of_a_receiver_is_one_short_line_without_the_url_and_the_secrets() {
+        let secret = BASE64_STANDARD.encode("planted, and long enough to sign");
+        let file = format!(
+            "[{{name: chat, url: 'http://planted-host.test/T0/planted%2Bpath?key=planted-key', \
+             secret: 'whsec_{secret}', headers: {{Authorization: Bearer planted-token}}}}]"
+        );
+        let webhook = read(&file).unwrap().remove(0);
+        let reason = |body: &str| webhook.reason_in(body.as_bytes());
+
+        assert_eq!(reason("invalid_payload\n").unwrap(), "invalid_payload");
+        assert_eq!([reason(" "), reason("<html>")], [None, None]);
+        for body in [
+            &webhook.url.to_string(),
+            r#"{"path": "\/T0\/planted+path", "key": "planted-key"}"#,
+            "no route to planted-host for planted-token",
+            &format!("wanted {secret}"),
+            &"a\n\u{1b}[2J\u{202e}".repeat(500),
+        ] {
+            let shown = reason(body).unwrap();
+            assert!(!shown.contains("planted") && !shown.contains(&secret), "{shown}");
+            assert!(!shown.contains(is_unsafe) && shown.len() < MAX_REASON + 4, "{shown}");
+        }
+    }
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let seconds = |value: &str| {
+            let headers = HeaderMap::from_iter([
+                (header::RETRY_AFTER, value.parse().unwrap()),
+                (header::DATE, "Sun, 06 Nov 1994 08:49:00 GMT".parse().unwrap()),
+            ]);
+            retry_after(&headers, SystemTime::now()).map(|pause| pause.as_secs())
+        };
+        assert_eq!(seconds("60"), Some(60));
+        assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(37));
+        assert_eq!([seconds("Sun, 06 Nov 1994 08:00:00 GMT"), seconds("soon")], [None, None]);
     }
 }

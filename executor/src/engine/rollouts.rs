@@ -5,6 +5,7 @@
 //! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one
 //! [`soak`] on a cluster. A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of
 //! its stage. [`webhooks`] are told of what is in the log, and its [`trace`] follows from that too.
+//! A cluster's record says what its version has been [`verified`] by.
 
 mod calls;
 mod checks;
@@ -18,6 +19,7 @@ mod setup;
 mod soak;
 mod task;
 mod trace;
+mod verified;
 mod watched;
 mod webhooks;
 
@@ -52,6 +54,8 @@ pub(crate) struct Rollouts {
     /// Number of events that were too old to be sent to their webhook. A command has no log in
     /// which its user would see that.
     given_up: AtomicUsize,
+    /// A command's warnings about the events that their receiver has refused for good.
+    refusals: Mutex<Vec<String>>,
 }
 
 impl Rollouts {
@@ -69,6 +73,7 @@ impl Rollouts {
             queues,
             wake: Arc::default(),
             given_up: AtomicUsize::new(0),
+            refusals: Mutex::default(),
         });
         engine.tasks.spawn(queue::serve(rollouts.clone()));
         engine.tasks.spawn(webhooks::serve(rollouts.clone()));

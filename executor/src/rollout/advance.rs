@@ -46,6 +46,8 @@ impl Machine {
 
     /// Returns the entries for all that has changed since `before`, and all that follows from it.
     pub(super) fn advance(&mut self, before: &Snapshot, now: SystemTime) -> Vec<RolloutLogEntry> {
+        self.require_verification();
+
         // One result can end a stage and begin the next, so step until nothing moves.
         loop {
             let position = self.position();
@@ -60,6 +62,25 @@ impl Machine {
         self.head.info.busy = self.is_busy();
         self.head.info.stage = self.settings(self.current()).name;
         self.entries(before, now.into())
+    }
+
+    /// Has the clusters that got the version without their stage's soak and tests pass these now,
+    /// unless the rollout changes no cluster. Only all first dry runs together show that.
+    fn require_verification(&mut self) {
+        if (self.head.is_checking() && self.is_busy()) || self.changes_nothing() {
+            return;
+        }
+
+        let unverified = self.find(self.all_stages(), |cluster| {
+            let has_begun = !matches!(
+                cluster.state(),
+                RolloutClusterState::Waiting | RolloutClusterState::Checking
+            );
+            cluster.shown.unchanged && cluster.lacks_verification && !has_begun
+        });
+        for ix in unverified {
+            self.cluster_mut(ix).shown.unchanged = false;
+        }
     }
 
     fn position(&self) -> RolloutPosition {

@@ -9,10 +9,10 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, RolloutState, StageState};
 use switchyard_service::rollout::{Pause, command, stage_name};
 
-use super::state::{Machine, RolloutLogEntry, RolloutPart};
+use super::state::{Machine, RolloutConsent, RolloutLogEntry, RolloutPart};
 
 /// The states that are told, each with the type of its event.
-pub(crate) const TYPES: [(RolloutState, &str); 9] = [
+const TYPES: [(RolloutState, &str); 9] = [
     (RolloutState::AwaitingApproval, "rollout.awaiting_approval"),
     (RolloutState::Paused, "rollout.paused"),
     (RolloutState::RollingBack, "rollout.rolling_back"),
@@ -23,6 +23,8 @@ pub(crate) const TYPES: [(RolloutState, &str); 9] = [
     (RolloutState::Failed, "rollout.failed"),
     (RolloutState::Aborted, "rollout.aborted"),
 ];
+const APPROVED: &str = "rollout.approved";
+const RESUMED: &str = "rollout.resumed";
 /// Number of clusters whose causes a notice has.
 const CAUSES: usize = 10;
 
@@ -39,8 +41,10 @@ pub(crate) struct Notice {
     pub(crate) info: v1::RolloutInfo,
     /// Sequence number of the last event of that row, as WatchRollout has it.
     sequence: u64,
-    /// What an approval has to name; empty unless the rollout waits for one.
+    /// What an approval has to name, or has named; empty for other events.
     pub(super) digest: String,
+    /// The approval or the resume that it tells of; `None` if it tells of a state.
+    pub(super) consent: Option<RolloutConsent>,
     commands: Vec<String>,
     /// The first clusters that have a cause, and the number of further ones.
     troubled: Vec<v1::RolloutCluster>,
@@ -65,9 +69,18 @@ pub(crate) struct NoticeReader {
     told: Option<Situation>,
 }
 
+/// Returns the types that events can have.
+pub(crate) fn event_types() -> Vec<&'static str> {
+    TYPES.iter().map(|(_, event_type)| *event_type).chain([APPROVED, RESUMED]).collect()
+}
+
 /// Reports whether a row with this entry can have a notice. Most rows are about one cluster, and
 /// need no reading of the whole log.
 pub(crate) fn may_have_notice(entry: &RolloutLogEntry) -> bool {
+    if entry.consent.is_some() {
+        return true;
+    }
+
     match &entry.part {
         Some(RolloutPart::Head(head)) => type_of(head.info.state()).is_some(),
         Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) => {
@@ -82,23 +95,39 @@ fn type_of(state: RolloutState) -> Option<&'static str> {
 }
 
 impl NoticeReader {
-    /// Takes the next row of the log, and returns its notice.
+    /// Takes the next row of the log, and returns its notice. If an approval or a resume leads
+    /// straight to a state that is told, only that is.
     pub(crate) fn take(&mut self, entries: &[RolloutLogEntry]) -> Option<Notice> {
         self.rows += 1;
         self.sequence += entries.len() as u64;
         for entry in entries {
             self.machine.apply(entry);
         }
-        let Some(situation) = self.situation() else {
-            self.told = None;
+        let last = entries.last()?;
+        let time = last.time.try_into().ok()?;
+
+        // Nobody is told that a wait has ended unless they were told of the wait.
+        let has_told_of_wait = self.told.is_some();
+        match self.situation() {
+            Some(situation) if self.is_news(&situation) => {
+                let notice = self.notice(type_of(situation.state)?, &situation.digest, time);
+                self.told = Some(situation);
+                return Some(notice);
+            }
+            Some(_) => {}
+            None => self.told = None,
+        }
+
+        let consent = last.consent.clone()?;
+        let notice = if consent.is_approval {
+            self.notice(APPROVED, &self.machine.stages[self.machine.current()].digest, time)
+        } else if has_told_of_wait {
+            self.notice(RESUMED, "", time)
+        } else {
             return None;
         };
-        if !self.is_news(&situation) {
-            return None;
-        }
-        let notice = self.notice(&situation, entries.last()?.time.try_into().ok()?);
-        self.told = Some(situation);
-        notice
+        let commands = vec![command("watch", &notice.info.rollout_id)];
+        Some(Notice { consent: Some(consent), commands, ..notice })
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -142,11 +171,11 @@ impl NoticeReader {
             || (is_at_rest && told != situation)
     }
 
-    fn notice(&self, situation: &Situation, time: SystemTime) -> Option<Notice> {
+    fn notice(&self, event_type: &'static str, digest: &str, time: SystemTime) -> Notice {
         let Machine { head, stages, clusters, .. } = &self.machine;
         let mut clusters: Vec<_> = clusters.iter().map(|cluster| cluster.shown.clone()).collect();
         let rollout_id = &head.info.rollout_id;
-        let commands = match situation.state {
+        let commands = match head.info.state() {
             // Without a digest, the command shows the diffs before it asks.
             RolloutState::AwaitingApproval => vec![command("approve", rollout_id)],
             RolloutState::Paused => Pause::of(stages, &clusters).commands(rollout_id),
@@ -167,18 +196,19 @@ impl NoticeReader {
         // A store that was restored from a backup uses the number of a row again, and a receiver
         // would take that for a repetition.
         let place = format!("{rollout_id} {} {}", self.rows, prost_types::Timestamp::from(time));
-        Some(Notice {
+        Notice {
             id: hex::encode(&Sha256::digest(place)[..16]),
-            event_type: type_of(situation.state)?,
+            event_type,
             time,
             row: self.rows,
             stage: self.machine.current(),
             info: head.info.clone(),
             sequence: self.sequence,
-            digest: situation.digest.clone(),
+            digest: digest.to_owned(),
+            consent: None,
             commands,
             troubled: clusters,
             troubled_left_out,
-        })
+        }
     }
 }

@@ -4,7 +4,9 @@ use std::time::SystemTime;
 
 use switchyard_proto::v1::{FailedClusters, RolloutClusterState, StageState};
 
-use super::state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, only};
+use super::state::{
+    Machine, RolloutClusterEntry, RolloutConsent, RolloutLogEntry, RolloutPhase, only,
+};
 
 #[derive(Clone, Debug)]
 pub(crate) enum RolloutCommand {
@@ -45,6 +47,7 @@ impl Machine {
             return Err("the rollout has ended; start a new one".into());
         }
         let before = self.snapshot();
+        let consent = self.consent_in(order, by);
         match order {
             RolloutCommand::Approve { digest } => self.approve(digest, by, now)?,
             RolloutCommand::Pause { .. } if self.head.is_paused && !is_interrupted => {}
@@ -60,7 +63,25 @@ impl Machine {
                 self.abort(described("aborted", by, reason), *keeps)
             }
         }
-        Ok(self.advance(&before, now))
+
+        let mut entries = self.advance(&before, now);
+        if let Some(last) = entries.last_mut() {
+            last.consent = consent;
+        }
+        Ok(entries)
+    }
+
+    fn consent_in(&self, order: &RolloutCommand, by: &str) -> Option<RolloutConsent> {
+        let by = by.to_owned();
+        match order {
+            RolloutCommand::Approve { .. } => Some(RolloutConsent { is_approval: true, by }),
+            RolloutCommand::Resume(_) | RolloutCommand::ResumeIfInterrupted => {
+                self.head.is_paused.then_some(RolloutConsent { is_approval: false, by })
+            }
+            RolloutCommand::Pause { .. }
+            | RolloutCommand::Interrupt { .. }
+            | RolloutCommand::Abort { .. } => None,
+        }
     }
 
     fn approve(&mut self, digest: &str, by: &str, now: SystemTime) -> Result<(), String> {

@@ -74,9 +74,12 @@ pub(crate) struct Preview {
     /// Whether the plan has objects, and the cluster has every one as planned. Hooks are not
     /// compared.
     pub(super) has_version: bool,
-    /// Whether a deployment would change nothing, run no hook and prune nothing, and the cluster
-    /// has passed with this version before.
+    /// Whether a deployment would change nothing, run no hook and prune nothing, and the cluster's
+    /// revision is good.
     pub(crate) is_unchanged: bool,
+    /// Whether nothing proves that the version has passed the soak and the tests of the stage
+    /// there, as after a plain run.
+    pub(crate) lacks_verification: bool,
     /// The run that the cluster's record names.
     pub(crate) recorded_run: String,
     pub(super) refusal: Option<String>,

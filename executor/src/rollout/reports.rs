@@ -211,6 +211,7 @@ impl Machine {
             removals,
             has_version,
             is_unchanged,
+            lacks_verification,
             recorded_run,
             refusal,
             is_unknown,
@@ -229,6 +230,7 @@ impl Machine {
         cluster.removals = removals;
         cluster.had_version = has_version;
         cluster.shown.unchanged = is_unchanged;
+        cluster.lacks_verification = lacks_verification;
         cluster.shown.diff_id = diff_id;
         cluster.set_cause(capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE));
         // A change by hand often makes the dry run report a conflict. The person who has just

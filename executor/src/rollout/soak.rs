@@ -1,6 +1,7 @@
 //! Judges what is seen of a cluster during its soak, and counts the time for which it was seen
 //! healthy.
 
+pub(crate) mod changes;
 #[cfg(test)]
 mod tests;
 
@@ -10,10 +11,10 @@ use std::{
 };
 
 use prost::Message;
-use switchyard_proto::v1::{CheckResult, Health, Readiness};
+use switchyard_proto::v1::{Health, Readiness};
 
 use super::{
-    checks::{CheckVerdict, Checks, QUERY_LIMIT, QUEUE_LIMIT},
+    checks::{CheckEvaluation, CheckVerdict, Checks, QUERY_LIMIT, QUEUE_LIMIT},
     version::Comparison,
 };
 use crate::{
@@ -45,7 +46,7 @@ pub(crate) struct SoakObservation {
     /// A namespace whose pods the credentials may not list.
     pub(crate) closed_namespace: Option<String>,
     /// The results of the checks that have begun.
-    pub(crate) checks: Vec<CheckResult>,
+    pub(crate) checks: Vec<CheckEvaluation>,
 }
 
 #[derive(Clone, Default)]
@@ -105,6 +106,8 @@ pub(crate) struct Soak {
     length: Duration,
     health_timeout: HealthTimeout,
     state: SoakState,
+    /// `None` while the soak gains time.
+    stall: Option<SoakStall>,
     /// Uids of the pods that have been ready, and have not been disrupted since.
     ready_pods: HashSet<String>,
     /// Uids of the objects that have been seen with pods.
@@ -115,16 +118,23 @@ enum SoakState {
     New,
     /// The time of the last look.
     Healthy(Instant),
-    Indeterminate {
-        since: Instant,
-        deadline: Instant,
-        why: String,
-    },
+    Indeterminate(String),
+}
+
+/// A period in which a soak gains no time. A single healthy look does not end it.
+#[derive(Clone, Copy)]
+struct SoakStall {
+    since: Instant,
+    deadline: Instant,
+    has_healthy_look: bool,
 }
 
 /// What one look says of a cluster, or of one of its objects.
 enum Judgement {
     Healthy,
+    /// It is healthy, and a check cannot judge the new version yet. The time counts, but the soak
+    /// does not end.
+    Early(SoakWaitReason, String),
     Indeterminate(SoakWaitReason, String),
     Regression(String),
 }
@@ -132,11 +142,12 @@ enum Judgement {
 /// Why the time of the soak is not being counted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SoakWaitReason {
-    /// Pods are starting, and nothing has gone wrong with them.
+    /// Pods are starting, and nothing has gone wrong with them, or their first samples are due.
     Starting,
     NotKnown,
-    /// A check fails, and may still turn out to have seen a spike.
-    FailingCheck,
+    /// A check has not begun, has a range that covers the former version, or fails and may still
+    /// turn out to have seen a spike.
+    PendingCheck,
     /// An object is not healthy, and its pods cannot be read to find out why. That is a regression
     /// if it lasts.
     Unexplained,
@@ -191,6 +202,7 @@ impl Soak {
             length,
             health_timeout,
             state: SoakState::New,
+            stall: None,
             ready_pods: HashSet::new(),
             parents: HashSet::new(),
         }
@@ -202,13 +214,18 @@ impl Soak {
         match &self.state {
             SoakState::New => Some("it has not been checked yet"),
             SoakState::Healthy(_) => None,
-            SoakState::Indeterminate { why, .. } => Some(why),
+            SoakState::Indeterminate(why) => Some(why),
         }
     }
 
     /// Reports whether the cluster has been healthy for the whole soak, and still is.
     pub(crate) fn has_passed(&self) -> bool {
         self.wait_reason().is_none() && self.soaked >= self.length
+    }
+
+    /// Returns what there is to say against the checks of a soak that has passed.
+    pub(crate) fn warning_of_checks(&self) -> Option<String> {
+        self.checks.warning()
     }
 
     /// Records a look at the cluster, or the reason why the look failed.
@@ -225,31 +242,47 @@ impl Soak {
         match judgement {
             Judgement::Regression(why) => Err(SoakFailure::Regression(why)),
             Judgement::Indeterminate(wait_reason, why) => self.wait(wait_reason, why, now),
-            Judgement::Healthy => {
-                // A longer gap does not count, since nobody has watched the cluster during it: the
-                // process was stopped, or has waited for its store.
-                if let SoakState::Healthy(previous) = self.state
-                    && now - previous <= self.longest_gap()
-                {
-                    self.soaked = self.length.min(self.soaked + (now - previous));
-                }
-
-                // A check that begins at the very end of the soak has to be evaluated too.
-                if seen.is_ok_and(|seen| seen.checks.len() < self.checks.len()) {
-                    self.soaked =
-                        self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
-                }
-
-                self.state = SoakState::Healthy(now);
-                Ok(())
+            Judgement::Early(wait_reason, why) if self.soaked >= self.almost_all() => {
+                self.wait(wait_reason, why, now)
             }
+            Judgement::Early(..) => self.count(self.almost_all(), now),
+            Judgement::Healthy => self.count(self.length, now),
         }
+    }
+
+    /// Returns the time that a soak can have without having passed.
+    fn almost_all(&self) -> Duration {
+        self.length.saturating_sub(Duration::from_nanos(1))
+    }
+
+    /// Records a healthy look, which takes the soak to `most` at best.
+    fn count(&mut self, most: Duration, now: Instant) -> Result<(), SoakFailure> {
+        match self.state {
+            SoakState::Healthy(previous) if now - previous <= self.longest_gap() => {
+                self.soaked = most.min(self.soaked + (now - previous));
+                self.stall = None;
+            }
+            // A longer gap does not count, since nobody has watched the cluster during it: the
+            // process was stopped, or has waited for its store or for the cluster.
+            SoakState::Healthy(_) if self.soaked < self.length => {
+                let why = "the looks at it are too far apart".to_owned();
+                self.wait(SoakWaitReason::NotKnown, why, now)?;
+            }
+            SoakState::Healthy(_) | SoakState::New | SoakState::Indeterminate(_) => {}
+        }
+
+        if let Some(stall) = &mut self.stall {
+            stall.has_healthy_look = true;
+        }
+        self.state = SoakState::Healthy(now);
+        Ok(())
     }
 
     /// Returns the longest time that can lie between two looks while somebody watches the cluster.
     fn longest_gap(&self) -> Duration {
+        // A check can take two queries, one of them for the age of its samples.
         let for_queries =
-            if self.checks.len() == 0 { Duration::ZERO } else { QUEUE_LIMIT + QUERY_LIMIT };
+            if self.checks.len() == 0 { Duration::ZERO } else { 2 * (QUEUE_LIMIT + QUERY_LIMIT) };
         self.interval + LOOK_LIMIT + for_queries
     }
 
@@ -260,32 +293,33 @@ impl Soak {
         now: Instant,
     ) -> Result<(), SoakFailure> {
         let HealthTimeout { timeout, extension } = self.health_timeout;
-        let (since, mut deadline) = match self.state {
-            // A failing check ends by itself, in a regression or with good values, and that can
-            // take longer than the timeout.
-            SoakState::Indeterminate { since, deadline, .. }
-                if wait_reason != SoakWaitReason::FailingCheck =>
-            {
-                (since, deadline)
-            }
-            SoakState::Indeterminate { .. } | SoakState::New | SoakState::Healthy(_) => {
-                (now, now + timeout)
+        let mut stall = match self.stall {
+            // The wait for a check ends by itself, and that can take longer than the timeout.
+            Some(stall) if wait_reason != SoakWaitReason::PendingCheck => stall,
+            Some(_) | None => {
+                SoakStall { since: now, deadline: now + timeout, has_healthy_look: false }
             }
         };
 
         if wait_reason == SoakWaitReason::Starting
             && let Some(extension) = extension
         {
-            deadline = extension.of(since + timeout, now);
+            stall.deadline = extension.of(stall.since + timeout, now);
         }
 
-        if now < deadline {
-            self.state = SoakState::Indeterminate { since, deadline, why };
+        if now < stall.deadline {
+            self.stall = Some(stall);
+            self.state = SoakState::Indeterminate(why);
             return Ok(());
         }
 
-        let waited =
-            humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
+        let seconds = (stall.deadline - stall.since).as_secs().max(1);
+        let waited = humantime::format_duration(Duration::from_secs(seconds));
+        if stall.has_healthy_look {
+            let why = format!("no time has counted for {waited}: {why}");
+            return Err(SoakFailure::Unknown(why));
+        }
+
         let why = format!("it was not seen healthy for {waited}: {why}");
         Err(if wait_reason == SoakWaitReason::Unexplained {
             SoakFailure::Regression(why)
@@ -303,10 +337,15 @@ impl Soak {
         }
 
         match self.checks.take(&seen.checks) {
+            CheckVerdict::Passed if seen.checks.len() < self.checks.len() => {
+                Judgement::Early(SoakWaitReason::PendingCheck, "a check has not begun".into())
+            }
             CheckVerdict::Passed => Judgement::Healthy,
+            CheckVerdict::AwaitsRange(why) => Judgement::Early(SoakWaitReason::PendingCheck, why),
+            CheckVerdict::AwaitsSamples(why) => Judgement::Early(SoakWaitReason::Starting, why),
             CheckVerdict::NotKnown(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why),
             CheckVerdict::Tolerated(why) => {
-                Judgement::Indeterminate(SoakWaitReason::FailingCheck, why)
+                Judgement::Indeterminate(SoakWaitReason::PendingCheck, why)
             }
             CheckVerdict::Regression(why) => Judgement::Regression(why),
         }
@@ -389,7 +428,7 @@ impl Soak {
         for object in &seen.objects {
             match self.judge_object(object, seen.closed_namespace.is_some(), counters) {
                 Judgement::Healthy => {}
-                Judgement::Indeterminate(wait_reason, why) => {
+                Judgement::Early(wait_reason, why) | Judgement::Indeterminate(wait_reason, why) => {
                     worst = worst.max(Some((wait_reason, why)))
                 }
                 regression @ Judgement::Regression(_) => return regression,

@@ -23,6 +23,21 @@ pub(crate) struct RolloutLogEntry {
     pub(crate) position: u32,
     #[prost(oneof = "RolloutPart", tags = "3, 4, 5, 6")]
     pub(crate) part: Option<RolloutPart>,
+    /// Set on the last entry of the row that an approval or a resume has caused. Releases up to
+    /// 406ff50 have not stored it.
+    #[prost(message, optional, tag = "7")]
+    pub(crate) consent: Option<RolloutConsent>,
+}
+
+/// Somebody has let the rollout go on.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct RolloutConsent {
+    /// Whether it is an approval. Otherwise it is a resume.
+    #[prost(bool, tag = "1")]
+    pub(super) is_approval: bool,
+    /// Empty without authentication.
+    #[prost(string, tag = "2")]
+    pub(super) by: String,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -140,6 +155,10 @@ pub(crate) struct RolloutClusterEntry {
     /// The cause of the first failure, while the cause that is shown also has that of a later one.
     #[prost(string, tag = "18")]
     pub(super) first_cause: String,
+    /// Whether the last dry run has found no proof that the version has passed the soak and the
+    /// tests of the stage there.
+    #[prost(bool, tag = "19")]
+    pub(crate) lacks_verification: bool,
 }
 
 /// The work that a cluster has now.
@@ -369,6 +388,7 @@ impl Machine {
                     time,
                     position: ix as u32,
                     part: Some(part(stage.clone())),
+                    consent: None,
                 });
             }
         }
@@ -378,6 +398,7 @@ impl Machine {
                 time,
                 position: 0,
                 part: Some(RolloutPart::Head(self.head.clone())),
+                consent: None,
             });
         }
         entries
@@ -393,6 +414,7 @@ impl Machine {
                     time,
                     position: ix as u32,
                     part: Some(RolloutPart::Cluster(cluster.clone())),
+                    consent: None,
                 });
             }
         }

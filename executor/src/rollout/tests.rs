@@ -1,5 +1,7 @@
 //! Seeded rollouts in virtual time, against a model of what their clusters have.
 
+mod metrics;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
@@ -12,10 +14,12 @@ use proptest::{
 use prost::Message as _;
 use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState, RolloutState, StageState};
 
+use self::metrics::MetricsWorld;
 use super::{
     Machine, Purpose, RolloutCommand, RolloutLogEntry, TaskReport,
     notice::{Notice, NoticeReader, may_have_notice},
     outcome::{ClusterChangeState, Preview, TaskOutcome},
+    soak::SoakFailure,
     state::{RolloutClusterEntry, RolloutPart, RolloutPhase},
     timeline::{Period, PeriodKey, PeriodSubject, Timeline},
 };
@@ -28,7 +32,9 @@ struct Truth {
     has_changes: bool,
     /// Whether it had the rollout's version before, so that no run changes it.
     had_version: bool,
-    /// Whether that version had also passed there.
+    /// Whether a run of that version had succeeded there, and any soak after it.
+    was_good: bool,
+    /// Whether it had also passed the soak and the tests of the stage, which a plain run has not.
     had_passed: bool,
     is_ready: bool,
     /// Whether the version has ceased to run after the cluster had passed.
@@ -101,7 +107,9 @@ impl World {
         let is_repeated = below(16) == 0;
         let truth = |_| {
             let had_version = is_repeated || below(8) == 0;
-            Truth { had_version, had_passed: had_version && below(4) > 0, ..Truth::default() }
+            let was_good = had_version && below(4) > 0;
+            let had_passed = was_good && below(2) == 0;
+            Truth { had_version, was_good, had_passed, ..Truth::default() }
         };
         let truths = machine.clusters.iter().map(truth).collect();
         let replica = Machine::default();
@@ -139,7 +147,11 @@ impl World {
         let settings = self.machine.settings(self.machine.clusters[ix].stage as usize);
         let is_verified = truth.watched as i64 >= settings.soak.unwrap().seconds
             && (truth.is_tested || !settings.run_tests);
-        truth.is_ready && (is_verified || truth.had_passed)
+        truth.is_ready && (is_verified || truth.had_passed || self.changes_nothing())
+    }
+
+    fn changes_nothing(&self) -> bool {
+        self.truths.iter().all(|truth| truth.was_good)
     }
 
     /// Reports whether a cluster of the stage runs the version, or a person has gone on without all
@@ -292,8 +304,18 @@ impl World {
     fn told(&mut self, entries: &[RolloutLogEntry]) {
         let info = &self.machine.head.info;
         let stage = &self.machine.stages[self.machine.current()];
-        if let Some(notice) = self.reader.take(entries) {
-            self.check(entries.iter().any(may_have_notice), "a row with a notice is not skipped");
+        let notice = self.reader.take(entries);
+        self.check(
+            notice.is_none() || entries.iter().any(may_have_notice),
+            "a row with a notice is not skipped",
+        );
+        let knows_of_wait = !self.has_gone_on;
+        let has_consent = entries.iter().any(|entry| entry.consent.is_some());
+        self.check(
+            notice.is_some() || !has_consent || !knows_of_wait,
+            "webhooks that know of a wait are told of the approval or the resume",
+        );
+        if let Some(notice) = notice.filter(|notice| notice.consent.is_none()) {
             self.check(
                 self.notices.iter().all(|earlier| earlier.id != notice.id),
                 "a notice has its own id",
@@ -412,9 +434,9 @@ impl World {
                     (0..stage).all(|earlier| self.has_stage_passed(earlier)),
                     "earlier stages have passed",
                 );
-                let changes_nothing = self.truths.iter().all(|truth| truth.had_passed);
-                let is_approved =
-                    !settings.approval || truth.approved == Some(truth.edits) || changes_nothing;
+                let is_approved = !settings.approval
+                    || truth.approved == Some(truth.edits)
+                    || self.changes_nothing();
                 self.check(is_approved, "what is deployed was approved");
                 let failed = machine.find(stage..stage + 1, |cluster| {
                     cluster.shown.failed && !cluster.shown.skipped
@@ -455,6 +477,27 @@ impl World {
         }
     }
 
+    /// In some rollouts with checks, takes a cluster through the rest of its soak look by look.
+    /// That takes too long for all of them.
+    fn watch_metrics(&mut self, ix: usize) -> Option<TaskOutcome> {
+        if self.seed % 16 != 1 {
+            return None;
+        }
+
+        let settings = self.machine.settings(self.machine.clusters[ix].stage as usize);
+        let length = Duration::try_from(settings.soak?).ok()?;
+        let left = ClusterChangeState::Changed;
+        Some(match MetricsWorld::new(self.dice.next_u64()).soak(length) {
+            Ok(()) => {
+                self.truths[ix].watched = length.as_secs();
+                let warning = String::new();
+                TaskOutcome::Watched { soaked: length, counters: Default::default(), warning }
+            }
+            Err(SoakFailure::Regression(why)) => TaskOutcome::Failed(why, left),
+            Err(SoakFailure::Unknown(why)) => TaskOutcome::Unknown(why, left),
+        })
+    }
+
     /// Lets one task start its run, or end.
     fn work(&mut self) {
         let busy = self.machine.find(self.machine.all_stages(), |cluster| cluster.task().is_some());
@@ -470,11 +513,16 @@ impl World {
             ClusterChangeState::RolledBack,
             ClusterChangeState::Changed,
         ][self.below(3)];
+        let is_watching = purpose == Purpose::Soak && self.truths[ix].running == Some(task);
+        let of_metrics =
+            if is_watching && trouble.is_none() { self.watch_metrics(ix) } else { None };
         let truth = &mut self.truths[ix];
         if truth.had_version && left == ClusterChangeState::RolledBack {
             left = ClusterChangeState::Untouched;
         }
-        let outcome = if truth.running != Some(task) {
+        let outcome = if let Some(outcome) = of_metrics {
+            outcome
+        } else if truth.running != Some(task) {
             match trouble {
                 _ if !self.machine.may_start(purpose) => {
                     TaskOutcome::Interrupted(ClusterChangeState::Untouched)
@@ -524,7 +572,8 @@ impl World {
                     digest: truth.edits.to_string(),
                     removals: ix as u32 % 2,
                     has_version: truth.had_version && trouble.is_none(),
-                    is_unchanged: truth.had_passed && trouble.is_none(),
+                    is_unchanged: truth.was_good && trouble.is_none(),
+                    lacks_verification: !truth.had_passed,
                     refusal: trouble.map(|_| "refused".into()),
                     is_unknown: trouble.is_some() && seconds.is_multiple_of(2),
                     ..Preview::default()

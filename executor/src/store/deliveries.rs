@@ -18,10 +18,12 @@ const OF_DELIVERY: &str = "webhook = $1 AND rollout = $2";
 
 /// A rollout whose log has rows that a webhook has not had.
 pub(crate) struct Delivery {
-    subscriber: Subscriber,
+    pub(super) subscriber: Subscriber,
     pub(crate) rollout: RolloutKey,
     /// Number of rows that it has had.
     pub(crate) done: i64,
+    /// Whether an event after these rows is listed as failed.
+    pub(crate) has_failed: bool,
 }
 
 /// What becomes of a claim.
@@ -41,17 +43,25 @@ impl Store {
         &self,
         subscriber: Subscriber,
     ) -> Result<Vec<Delivery>, Error> {
-        let sql = "SELECT number, id, had.version FROM webhook_deliveries AS had JOIN rollouts ON \
-                   number = rollout WHERE webhook = $1 AND had.version < rollouts.version ORDER \
-                   BY expires, number";
+        let failed = "SELECT count(*) FROM webhook_failures AS failed WHERE failed.rollout = \
+                      had.rollout AND failed.webhook = had.webhook AND position > had.version";
+        let sql = format!(
+            "SELECT number, id, had.version, ({failed}) FROM webhook_deliveries AS had JOIN \
+             rollouts ON number = rollout WHERE webhook = $1 AND had.version < rollouts.version \
+             ORDER BY expires, number"
+        );
         let rows = self
             .database
             .session(ConnectionPurpose::Poll)
             .await?
-            .rows(sql, &[Blob(&subscriber)])
+            .rows::<(i64, String, i64, i64)>(&sql, &[Blob(&subscriber)])
             .await?;
-        let delivery =
-            |(number, id, done)| Delivery { subscriber, rollout: RolloutKey { number, id }, done };
+        let delivery = |(number, id, done, failed)| Delivery {
+            subscriber,
+            rollout: RolloutKey { number, id },
+            done,
+            has_failed: failed > 0,
+        };
         Ok(rows.into_iter().map(delivery).collect())
     }
 

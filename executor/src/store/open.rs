@@ -46,6 +46,7 @@ const MIGRATIONS: &[Migration] = &[
     },
     Migration { sql: include_str!("migrations/4.sql"), then: None, readable_from: 1 },
     Migration { sql: include_str!("migrations/5.sql"), then: None, readable_from: 1 },
+    Migration { sql: include_str!("migrations/6.sql"), then: None, readable_from: 1 },
 ];
 
 /// Time limit for a migration, and for waiting for that of another executor.

@@ -2,6 +2,7 @@
 //! problems.
 
 mod changes;
+mod check_warnings;
 mod checks;
 mod selectors;
 mod stages;
@@ -369,6 +370,12 @@ impl<'b> FleetReader<'b> {
 
     fn accept<T>(&mut self, field: &FleetField<'_>, read: Result<T, String>) -> Option<T> {
         read.map_or_else(|why| self.refuse(field, why), Some)
+    }
+
+    fn warn(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) {
+        if self.fleet.warnings.len() < MAX_PROBLEMS {
+            self.fleet.warnings.push(problem(path.clone(), node.at, why));
+        }
     }
 
     fn refuse<T>(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) -> Option<T> {

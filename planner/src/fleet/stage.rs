@@ -17,7 +17,8 @@ pub(super) struct Stage {
 
 pub(super) struct StageCheck {
     pub(super) settings: v1::PlannedCheck,
-    pub(super) after: Duration,
+    /// Time until it has begun, and its ranges no longer cover the former version.
+    pub(super) least_soak: Duration,
     /// Keys of the labels that its query names.
     pub(super) labels: Vec<String>,
 }
@@ -64,13 +65,13 @@ impl Stage {
         }
     }
 
-    /// Returns a soak that does not end before every check has begun.
+    /// Returns a soak that does not end before every check can pass.
     fn soak(&self) -> Option<prost_types::Duration> {
-        let Some(last_begin) = self.checks.iter().map(|check| check.after).max() else {
+        let Some(of_checks) = self.checks.iter().map(|check| check.least_soak).max() else {
             return self.settings.soak;
         };
         let written =
             Duration::try_from(self.settings.soak.unwrap_or_default()).unwrap_or_default();
-        written.max(last_begin).max(LEAST_SOAK_WITH_CHECKS).try_into().ok()
+        written.max(of_checks).max(LEAST_SOAK_WITH_CHECKS).try_into().ok()
     }
 }

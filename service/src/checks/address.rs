@@ -66,12 +66,23 @@ impl Address {
         {
             return Err(FORM);
         }
+        if !has_valid_port(&parsed) {
+            return Err("the port in `url` must be a number up to 65535, such as 9090");
+        }
         let base = url.trim_end_matches('/');
         if base.ends_with("/api/v1/query") || base.ends_with("/api/v1") {
             return Err("`url` must end before /api/v1, which is added to it");
         }
         Ok(base.to_owned())
     }
+}
+
+/// Reports whether the port of a URL is absent or a number. With any other, a client would go to
+/// the default port.
+pub fn has_valid_port(url: &http::Uri) -> bool {
+    url.authority().is_none_or(|authority| {
+        authority.port().is_some() || authority.as_str() == authority.host()
+    })
 }
 
 #[cfg(test)]
@@ -115,6 +126,8 @@ mod tests {
             "m.test:1",
             "ftp://m.test",
             "http://u:p@m.test",
+            "http://m.test:9o90",
+            "http://m.test:90900/a",
             "http://m.test?a",
             "http://m.test#a",
             "http://m.test/api/v1",

@@ -106,6 +106,11 @@ impl<'a> Query<'a> {
         Ok(text.len() - start)
     }
 
+    /// Reports whether the query names its cluster, or a label of it.
+    pub fn has_variables(&self) -> bool {
+        !self.variables.is_empty()
+    }
+
     /// Returns the keys of the labels that the query names.
     pub fn labels(&self) -> impl Iterator<Item = &'a str> {
         self.variables.iter().filter_map(|variable| variable.label)
@@ -168,13 +173,17 @@ fn label_in(variable: &str) -> Result<Option<&str>, &'static str> {
     )
 }
 
-/// Reads the duration at the beginning of `[5m]` or `[5m:10s]`. A number without a unit means
-/// seconds.
+/// Reads the duration at the beginning of `[5m]` or `[5m:10s]`.
 fn range(brackets: &str) -> Option<Duration> {
-    let duration = brackets[1..].split([']', ':']).next()?.trim();
-    match duration.parse() {
+    duration(brackets[1..].split([']', ':']).next()?)
+}
+
+/// A number without a unit means seconds.
+pub(super) fn duration(text: &str) -> Option<Duration> {
+    let text = text.trim();
+    match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(duration).ok(),
+        Err(_) => humantime::parse_duration(text).ok(),
     }
 }
 

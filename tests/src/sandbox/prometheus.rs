@@ -66,6 +66,12 @@ impl Prometheus {
         Self::with_config(&json!({"scrape_configs": [job]})).await
     }
 
+    /// Starts one that scrapes this address with its default settings, and so once a minute.
+    pub async fn with_defaults(target: SocketAddr) -> anyhow::Result<Self> {
+        let job = json!({"job_name": "target", "static_configs": [{"targets": [target]}]});
+        Self::with_config(&json!({"scrape_configs": [job]})).await
+    }
+
     async fn with_config(config: &Value) -> anyhow::Result<Self> {
         for _ in 1..ATTEMPTS {
             match Self::try_start(config).await {

@@ -236,6 +236,7 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (stage("{name: a, checks: [{name: b, query: up, min: 1}]}"), "4:22", "needs a Prometheus"),
         (format!("{east}prometheus: {{service: prometheus}}"), "3:23", "NAMESPACE/NAME:PORT"),
         (format!("{east}prometheus: {{url: 'http://m.test', token: a}}"), "3:36", "unknown key"),
+        (format!("{east}prometheus: {{url: 'http://m.test:9o90'}}"), "3:19", "must be a number"),
         (check("name: b, query: up"), "6:5", "needs `min`, `max` or both"),
         (check("name: b, query: up, max: 1%"), "6:31", "without a unit"),
         (check("name: b, query: up, min: 0, max: "), "6:", "has no value"),
@@ -290,7 +291,7 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         &examples("docs/reference/fleet-file.md", "yaml")[0].replace("soak: 10m", ""),
     );
     let planned = user.run("switchyard plan -f web.yaml --fleet fleet.yaml --context canary").await;
-    planned.ends(0, &["soak 1m, checks errors", "all stages are rolled back"]);
+    planned.ends(0, &["soak 3m, checks errors", "all stages are rolled back"]);
 }
 
 /// Returns a user of both real clusters, and a line that prints `data` of the ConfigMap `one` on

@@ -9,6 +9,7 @@ mod command;
 mod disturbed;
 mod joined;
 mod reading;
+mod samples;
 mod shown;
 mod trace;
 mod verdicts;

@@ -33,7 +33,7 @@ use crate::world::LIMIT;
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
-const SCHEMA: u32 = 5;
+const SCHEMA: u32 = 6;
 
 /// The components of the fixtures' run in progress. Each depends on those before it.
 const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];

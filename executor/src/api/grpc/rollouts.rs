@@ -212,6 +212,7 @@ impl RolloutService for RolloutsApi {
             self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
         let mut state = rollout.state().await?;
         state.clusters.iter_mut().for_each(|cluster| sight.limit(cluster));
+        state.failed_deliveries.iter_mut().for_each(|delivery| sight.limit_delivery(delivery));
         let all = state.clusters.len();
         keep_within(&mut state.clusters, MOST_CLUSTERS);
         Ok(Response::new(v1::GetRolloutResponse {

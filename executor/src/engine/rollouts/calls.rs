@@ -35,6 +35,14 @@ pub(crate) struct Sight {
 }
 
 impl Sight {
+    /// Hides a receiver's response from a caller who may not read all clusters. It may quote the
+    /// event, and so their causes.
+    pub(crate) fn limit_delivery(&self, delivery: &mut v1::FailedDelivery) {
+        if self.only_stages.is_some() {
+            delivery.cause.clear();
+        }
+    }
+
     /// Leaves only the state of a cluster that the caller may not read. Its texts may quote its
     /// objects and logs.
     pub(crate) fn limit(&self, cluster: &mut v1::RolloutCluster) {

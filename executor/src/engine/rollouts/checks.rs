@@ -1,27 +1,24 @@
 //! Sends the queries of a cluster's checks to its Prometheus, and counts their results.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::SystemTime};
 
 use futures::future::join_all;
 use http::Request;
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use switchyard_proto::v1::{CheckResult, PlannedCheck};
-use switchyard_service::checks::{Address, Query};
+use switchyard_service::checks::{Address, Query, Selectors};
 use tokio::time::Instant;
 
 use super::task::RolloutWork;
 use crate::{
-    clients::prometheus::PrometheusServer,
+    clients::prometheus::{PrometheusError, PrometheusServer},
     engine::error::Error,
     kubernetes::client::{self, Connection},
     mask::Unmasked,
     rollout::checks::{
-        self, QUERY_LIMIT, QUEUE_LIMIT,
-        response::{self, Response},
+        self, CheckEvaluation, DueCheck, QUERY_LIMIT, QUEUE_LIMIT,
+        response::{self, MAX_RESPONSE, QueryError, Response},
     },
 };
 
@@ -66,30 +63,47 @@ impl<'a> Queries<'a> {
         Ok(Self { work, queries, prometheus })
     }
 
-    /// Evaluates the checks that have begun once a soak has lasted for `elapsed`.
+    /// Evaluates each check once, whatever the age of its samples is.
+    pub(super) async fn try_all(&self, cluster: &Connection) -> Vec<CheckResult> {
+        let positions = 0..self.queries.len();
+        let all =
+            Vec::from_iter(positions.map(|position| DueCheck { position, ..DueCheck::default() }));
+        let evaluations = self.evaluate(cluster, &all).await;
+        evaluations.into_iter().map(|evaluation| evaluation.result).collect()
+    }
+
     pub(super) async fn evaluate(
         &self,
         cluster: &Connection,
-        elapsed: Duration,
-    ) -> Vec<CheckResult> {
-        let begun = self.queries.iter().filter(|(check, _)| checks::after(check) <= elapsed);
-        join_all(begun.map(|(check, query)| self.evaluate_one(cluster, check, query))).await
+        due: &[DueCheck],
+    ) -> Vec<CheckEvaluation> {
+        join_all(due.iter().map(|due| self.evaluate_one(cluster, *due))).await
     }
 
-    async fn evaluate_one(
-        &self,
-        cluster: &Connection,
-        check: &PlannedCheck,
-        query: &str,
-    ) -> CheckResult {
-        let response = self.send(cluster, query).await;
+    async fn evaluate_one(&self, cluster: &Connection, due: DueCheck) -> CheckEvaluation {
+        let (check, query) = &self.queries[due.position];
         let render = |text: &Unmasked| match &self.prometheus {
             Prometheus::Shared(server) => cluster.render(&server.secrets().render(text).into()),
             Prometheus::InCluster(_) | Prometheus::Unusable(_) => cluster.render(text),
         };
+
+        // The age is asked first, since the samples of the check can then only be newer.
+        let began = Instant::now();
+        let mut age = Ok(None);
+        if due.needs_sample_age
+            && let Some(age_query) = Selectors::of(query).age_query(checks::after(check))
+        {
+            age = response::sample_age(self.send(cluster, &age_query).await, &render);
+        }
+        let (age, response) = match age {
+            Ok(age) => (age, self.send(cluster, query).await),
+            Err(outage) => (None, Err(outage)),
+        };
+
         let result = response::judge(check, response, &render, SystemTime::now());
         self.work.history.metrics.check_evaluated(result.state());
-        result
+        let sample_age = age.map(|age| age.saturating_add(began.elapsed()));
+        CheckEvaluation { due, result, sample_age }
     }
 
     /// GET needs only the verb `get` on the proxy. Without `partial_response`, Thanos leaves out
@@ -104,19 +118,27 @@ impl<'a> Queries<'a> {
             Prometheus::InCluster(proxy) => {
                 let request = Request::get(format!("{proxy}{path}"))
                     .body(Body::empty())
-                    .map_err(|error| error.to_string())?;
+                    .map_err(|error| QueryError::Refused(error.to_string()))?;
                 let target = client::RequestTarget {
                     method: "GET",
                     resource: "services/proxy",
                     ..Default::default()
                 };
                 let reply = cluster.send(request, &target, Instant::now() + QUERY_LIMIT).await;
-                let reply =
-                    reply.map_err(|why| format!("no response through the API server: {why}"))?;
+                let reply = reply.map_err(|why| {
+                    QueryError::Unavailable(format!("no response through the API server: {why}"))
+                })?;
                 Ok((reply.status, reply.body))
             }
-            Prometheus::Shared(server) => server.get(&path, QUEUE_LIMIT, QUERY_LIMIT).await,
-            Prometheus::Unusable(why) => Err(why.clone()),
+            Prometheus::Shared(server) => {
+                let response = server.get(&path, QUEUE_LIMIT, QUERY_LIMIT, MAX_RESPONSE).await;
+                response.map_err(|error| match error {
+                    PrometheusError::Unavailable(why) => QueryError::Unavailable(why),
+                    PrometheusError::Unusable(why) => QueryError::Refused(why),
+                    PrometheusError::TooLarge => QueryError::too_large(),
+                })
+            }
+            Prometheus::Unusable(why) => Err(QueryError::Unavailable(why.clone())),
         }
     }
 }

@@ -374,6 +374,8 @@ impl Rollout {
         let has_no_claim = self
             .history
             .counted(self.history.store.is_unattended(self.key.number, CLAIMED_WITHIN).await)?;
+        let failed_deliveries =
+            self.history.counted(self.history.store.failed_deliveries(&self.key).await)?;
         let log = self.current().await?;
         let quiet_for = log.changed_at().and_then(|time| time.elapsed().ok());
         Ok(v1::GetRolloutResponse {
@@ -383,6 +385,7 @@ impl Rollout {
             clusters_left_out: 0,
             last_sequence: log.events.len() as u64,
             unattended: has_no_claim && quiet_for > Some(CLAIMED_WITHIN),
+            failed_deliveries,
         })
     }
 

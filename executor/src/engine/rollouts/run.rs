@@ -4,20 +4,20 @@
 use std::{collections::HashMap, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
-use switchyard_proto::v1::{DeploymentState, execute_response::Event};
+use switchyard_proto::v1::execute_response::Event;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
-use super::{soak, task::RolloutWork};
+use super::{soak, task::RolloutWork, verified};
 use crate::{
     engine::{
-        child::FOLLOWED_BY, error::Error, feed::Feed, permissions::request_key,
-        permits::CancelPermit, preflight::Preflight, runs::RunFollower,
+        error::Error, feed::Feed, permissions::request_key, permits::CancelPermit,
+        preflight::Preflight, runs::RunFollower,
     },
     plan::{self, ExpectedTokens, Plan},
-    policy::{deployment::Deployment, resume::inherited},
+    policy::resume::inherited,
     rollout::{
         Purpose, TaskReport,
         awaited::WaitReasons,
@@ -65,7 +65,9 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
         }
         let record =
             inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
-        preview.is_unchanged &= record.as_ref().is_some_and(has_passed);
+        preview.is_unchanged &= record.as_ref().is_some_and(verified::is_good);
+        preview.lacks_verification =
+            !record.as_ref().is_some_and(|record| verified::has_passed(record, &work.settings));
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
     if work.purpose == Purpose::Test
@@ -80,17 +82,6 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
         report.notes = Some(Notes::of(&events, is_pruned_later));
     }
     Ok(report)
-}
-
-/// Reports whether what a cluster has was deployed successfully, and has passed any soak and tests
-/// that were to follow.
-fn has_passed(record: &Deployment) -> bool {
-    match record.applied() {
-        Some(revision) => revision.is_good(),
-        None => {
-            record.state == DeploymentState::Deployed && !record.labels.contains_key(FOLLOWED_BY)
-        }
-    }
 }
 
 async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {

@@ -11,9 +11,9 @@ use crate::{
     engine::error::Error,
     rollout::{
         Purpose, TaskReport,
-        checks::Checks,
+        checks::{CheckNews, Checks},
         outcome::{ClusterChangeState, TaskOutcome, add_warning},
-        soak::{Soak, SoakFailure},
+        soak::{Soak, SoakFailure, changes::SoakChanges},
     },
 };
 
@@ -25,11 +25,11 @@ const PARTS: u32 = 10;
 struct Soaking<'a> {
     watched: SoakContext<'a>,
     soak: Soak,
-    /// When this executor has taken it up, and how much of it was done by then.
+    /// When this executor has taken it up, and for how long the version had been ready by then at
+    /// least.
     began: Instant,
-    soaked_before: Duration,
-    /// Whether a check has a new state or a new failure that the store lacks.
-    has_news: bool,
+    elapsed_before: Duration,
+    changes: SoakChanges,
 }
 
 /// Returns the task's last report.
@@ -50,14 +50,15 @@ pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
             None,
             Checks::new(planned, Vec::new()),
         );
-        return Soaking::new(watched, soak).recheck().await;
+        // The samples of a cluster that has passed are known to be of this version.
+        return Soaking::new(watched, soak, Duration::MAX).recheck().await;
     }
     let shown = &work.cluster.shown;
     let soaked = duration(shown.soaked).unwrap_or_default();
     let checks = Checks::new(planned, shown.checks.clone());
     let soak =
         Soak::new(length, watched.health_timeout, soaked, work.cluster.counters.clone(), checks);
-    Soaking::new(watched, soak).soak(length).await
+    Soaking::new(watched, soak, soaked).soak(length).await
 }
 
 /// Evaluates all checks of a cluster once, for its dry run.
@@ -66,7 +67,7 @@ pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult
     let cluster = watched.connect().await;
     let cluster = cluster
         .map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
-    Ok(watched.queries.evaluate(&cluster, Duration::MAX).await)
+    Ok(watched.queries.try_all(&cluster).await)
 }
 
 /// Records on the cluster that its revision has passed its tests. The error is a warning, since the
@@ -84,8 +85,9 @@ fn not_recorded(why: &str) -> String {
 }
 
 impl<'a> Soaking<'a> {
-    fn new(watched: SoakContext<'a>, soak: Soak) -> Self {
-        Self { watched, began: Instant::now(), soaked_before: soak.soaked, soak, has_news: false }
+    fn new(watched: SoakContext<'a>, soak: Soak, elapsed_before: Duration) -> Self {
+        let changes = SoakChanges::default();
+        Self { watched, soak, began: Instant::now(), elapsed_before, changes }
     }
 
     /// Waits for one healthy look.
@@ -98,7 +100,7 @@ impl<'a> Soaking<'a> {
             if self.soak.has_passed() {
                 return Ok(self.report_of(TaskOutcome::Done));
             }
-            if !is_wait_reason_reported || self.has_news {
+            if (!is_wait_reason_reported || self.has_news()) && self.admit_change() {
                 is_wait_reason_reported = self.report_wait_reason().await;
             }
             sleep(self.soak.interval).await;
@@ -119,6 +121,9 @@ impl<'a> Soaking<'a> {
                 return Ok(self.report_of(outcome));
             }
             if self.soak.has_passed() {
+                if let Some(warning) = self.soak.warning_of_checks() {
+                    add_warning(&mut self.soak.warning, &warning);
+                }
                 if !work.settings.run_tests
                     && let Err(why) = self.watched.record_passed().await
                 {
@@ -128,31 +133,44 @@ impl<'a> Soaking<'a> {
             }
             let has_progress =
                 reported.is_none_or(|reported| self.soak.soaked >= reported + length / PARTS);
-            let has_recovered = is_wait_reason_reported && self.soak.wait_reason().is_none();
-            let is_report_due =
-                self.soak.counters.is_some() && (has_progress || has_recovered || self.has_news);
-            if is_report_due && self.report(self.progress()).await {
+            let is_waiting = self.soak.wait_reason().is_some();
+            let has_recovered = is_wait_reason_reported && !is_waiting;
+            let has_stopped = !is_wait_reason_reported && is_waiting;
+            let is_change_due =
+                (has_recovered || has_stopped || self.has_news()) && self.admit_change();
+            let has_result = has_progress || (is_change_due && (has_recovered || self.has_news()));
+            if self.soak.counters.is_some() && has_result && self.report(self.progress()).await {
                 reported = Some(self.soak.soaked);
                 is_wait_reason_reported = false;
             }
-            if !is_wait_reason_reported {
+            if !is_wait_reason_reported && (is_change_due || has_progress) {
                 is_wait_reason_reported = self.report_wait_reason().await;
             }
             sleep(self.soak.interval).await;
         }
     }
 
+    /// Reports whether a check has a new state or a new failure that the store lacks.
+    fn has_news(&self) -> bool {
+        self.soak.checks.news != CheckNews::None
+    }
+
+    /// Reports whether a change may be committed now, and counts it.
+    fn admit_change(&mut self) -> bool {
+        self.changes.admit(self.soak.checks.news, Instant::now().into_std())
+    }
+
     /// Has the soak judge one look. Returns the outcome if the cluster does not pass, whose cause
     /// begins with `when`.
     async fn look(&mut self, when: &str) -> Result<Option<TaskOutcome>, Error> {
-        let look = self.watched.look(self.soaked_before + self.began.elapsed()).await?;
+        let due = self.soak.checks.due(self.elapsed_before.saturating_add(self.began.elapsed()));
+        let look = self.watched.look(&due).await?;
         let mut judged = self.soak.take(look.as_ref(), Instant::now().into_std());
         if self.soak.lacks_details
             && let Err(SoakFailure::Regression(why)) = &mut judged
         {
             *why += &self.watched.wait_for_details().await.unwrap_or_default();
         }
-        self.has_news |= std::mem::take(&mut self.soak.checks.has_news);
         let cause = |why: String| format!("{when}, {}", self.watched.mask(&why));
         Ok(match judged {
             Ok(()) => None,
@@ -182,7 +200,7 @@ impl<'a> Soaking<'a> {
     async fn report(&mut self, outcome: TaskOutcome) -> bool {
         let is_stored = self.watched.work.commit(&self.report_of(outcome)).await.is_ok();
         if is_stored {
-            self.has_news = false;
+            self.soak.checks.news = CheckNews::None;
         }
         is_stored
     }

@@ -20,6 +20,7 @@ use super::{
     log::Rollout,
     setup::{self, RolloutTarget},
     trace::RolloutTrace,
+    verified::{self, VERIFICATION},
 };
 use crate::{
     engine::{
@@ -211,6 +212,11 @@ impl<'a> RolloutWork<'a> {
         {
             labels.insert(child::FOLLOWED_BY.into(), verification.into());
         }
+        if self.records_verification(purpose)
+            && let Some(digest) = verified::digest(&self.settings)
+        {
+            labels.insert(VERIFICATION.into(), digest);
+        }
         accepted.start = v1::Start { request_id: self.request_id(), labels };
         Ok(accepted)
     }
@@ -226,6 +232,20 @@ impl<'a> RolloutWork<'a> {
             Some("tests")
         } else {
             None
+        }
+    }
+
+    /// Reports whether the cluster has passed what its stage asks for, or is about to try. Each run
+    /// replaces the labels in the cluster's record, so it has to say that again.
+    fn records_verification(&self, purpose: Purpose) -> bool {
+        match purpose {
+            Purpose::Deploy => !(self.cluster.shown.unchanged && self.cluster.lacks_verification),
+            Purpose::Prune => true,
+            Purpose::DryRun
+            | Purpose::Soak
+            | Purpose::Test
+            | Purpose::Recheck
+            | Purpose::RollBack => false,
         }
     }
 

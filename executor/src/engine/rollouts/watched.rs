@@ -26,6 +26,7 @@ use crate::{
     },
     rollout::{
         Purpose,
+        checks::DueCheck,
         soak::{HealthTimeout, LOOK_LIMIT, SoakObservation},
         version::PlanObjects,
     },
@@ -104,12 +105,12 @@ impl<'a> SoakContext<'a> {
         self.secrets.secrets().mask(text)
     }
 
-    /// Looks at the cluster, when its soak has lasted for `elapsed`.
-    pub(super) async fn look(&mut self, elapsed: Duration) -> Result<SoakReadResult, Error> {
-        Box::pin(self.connect_and_look(elapsed)).instrument(unsampled()).await
+    /// Looks at the cluster, and evaluates the checks that are due.
+    pub(super) async fn look(&mut self, due: &[DueCheck]) -> Result<SoakReadResult, Error> {
+        Box::pin(self.connect_and_look(due)).instrument(unsampled()).await
     }
 
-    async fn connect_and_look(&mut self, elapsed: Duration) -> Result<SoakReadResult, Error> {
+    async fn connect_and_look(&mut self, due: &[DueCheck]) -> Result<SoakReadResult, Error> {
         let cluster = match self.cluster.take() {
             Some(cluster) => cluster,
             None => match self.connect().await {
@@ -119,7 +120,7 @@ impl<'a> SoakContext<'a> {
         };
         // The queries come first, so that the cluster's record shows afterwards whether their
         // values were those of this version.
-        let checks = self.queries.evaluate(&cluster, elapsed).await;
+        let checks = self.queries.evaluate(&cluster, due).await;
         let Ok(look) = timeout(LOOK_LIMIT * 2, self.read(&cluster)).await else {
             return Ok(Err("its API server does not respond".into()));
         };

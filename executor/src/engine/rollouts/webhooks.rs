@@ -1,36 +1,39 @@
 //! Sends the notices in the stored logs to the webhooks, at least once, and in order for each
 //! rollout. No rollout waits for that.
 
+mod backoff;
+mod claimed;
+
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use futures::future::join_all;
-use serde_json::json;
-use switchyard_service::{attributes as common, telemetry};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tracing::{Instrument as _, field::Empty};
 
-use super::{Rollouts, log::Rollout};
+use self::claimed::{ClaimedDelivery, DeliveryTurn, WebhookError};
+use super::Rollouts;
 use crate::{
     clients::webhook::{self, Webhook},
     engine::claims::term,
-    rollout::notice::{Notice, NoticeReader, may_have_notice},
+    rollout::notice::may_have_notice,
     store::{
         self,
         deliveries::{Delivery, DeliveryClaimUpdate, MAX_AGE},
         rollouts::By,
     },
-    telemetry::{attributes, errors, metrics::WebhookOutcome},
 };
 
-/// Pause between two searches for events. It doubles while a receiver fails, up to the longest.
+/// Pause between two searches for events. It doubles while the store fails, up to the longest. The
+/// pauses for a receiver that fails are in the store, where all executors find them.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// Pause before a command that ends looks again at a delivery that is claimed.
 const WHILE_CLAIMED: Duration = Duration::from_millis(50);
+/// Longest pause that a command which ends waits out, if a receiver has asked for it.
+const LONGEST_AWAITED: Duration = Duration::from_secs(5);
 /// Time that a sender gets to release its claim once it has been stopped.
 const TO_RELEASE: Duration = Duration::from_secs(1);
 
@@ -40,16 +43,6 @@ struct Sender<'a> {
     webhook: &'a Webhook,
     /// Ends the request in flight.
     stop: &'a CancellationToken,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum WebhookError {
-    #[error("it has not accepted the event {event_type} of rollout {rollout_id:.8}, because {why}")]
-    Receiver { event_type: &'static str, rollout_id: String, why: String },
-    #[error("an attempt to send them has not ended in time")]
-    Late,
-    #[error(transparent)]
-    Store(#[from] store::Error),
 }
 
 #[derive(PartialEq, Eq)]
@@ -95,6 +88,7 @@ impl Rollouts {
         });
         let mut warnings: Vec<_> =
             join_all(Vec::from_iter(sending)).await.into_iter().flatten().collect();
+        warnings.append(&mut self.refusals.lock().expect("nothing panics while it holds the lock"));
         let given_up = self.given_up.swap(0, Ordering::Relaxed);
         if given_up > 0 {
             let days = MAX_AGE.as_secs() / (24 * 3600);
@@ -149,13 +143,13 @@ impl Sender<'_> {
         let mut pause = SHORTEST_PAUSE;
         let mut logged = String::new();
         loop {
-            match self.send_unclaimed().await {
-                Ok(()) => {
-                    pause = SHORTEST_PAUSE;
-                    logged.clear();
-                }
+            let sent = self.send_unclaimed().await;
+            let has_store_failed = matches!(sent, Err(WebhookError::Store(_)));
+            pause = if has_store_failed { LONGEST_PAUSE.min(pause * 2) } else { SHORTEST_PAUSE };
+            match sent {
+                Ok(()) => logged.clear(),
+                Err(WebhookError::Paused(_)) => {}
                 Err(failure) => {
-                    pause = LONGEST_PAUSE.min(pause * 2);
                     let why = failure.to_string();
                     if why != logged {
                         tracing::warn!(
@@ -180,32 +174,55 @@ impl Sender<'_> {
 
     /// Ends at the first failure, so that a receiver that is down gets one request in each round.
     async fn send_unclaimed(&self) -> Result<(), WebhookError> {
-        for delivery in self.due().await? {
-            self.deliver(&delivery).await?;
+        let mut due = self.due().await?;
+        let mut result = Ok(());
+        // Every pause holds these up, so there is no need to claim each of them.
+        if due.iter().any(|delivery| delivery.has_failed)
+            && let Some(pause) = claimed::receiver_pause(self.rollouts, self.webhook).await?
+            && !pause.left.is_zero()
+        {
+            due.retain(|delivery| !delivery.has_failed);
+            result = Err(WebhookError::Paused(pause));
         }
-        Ok(())
+
+        for delivery in due {
+            match self.deliver(&delivery, DeliveryTurn::Regular).await {
+                Ok(_) => {}
+                Err(paused @ WebhookError::Paused(_)) => result = Err(paused),
+                Err(failure) => return Err(failure),
+            }
+        }
+        result
     }
 
     /// Also waits for the deliveries that are claimed. Whoever has the claim may have read the log
     /// before its last rows were added.
     async fn send_remaining(&self) -> Result<(), WebhookError> {
         for delivery in self.due().await? {
-            while self.deliver(&delivery).await? == Delivered::NotClaimed {
+            loop {
+                let pause = match self.deliver(&delivery, DeliveryTurn::Last).await {
+                    Ok(Delivered::All) => break,
+                    Ok(Delivered::NotClaimed) => WHILE_CLAIMED,
+                    Err(WebhookError::Paused(pause)) if pause.left <= LONGEST_AWAITED => pause.left,
+                    Err(failure) => return Err(failure),
+                };
                 if self.due().await?.iter().all(|due| due.rollout != delivery.rollout) {
                     break;
                 }
-                self.stop
-                    .run_until_cancelled(sleep(WHILE_CLAIMED))
-                    .await
-                    .ok_or(WebhookError::Late)?;
+                self.stop.run_until_cancelled(sleep(pause)).await.ok_or(WebhookError::Late)?;
             }
         }
         Ok(())
     }
 
-    async fn deliver(&self, delivery: &Delivery) -> Result<Delivered, WebhookError> {
-        let history = &self.rollouts.history;
-        let rollout = self.rollouts.get(delivery.rollout.clone());
+    async fn deliver(
+        &self,
+        delivery: &Delivery,
+        turn: DeliveryTurn,
+    ) -> Result<Delivered, WebhookError> {
+        let Self { rollouts, webhook, stop } = *self;
+        let history = &rollouts.history;
+        let rollout = rollouts.get(delivery.rollout.clone());
         // A log that cannot be read fails again below, where its claim puts it behind the others.
         if let Ok(rows) = rollout.rows_after(delivery.done).await
             && !rows.iter().flatten().any(may_have_notice)
@@ -214,89 +231,18 @@ impl Sender<'_> {
             history.counted(history.store.advance_delivery(delivery, done, None).await)?;
             return Ok(Delivered::All);
         }
-        let Some(mut done) =
-            history.counted(history.store.claim_delivery(delivery, term()).await)?
+        let Some(done) = history.counted(history.store.claim_delivery(delivery, term()).await)?
         else {
             return Ok(Delivered::NotClaimed);
         };
-        let sent = self.send_claimed(&rollout, delivery, &mut done).await;
+
+        let mut claimed =
+            ClaimedDelivery { rollouts, webhook, stop, rollout: &rollout, delivery, done };
+        let sent = Box::pin(claimed.send_all(turn)).await;
         let claim =
             if sent.is_ok() { DeliveryClaimUpdate::Released } else { DeliveryClaimUpdate::Failed };
+        let done = claimed.done;
         history.counted(history.store.advance_delivery(delivery, done, Some(claim)).await)?;
         sent.map(|()| Delivered::All)
-    }
-
-    /// Sends the notices after the first `done` rows, and raises that number as it goes.
-    async fn send_claimed(
-        &self,
-        rollout: &Rollout,
-        delivery: &Delivery,
-        done: &mut i64,
-    ) -> Result<(), WebhookError> {
-        let history = &self.rollouts.history;
-        let rows = rollout.rows_after(0).await?;
-        let length = rows.len() as i64;
-        let mut reader = NoticeReader::default();
-        let mut notices: Vec<_> = rows.into_iter().filter_map(|row| reader.take(&row)).collect();
-        notices.retain(|notice| {
-            notice.row > *done && self.webhook.wants(notice.event_type, &notice.info)
-        });
-        for notice in notices {
-            // Neither a long log nor the former request may use up the claim. And after a kill,
-            // only this event is repeated.
-            let renewed = Some(DeliveryClaimUpdate::Renewed(term()));
-            history.counted(history.store.advance_delivery(delivery, *done, renewed).await)?;
-            self.send(rollout, &notice).await?;
-            *done = notice.row;
-        }
-        *done = length;
-        if reader.has_ended() {
-            history.counted(history.store.end_delivery(delivery).await)?;
-        }
-        Ok(())
-    }
-
-    async fn send(&self, rollout: &Rollout, notice: &Notice) -> Result<(), WebhookError> {
-        let Webhook { name, flags, is_text_only, .. } = self.webhook;
-        let Notice { event_type, info, .. } = notice;
-        let metrics = &self.rollouts.history.metrics;
-        if notice.time.elapsed().is_ok_and(|age| age > MAX_AGE) {
-            let message = "an event for a webhook is given up, since it is too old";
-            tracing::warn!(
-                { attributes::ROLLOUT_ID } = info.rollout_id,
-                webhook = name,
-                event_type,
-                "{message}"
-            );
-            metrics.event_sent(WebhookOutcome::GivenUp);
-            self.rollouts.given_up.fetch_add(1, Ordering::Relaxed);
-            return Ok(());
-        }
-        let traceparent = &rollout.setup().await?.traceparents[notice.stage];
-        let span = tracing::info_span!(
-            parent: None,
-            "webhook",
-            { common::OTEL_NAME } = format_args!("webhook {name}"),
-            { common::OTEL_STATUS_CODE } = Empty,
-            { common::OTEL_STATUS_DESCRIPTION } = Empty,
-            { attributes::ROLLOUT_ID } = info.rollout_id,
-            { attributes::EVENT_TYPE } = event_type,
-        );
-        telemetry::set_parent_from_plan(&span, traceparent);
-        let body =
-            if *is_text_only { json!({"text": notice.text(flags)}) } else { notice.json(flags) };
-        let posting = self.webhook.post(&notice.id, body.to_string()).instrument(span.clone());
-        let posted = self.stop.run_until_cancelled(posting).await;
-        if let Err(why) = posted.unwrap_or_else(|| Err("there was no response in time".into())) {
-            errors::mark(&span, &why);
-            metrics.event_sent(WebhookOutcome::Failed);
-            return Err(WebhookError::Receiver {
-                event_type,
-                rollout_id: info.rollout_id.clone(),
-                why,
-            });
-        }
-        metrics.event_sent(WebhookOutcome::Accepted);
-        Ok(())
     }
 }

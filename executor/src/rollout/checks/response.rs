@@ -1,23 +1,34 @@
 //! Judges a response of Prometheus' query API
 //! (<https://prometheus.io/docs/prometheus/latest/querying/api/>) by the bounds of a check.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use http::StatusCode;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 use switchyard_proto::v1::{CheckResult, CheckState, OnNoData, PlannedCheck};
-use switchyard_service::{checks::rounded, status::capped};
+use switchyard_service::{
+    checks::{AGE_LABEL, rounded},
+    status::capped,
+};
 
 use crate::mask::Unmasked;
 
 /// Longest text from a response that a message quotes, in bytes. Every event of the cluster repeats
 /// the message.
 const MAX_QUOTED: usize = 320;
+/// Largest response that is judged, in bytes.
+pub(crate) const MAX_RESPONSE: usize = 4 << 20;
+/// The age that samples are taken to have if a server does not tell it: the time between two
+/// scrapes of a Prometheus with its default settings.
+const ASSUMED_AGE: Duration = Duration::from_secs(60);
 
 /// The status and the body of a response, or why there is none.
-pub(crate) type Response = Result<(StatusCode, Bytes), String>;
+pub(crate) type Response = Result<(StatusCode, Bytes), QueryError>;
 
 /// The body of a response of Prometheus, or the `Status` of an API server that could not reach
 /// Prometheus.
@@ -55,9 +66,20 @@ struct Sample {
 }
 
 /// Why a response has no samples that can be judged.
-enum QueryError {
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum QueryError {
     Unavailable(String),
+    /// Waiting does not help.
     Refused(String),
+}
+
+impl QueryError {
+    pub(crate) fn too_large() -> Self {
+        Self::Refused(format!(
+            "its result has more than {} MiB; reduce its series, as with max() or sum()",
+            MAX_RESPONSE >> 20
+        ))
+    }
 }
 
 /// Judges the response to a check's query. `render` masks the secret values in a text of the
@@ -69,9 +91,7 @@ pub(crate) fn judge(
     now: SystemTime,
 ) -> CheckResult {
     let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
-    let samples = response
-        .map_err(QueryError::Unavailable)
-        .and_then(|(status, body)| samples(status, &body, &quote));
+    let samples = response.and_then(|(status, body)| samples(status, &body, &quote));
     let result = match samples {
         Ok(samples) => compare(check, &samples, &quote),
         Err(QueryError::Unavailable(why)) => {
@@ -89,6 +109,25 @@ pub(crate) fn judge(
     CheckResult { name, message, time: Some(now.into()), ..result }
 }
 
+/// Returns the greatest age in the response to the query for the ages of a check's samples, or
+/// `None` if the check selects no series. The error is an outage, which the check has too.
+pub(crate) fn sample_age(
+    response: Response,
+    render: &dyn Fn(&Unmasked) -> String,
+) -> Result<Option<Duration>, QueryError> {
+    let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
+    match response.and_then(|(status, body)| samples(status, &body, &quote)) {
+        Ok(samples) => {
+            let ages = samples.iter().filter(|sample| sample.labels.contains_key(AGE_LABEL));
+            // The clock of whoever has taken a sample may be ahead, which gives a negative age.
+            Ok(ages.map(|age| Duration::try_from_secs_f64(age.value).unwrap_or_default()).max())
+        }
+        // A server may refuse this query and still answer that of the check.
+        Err(QueryError::Refused(_)) => Ok(Some(ASSUMED_AGE)),
+        Err(outage @ QueryError::Unavailable(_)) => Err(outage),
+    }
+}
+
 /// `message` follows the name of the check.
 fn result(state: CheckState, message: String) -> CheckResult {
     CheckResult { state: state.into(), message, ..CheckResult::default() }
@@ -99,6 +138,10 @@ fn samples(
     body: &[u8],
     quote: &dyn Fn(&Unmasked) -> String,
 ) -> Result<Vec<Sample>, QueryError> {
+    if body.len() > MAX_RESPONSE {
+        return Err(QueryError::too_large());
+    }
+
     let body: Body = serde_json::from_slice(body).unwrap_or_default();
     if !status.is_success() {
         return Err(error(status, &body, quote));
@@ -126,11 +169,13 @@ fn samples(
         _ => return Err(QueryError::Refused("its result is no number".into())),
     };
 
+    let warnings = body.warnings.unwrap_or_default();
+    if let Some(mistake) = warnings.iter().find(|warning| warning.contains("PromQL warning:")) {
+        return Err(QueryError::Refused(format!("{}; correct the query", quote(mistake))));
+    }
     // A ratio of partial data can be wrong in both directions. Some versions put remarks on the
     // style of a query here too.
-    if let Some(warning) =
-        body.warnings.iter().flatten().find(|warning| !warning.contains("PromQL info:"))
-    {
+    if let Some(warning) = warnings.iter().find(|warning| !warning.contains("PromQL info:")) {
         return Err(QueryError::Unavailable(format!(
             "its result may be partial: {}",
             quote(warning)
@@ -336,6 +381,12 @@ mod tests {
                 "partial: a store is down",
             ),
             (200, with(vector(&[]), "isPartial", true.into()), Unavailable, "partial"),
+            (
+                200,
+                with(vector(&["0.1"]), "warnings", json!(["down", "PromQL warning: no le"])),
+                Refused,
+                "PromQL warning: no le; correct the query",
+            ),
             (503, error("timed out"), Unavailable, "Prometheus says: timed out"),
             (503, status("no endpoints"), Unavailable, "the API server says: no endpoints"),
             (429, json!("slow down"), Unavailable, "429"),
@@ -364,5 +415,26 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn result_that_is_too_large_is_refused() {
+        let body = vec![b' '; MAX_RESPONSE + 1];
+        let error = samples(StatusCode::OK, &body, &|_| String::new()).err();
+        assert_eq!(error, Some(QueryError::too_large()));
+    }
+
+    #[test]
+    fn age_of_samples_is_the_greatest_or_is_assumed_if_the_server_refuses_to_tell() {
+        let age = |status: u16, body: Value| {
+            let response = Ok((StatusCode::from_u16(status).unwrap(), body.to_string().into()));
+            sample_age(response, &|_| String::new()).map(|age| age.map(|age| age.as_millis()))
+        };
+        let series = |age: &str| json!({"metric": {AGE_LABEL: age}, "value": [1, age]});
+        let ages = json!([series("-1"), series("7.5"), series("2")]);
+        assert_eq!(age(200, success("vector", ages)), Ok(Some(7_500)));
+        assert_eq!(age(200, vector(&[])), Ok(None));
+        assert_eq!(age(422, json!("")), Ok(Some(60_000)));
+        assert!(age(503, json!("")).is_err());
     }
 }

@@ -9,6 +9,7 @@ use switchyard_service::{
 };
 
 use super::Notice;
+use crate::rollout::state::RolloutConsent;
 
 /// Number of causes in the text, and maximum size of a name and of a line in it, in bytes. Chats
 /// refuse or fold long messages.
@@ -42,6 +43,7 @@ impl Notice {
                 "instance": info.instance,
                 "version": info.design.as_ref().map_or("", |design| &design.version),
                 "caller": info.caller,
+                "by": self.consent.as_ref().map_or("", |consent| &consent.by),
                 "labels": info.labels,
                 "stage": info.stage,
                 "message": info.message,
@@ -56,9 +58,37 @@ impl Notice {
     /// Whatever comes from users or clusters is shown as code, where a chat neither formats it nor
     /// mentions anybody.
     pub(crate) fn text(&self, flags: &str) -> String {
-        let name = |text: &str| format!("`{}`", inert(&capped(text, MAX_NAME)));
-        let stage = name(&self.info.stage);
-        let happening = match self.info.state() {
+        let happening = self.happening();
+        // After an outage of the receiver, the chat's own time would be misleading.
+        let time = humantime::format_rfc3339_seconds(self.time)
+            .to_string()
+            .replace('T', " ")
+            .replace('Z', " UTC");
+        let mut text =
+            format!("The rollout of {} {happening} ({time}).", code(&subject(&self.info)));
+        text += &block(&self.reasons());
+        if !self.commands.is_empty() {
+            text += match self.info.state() {
+                _ if self.consent.is_some() => "\nSee more with:",
+                RolloutState::AwaitingApproval => "\nSee the diffs and approve them with:",
+                RolloutState::Paused => "\nGo on with one of:",
+                _ => "\nSee more with:",
+            };
+            text += &block(&self.commands_with(flags));
+        }
+        text
+    }
+
+    /// Returns the words that follow the name of the rollout.
+    fn happening(&self) -> String {
+        let stage = code(&self.info.stage);
+        if let Some(RolloutConsent { is_approval, by }) = &self.consent {
+            let what = if *is_approval { "was approved for" } else { "was resumed in" };
+            let who = if by.is_empty() { String::new() } else { format!(" by {}", code(by)) };
+            return format!("{what} stage {stage}{who}");
+        }
+
+        match self.info.state() {
             RolloutState::AwaitingApproval => format!("waits for the approval of stage {stage}"),
             RolloutState::Paused => format!("is paused in stage {stage}"),
             RolloutState::RollingBack => {
@@ -76,24 +106,7 @@ impl Notice {
             | RolloutState::Checking
             | RolloutState::Running
             | RolloutState::Pruning => "is in progress".into(),
-        };
-        // After an outage of the receiver, the chat's own time would be misleading.
-        let time = humantime::format_rfc3339_seconds(self.time)
-            .to_string()
-            .replace('T', " ")
-            .replace('Z', " UTC");
-        let mut text =
-            format!("The rollout of {} {happening} ({time}).", name(&subject(&self.info)));
-        text += &block(&self.reasons());
-        if !self.commands.is_empty() {
-            text += match self.info.state() {
-                RolloutState::AwaitingApproval => "\nSee the diffs and approve them with:",
-                RolloutState::Paused => "\nGo on with one of:",
-                _ => "\nSee more with:",
-            };
-            text += &block(&self.commands_with(flags));
         }
-        text
     }
 
     fn reasons(&self) -> Vec<String> {
@@ -122,6 +135,11 @@ impl Notice {
     }
 }
 
+/// Returns a name as inline code.
+fn code(name: &str) -> String {
+    format!("`{}`", inert(&capped(name, MAX_NAME)))
+}
+
 /// Returns a code block that begins on a new line, or nothing if there are no lines.
 fn block(lines: &[String]) -> String {
     let lines: Vec<_> = lines.iter().map(|line| inert(line)).collect();
@@ -139,7 +157,7 @@ mod tests {
     use std::{collections::BTreeMap, time::SystemTime};
 
     use super::*;
-    use crate::rollout::{Machine, notice::NoticeReader};
+    use crate::rollout::{Machine, RolloutCommand, notice::NoticeReader};
 
     /// Returns the notice of a rollout whose twelve clusters have no plan. Its names and causes are
     /// this text.
@@ -200,5 +218,27 @@ mod tests {
             "{text}"
         );
         assert_eq!(event["data"]["name"], hostile);
+    }
+
+    #[test]
+    fn resume_is_told_with_its_caller_unless_the_log_is_of_an_earlier_release() {
+        let now = SystemTime::UNIX_EPOCH;
+        let settings = Some(v1::PlannedStage { clusters: vec!["a".into()], ..Default::default() });
+        let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
+        let (mut machine, first) =
+            Machine::begin(Default::default(), stages, &BTreeMap::new(), false, now);
+        let mut reader = NoticeReader::default();
+        reader.take(&first);
+        let pause = RolloutCommand::Pause { reason: String::new() };
+        reader.take(&machine.order(&pause, "bob", now).unwrap());
+        let resume = RolloutCommand::Resume(v1::FailedClusters::Unspecified);
+        let mut row = machine.order(&resume, "ann", now).unwrap();
+
+        let event = reader.clone().take(&row).unwrap().json("");
+        assert_eq!([&event["type"], &event["data"]["by"]], ["rollout.resumed", "ann"]);
+        assert!(event["text"].as_str().unwrap().contains("was resumed in stage `` by `ann`"));
+
+        row.iter_mut().for_each(|entry| entry.consent = None);
+        assert!(reader.take(&row).is_none());
     }
 }

@@ -1,8 +1,9 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 
-use switchyard_proto::v1::{CheckState, PlannedCheck};
+use switchyard_proto::v1::{CheckResult, CheckState, PlannedCheck};
 
 use super::*;
+use crate::rollout::checks::DueCheck;
 
 /// A look at the Deployment `web` with one pod.
 fn web(generation: u64, readiness: Readiness, pod: SoakPod) -> SoakObservation {
@@ -187,6 +188,7 @@ fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
 struct WithCheck {
     soak: Soak,
     start: Instant,
+    sample_age: Option<Duration>,
 }
 
 impl WithCheck {
@@ -201,6 +203,7 @@ impl WithCheck {
         Self {
             soak: Soak { checks: Checks::new(vec![check], earlier), ..new_soak() },
             start: Instant::now(),
+            sample_age: None,
         }
     }
 
@@ -213,10 +216,10 @@ impl WithCheck {
     ) -> Result<(), SoakFailure> {
         for at in seconds.step_by(10).map(Duration::from_secs) {
             let time = Some((std::time::UNIX_EPOCH + at).into());
-            let checks = Vec::from_iter(state.map(|state| CheckResult {
-                state: state.into(),
-                time,
-                ..Default::default()
+            let checks = Vec::from_iter(state.map(|state| CheckEvaluation {
+                due: DueCheck { elapsed: at + Duration::from_secs(90), ..DueCheck::default() },
+                result: CheckResult { state: state.into(), time, ..Default::default() },
+                sample_age: self.sample_age,
             }));
             self.soak.take(Ok(&SoakObservation { checks, ..seen.clone() }), self.start + at)?;
         }
@@ -264,8 +267,45 @@ fn soak_does_not_end_before_its_check_has_been_evaluated() {
     let mut watched = WithCheck::new(Vec::new());
     watched.look(0..700, &well(), None).unwrap();
     assert!(watched.soak.soaked < watched.soak.length);
-    watched.look(700..710, &well(), Some(CheckState::Passed)).unwrap();
+    watched.look(700..720, &well(), Some(CheckState::Passed)).unwrap();
     assert!(watched.soak.has_passed());
+}
+
+#[test]
+fn samples_from_before_the_change_neither_pass_nor_fail() {
+    for state in [CheckState::Passed, CheckState::Failed] {
+        let mut watched = WithCheck::new(Vec::new());
+        watched.sample_age = Some(Duration::from_secs(3600));
+        let ending = watched.look(0..1300, &well(), Some(state));
+        assert!(
+            matches!(&ending, Err(SoakFailure::Unknown(why)) if why.contains("before the change")),
+            "{ending:?}"
+        );
+        assert_eq!(watched.soak.checks.results[0].failures, 0);
+    }
+}
+
+#[test]
+fn check_that_passes_without_ever_having_a_value_is_a_warning() {
+    let warning_after = |earlier: Vec<CheckResult>| {
+        let mut watched = WithCheck::new(earlier);
+        watched.look(0..610, &well(), Some(CheckState::Passed)).unwrap();
+        watched.soak.warning_of_checks()
+    };
+    assert!(warning_after(Vec::new()).unwrap().contains("without ever having a value"));
+    assert_eq!(warning_after(vec![CheckResult { value: Some(0.0), ..Default::default() }]), None);
+}
+
+#[test]
+fn soak_that_gains_no_time_ends_as_unknown() {
+    let flapping = (0..9).map(|step| (10 * step, (step % 2 == 0).then(well)));
+    let far_apart = (0..9).map(|step| (25 * step, Some(well())));
+    for ending in [soak(&Vec::from_iter(flapping)), soak(&Vec::from_iter(far_apart))] {
+        assert!(
+            matches!(&ending, Err(SoakFailure::Unknown(why)) if why.contains("no time has")),
+            "{ending:?}"
+        );
+    }
 }
 
 proptest! {

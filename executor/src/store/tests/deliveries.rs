@@ -3,6 +3,7 @@
 use super::*;
 use crate::store::{
     deliveries::{DeliveryClaimUpdate, MAX_AGE},
+    delivery_failures::{PauseScope, ReceiverPause},
     rollouts::{NewRollout, RolloutCommit},
 };
 
@@ -86,4 +87,44 @@ async fn rollout_outlasts_the_retention_while_it_has_events_to_send() {
         [count(&store, "rollouts").await, count(&store, "webhook_deliveries").await],
         [1, 1]
     );
+}
+
+#[tokio::test]
+async fn failure_is_listed_until_its_event_is_sent_or_for_ever_if_it_is_given_up() {
+    let files = Files::new();
+    let store = files.open().await;
+    store_ended(&store, "a").await;
+    let delivery = store.due_deliveries(WEBHOOK).await.unwrap().remove(0);
+    let failing = v1::FailedDelivery { attempts: 2, ..Default::default() };
+    let given_up = v1::FailedDelivery { given_up: true, ..failing.clone() };
+    assert!(!delivery.has_failed);
+
+    store.put_failure(&delivery, 1, &failing).await.unwrap();
+    assert!(store.due_deliveries(WEBHOOK).await.unwrap()[0].has_failed);
+    assert_eq!(store.failed_deliveries(&delivery.rollout).await, Ok(vec![failing]));
+
+    store.advance_delivery(&delivery, 1, None).await.unwrap();
+    assert_eq!(store.failed_deliveries(&delivery.rollout).await, Ok(Vec::new()));
+
+    store.put_failure(&delivery, 1, &given_up).await.unwrap();
+    store.end_delivery(&delivery).await.unwrap();
+    assert_eq!(store.failed_deliveries(&delivery.rollout).await, Ok(vec![given_up]));
+}
+
+#[tokio::test]
+async fn pause_that_a_receiver_has_asked_for_is_not_shortened() {
+    let files = Files::new();
+    let store = files.open().await;
+    let scope = async || store.receiver_pause(WEBHOOK).await.unwrap().map(|pause| pause.scope);
+    let backoff = ReceiverPause { failures: 1, scope: PauseScope::AllEvents, left: LONG };
+
+    store.pause_receiver(WEBHOOK, backoff).await.unwrap();
+    store.end_receiver_pause(WEBHOOK).await.unwrap();
+    assert_eq!(scope().await, None);
+
+    let requested = ReceiverPause { scope: PauseScope::Requested, left: 2 * LONG, ..backoff };
+    store.pause_receiver(WEBHOOK, requested).await.unwrap();
+    store.pause_receiver(WEBHOOK, backoff).await.unwrap();
+    store.end_receiver_pause(WEBHOOK).await.unwrap();
+    assert_eq!(scope().await, Some(PauseScope::Requested));
 }

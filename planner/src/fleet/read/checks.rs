@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use switchyard_proto::v1::{OnNoData, PlannedCheck, Prometheus};
-use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, check_bounds};
+use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, Selectors, check_bounds};
 
+use super::check_warnings::{CheckedStage, WrittenCheck};
 use super::{FleetField, FleetReader, MAX_TEXT};
 use crate::document::form::{Setting, scalar};
 use crate::fleet::stage::StageCheck;
@@ -33,11 +34,10 @@ impl FleetReader<'_> {
         Some(prometheus)
     }
 
-    /// `members` are the positions of the entries that the stage has.
     pub(super) fn checks(
         &mut self,
         list: Option<FleetField<'_>>,
-        members: &[usize],
+        stage: &CheckedStage<'_>,
     ) -> Vec<StageCheck> {
         let items = self.items(list, MAX_CHECKS);
         if let Some(first) = items.first()
@@ -49,7 +49,7 @@ impl FleetReader<'_> {
         }
         let mut checks = Vec::new();
         for item in items {
-            checks.extend(self.check(&item, &checks, members));
+            checks.extend(self.check(&item, &checks, stage));
         }
         checks
     }
@@ -58,7 +58,7 @@ impl FleetReader<'_> {
         &mut self,
         whole: &FleetField<'_>,
         earlier: &[StageCheck],
-        members: &[usize],
+        stage: &CheckedStage<'_>,
     ) -> Option<StageCheck> {
         let known = self.problems.len();
         let [name, query, min, max, on_no_data, max_failures, after] = self.fields(whole, KEYS)?;
@@ -75,7 +75,7 @@ impl FleetReader<'_> {
                 .unwrap_or(MAX_FAILURES),
             ..PlannedCheck::default()
         };
-        let after = after.and_then(|field| self.duration(&field, "after"));
+        let written_after = after.and_then(|field| self.duration(&field, "after"));
         // What is missing may be the key that is misspelled.
         if self.problems.len() > known {
             return None;
@@ -95,23 +95,41 @@ impl FleetReader<'_> {
         let parsed =
             Query::parse(&settings.query).map_or_else(|why| self.refuse(&query, why), Some)?;
         let labels: Vec<_> = parsed.labels().map(str::to_owned).collect();
-        self.require_labels(&query, &labels, members)?;
-        let after = after.or_else(|| self.default_after(&query, parsed.longest_range))?;
+        self.require_labels(&query, &labels, stage.members)?;
+
+        let selectors = Selectors::of(&settings.query);
+        let reach = parsed.longest_range.map(|range| range.max(selectors.reach()));
+        let after = written_after.or_else(|| self.default_after(&query, reach))?;
+        let least_soak = after.max(selectors.window(after).unwrap_or_default());
+        let written = WrittenCheck {
+            query: &settings.query,
+            has_variables: parsed.has_variables(),
+            selectors: &selectors,
+            after: written_after,
+            least_soak,
+        };
+        for warning in written.warnings(stage, &self.fleet) {
+            self.warn(&query, warning);
+        }
+
         settings.after = after.try_into().ok();
-        Some(StageCheck { settings, after, labels })
+        Some(StageCheck { settings, least_soak, labels })
     }
 
     /// By default a check waits until its query no longer reaches back to the former version.
     fn default_after(
         &mut self,
         query: &FleetField<'_>,
-        longest_range: Option<Duration>,
+        reach: Option<Duration>,
     ) -> Option<Duration> {
-        longest_range.filter(|range| *range <= switchyard_proto::LONGEST_SOAK).or_else(|| {
+        reach.filter(|reach| *reach <= switchyard_proto::LONGEST_SOAK).or_else(|| {
             let advice = "write it as in [5m], or say with `after` when the check begins";
             self.refuse(
                 query,
-                format!("a range of the query is no duration of at most 30 days; {advice}"),
+                format!(
+                    "a range of the query is no duration of at most 30 days, with its offset; \
+                     {advice}"
+                ),
             )
         })
     }

@@ -3,6 +3,7 @@
 use switchyard_proto::MAX_STAGES;
 use switchyard_proto::v1::{OnStageFailure, PlannedStage};
 
+use super::check_warnings::CheckedStage;
 use super::{FleetField, FleetReader, Labels, MAX_TEXT};
 use crate::document::form::{Setting, scalar};
 use crate::fleet::stage::{Amount, Stage};
@@ -74,9 +75,11 @@ impl FleetReader<'_> {
         let earlier: Vec<_> =
             self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
         let is_taken = |name: &str| earlier.iter().any(|other| other == name);
+        let name = name.and_then(|field| self.name(&field, "stage", is_taken));
+        let soak = soak.and_then(|field| self.duration(&field, "soak"));
         let settings = PlannedStage {
-            name: name.and_then(|field| self.name(&field, "stage", is_taken)).unwrap_or_default(),
-            soak: soak.and_then(|field| self.duration(&field, "soak")?.try_into().ok()),
+            name: name.unwrap_or_default(),
+            soak: soak.and_then(|soak| soak.try_into().ok()),
             run_tests: self.flag(tests.as_ref()),
             approval: self.flag(approval.as_ref()),
             separate_approver: self.flag(separate.as_ref()),
@@ -90,7 +93,7 @@ impl FleetReader<'_> {
         let max_failures =
             max_failures.and_then(|field| self.amount(&field, 0)).unwrap_or(Amount::Number(0));
         let members = self.members(whole, select.as_ref(), labels).unwrap_or_default();
-        let checks = self.checks(checks, &members);
+        let checks = self.checks(checks, &CheckedStage { members: &members, soak });
         self.fleet.stages.push(Stage { settings, at_once, max_failures, checks });
         Some(())
     }

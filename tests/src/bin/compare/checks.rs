@@ -170,9 +170,10 @@ fn fleet(url: &str) -> String {
     json!({"clusters": [{"name": "*"}], "prometheus": {"url": url}, "stages": [stage]}).to_string()
 }
 
-/// Starts a server that answers every query with one good value, and returns its address.
+/// Starts a server that answers every query with one good value, and returns its address. With its
+/// label, the value also serves as the age of the samples.
 fn prometheus(queries: Arc<Queries>) -> anyhow::Result<SocketAddr> {
-    const BODY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"0.5"]}]}}"#;
+    const BODY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{"switchyard_selector":"0"},"value":[1,"0.5"]}]}}"#;
     let serve = move |stream| {
         let queries = queries.clone();
         let handler = service_fn(move |_| {

@@ -68,9 +68,11 @@ impl Stubs {
         self.content.lock().unwrap().results.insert(query, result);
     }
 
-    /// Returns the queries that Prometheus has received.
+    /// Returns the queries that Prometheus has received, without those for the age of samples.
     pub(super) fn queries(&self) -> BTreeSet<String> {
-        self.content.lock().unwrap().queries.clone()
+        let mut queries = self.content.lock().unwrap().queries.clone();
+        queries.retain(|query| !query.contains(switchyard_service::checks::AGE_LABEL));
+        queries
     }
 
     /// Returns the events that the receiver has accepted, in the order of their arrival.

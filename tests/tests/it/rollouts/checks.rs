@@ -237,3 +237,49 @@ async fn checks_are_evaluated_again_before_a_later_stage_unless_nothing_changes(
         .ends(4, &["before the next stage, check errors is 1", "failed, rolled back"]);
     assert_eq!(site.contents().await, ["one=1"; 3]);
 }
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn mistake_that_waiting_does_not_mend_stops_the_rollout_before_any_write() {
+    let site = Site::scripted("lasting").await;
+    let gateway = &site.proxies[2];
+    gateway.add(Rule::get("/query", Fault::Respond(Canned::status(200).text("0".repeat(5 << 20)))));
+    site.user.write("ca.pem", gateway.authority());
+    site.user.write("servers.yaml", &format!("[{{url: '{}', ca: ca.pem}}]", gateway.url()));
+    let stages = checked(&format!("{{url: '{}'}}", gateway.url()), "errors");
+    let line = site.line(&config_map("one", "1"), &stages);
+
+    for (flags, wanted) in [
+        ("", "not signed by a trusted authority"),
+        ("--prometheus-config servers.yaml", "more than 4 MiB"),
+    ] {
+        let refused = site.user.run(&format!("{line} --yes {flags}")).await;
+        refused.ends(3, &["check errors is refused", wanted]);
+    }
+    assert_eq!(site.writes(0), 0);
+}
+
+#[tokio::test]
+async fn cluster_skips_its_soak_only_if_it_has_soaked() {
+    let site = Site::scripted("soaked").await;
+    let empty = json!({"status": "success", "data": {"resultType": "vector", "result": []}});
+    site.proxies[0]
+        .add(Rule::get("/api/v1/query", Fault::Respond(Canned::status(200).json(&empty))));
+    let check = "checks: [{name: errors, query: errors, max: 0, onNoData: pass}]";
+    let stages = fleet([check, "", ""], "prometheus: {service: 'monitoring/prometheus:9090'}");
+    let has_soaked = async |version: &str, contexts: &str| {
+        let line = site.line(&config_map("one", version), &stages);
+        let ran = site.user.run(&format!("{line} --yes --context {contexts}")).await;
+        ran.ends(0, &["succeeded"])
+            .out
+            .contains("check errors has passed without ever having a value")
+    };
+
+    site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
+    assert!(has_soaked("1", "a,b").await, "a plain run has passed no soak");
+
+    assert!(has_soaked("2", "a").await);
+    for contexts in ["a,b", "a,c"] {
+        assert!(!has_soaked("2", contexts).await, "{contexts}");
+    }
+}

@@ -99,7 +99,8 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
 
     site.receive(status(204));
     site.proxies[2].forget();
-    site.rollout("status --webhooks other.yaml").await.ends(0, &[]);
+    let failing = ["rollout.awaiting_approval for webhook chat is still to be sent", "308"];
+    site.rollout("status --webhooks other.yaml").await.ends(0, &failing);
     assert!(
         site.proxies[2].seen().is_empty(),
         "a webhook with the same name and another URL is another team's"
@@ -114,7 +115,7 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         .notes(&["a webhook that this command was not given"]);
     assert_eq!(
         site.types_to("/chat"),
-        ["rollout.succeeded"],
+        ["rollout.approved", "rollout.succeeded"],
         "a new webhook gets no earlier events"
     );
     site.proxies[2].forget();
@@ -127,11 +128,14 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
     for _ in 0..2 {
         let sent = site.rollout("status").await;
         assert!(!sent.ends(0, &[]).err.contains("webhook"), "{}", sent.err);
-        assert_eq!(site.types_to("/chat"), ["rollout.awaiting_approval", "rollout.succeeded"]);
+        let types = ["rollout.awaiting_approval", "rollout.approved", "rollout.succeeded"];
+        assert_eq!(site.types_to("/chat"), types);
     }
+    assert!(!site.rollout("status").await.out.contains("webhook"));
     let events = site.events_to("/chat");
     assert_eq!(events[0], refused);
-    assert_eq!(site.events_to("/short"), [json!({"text": events[1]["text"]})]);
+    assert_eq!(site.events_to("/short"), [json!({"text": events[2]["text"]})]);
+    assert_eq!(events[1]["data"]["digest"], refused["data"]["digest"]);
     let approve = format!(
         "switchyard rollout approve {:.8} --store x",
         refused["data"]["rolloutId"].as_str().unwrap()
@@ -247,4 +251,53 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
             .named("webhook chat")
             .any(|span| span.attribute("switchyard.webhook.event") == Some("rollout.aborted"))
     );
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn refused_event_is_given_up_only_once_a_later_one_is_accepted() {
+    let mut site = Site::scripted("refused-event").await;
+    site.write_webhooks("own.yaml", &[("chat", "")]);
+    site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
+    let refusal = || Fault::Respond(Canned::status(400).text("invalid_payload for planted"));
+    site.receive(refusal());
+    site.roll_out(&config_map("one", "1"), TWO_STAGES).await.ends(6, &[]);
+    site.rollout("pause").await.ends(0, &[]);
+    site.rollout("resume").await.ends(6, &[]).notes(&["invalid_payload for [redacted]"]);
+    let status_line = "switchyard rollout status refused-event";
+    let failing = site.user.run(&format!("unset SWITCHYARD_WEBHOOKS; {status_line} -o json")).await;
+    let failures = &failing.json()[0]["status"]["failedDeliveries"];
+    assert_eq!(failures.as_array().unwrap().len(), 3, "{failures}");
+    assert!(!failing.out.contains("givenUp") && !failing.out.contains("planted"), "{failures}");
+
+    site.proxies[2].clear();
+    site.proxies[2].forget();
+    site.proxies[2].add(Rule::any("/planted/", refusal()).times(1));
+    site.proxies[2].add(Rule::any("/planted/", status(200)));
+    site.rollout("abort").await.ends(0, &[]).notes(&["rollout.awaiting_approval of", "given up"]);
+
+    let types = ["awaiting_approval", "paused", "awaiting_approval", "rolling_back", "aborted"];
+    assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
+    site.rollout("status").await.ends(0, &["for webhook chat was given up", "400 Bad Request"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn receiver_that_is_gone_or_asks_for_a_pause_gets_no_request_from_any_executor() {
+    for (name, response, wanted) in [
+        ("gone", Canned::status(410), "410 Gone"),
+        ("throttled", Canned::status(429).retry_after(3600), "has asked to wait"),
+    ] {
+        let site = Site::scripted(name).await;
+        site.write_webhooks("own.yaml", &[("chat", "")]);
+        site.receive(Fault::Respond(response));
+        let line = site.line(&config_map("one", "1"), TWO_STAGES);
+        site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
+
+        site.receive(status(200));
+        site.rollout("abort --webhooks own.yaml").await.ends(0, &[]).notes(&[wanted]);
+        site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
+        site.rollout("status").await.ends(0, &["is still to be sent (no attempt)", wanted]);
+        assert_eq!(site.requests_to("/chat").len(), 1, "{name}");
+    }
 }
