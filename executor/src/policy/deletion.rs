@@ -674,8 +674,8 @@ impl KeepDecision {
         Some(Failure { retryable: failure.retryable && !is_final, ..failure })
     }
 
-    /// Reports whether the object is a Namespace that stays only for Secrets and ConfigMaps, such as
-    /// operators leave behind. They need nothing else.
+    /// Reports whether the object is a Namespace that stays only for Secrets and ConfigMaps, such
+    /// as operators leave behind. They need nothing else.
     pub(crate) fn holds_only_configuration(&self) -> bool {
         matches!(self.detail, KeepDetail::ForeignConfiguration(_))
     }

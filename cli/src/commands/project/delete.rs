@@ -44,8 +44,8 @@ pub(super) fn found_in(run: &Run<'_>) -> Vec<Found> {
     run.left_overs.iter().map(|left_over| found(left_over)).collect()
 }
 
-/// Reports whether an undeploy has failed only because others have left Secrets or ConfigMaps in its
-/// Namespaces. Those need none of the deployment's needs.
+/// Reports whether an undeploy has failed only because others have left Secrets or ConfigMaps in
+/// its Namespaces. Those need none of the deployment's needs.
 fn keeps_only_namespaces(recorded: &RecordedRun) -> bool {
     let run = recorded.run();
     let of_steps = run.targets.iter().chain(&run.recorded_hooks);

@@ -1,5 +1,5 @@
-//! How the plans of a project's deployments relate: objects that two deployments hold, and the CRDs,
-//! Namespaces and webhooks that one deployment provides for another. Pure.
+//! How the plans of a project's deployments relate: objects that two deployments hold, and the
+//! CRDs, Namespaces and webhooks that one deployment provides for another. Pure.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

@@ -30,8 +30,9 @@ use crate::{
     wire::{Metadata, OwnerReference},
 };
 
-/// Least time for which a search is used again.
+/// Least and longest time for which a search is used again.
 const FRESH: Duration = Duration::from_secs(2);
+const OLDEST: Duration = Duration::from_secs(60);
 /// A search that took long is used for this many times as long, so that a large undeploy does not
 /// spend its time on lists.
 const REUSE_FACTOR: u32 = 50;
@@ -127,7 +128,7 @@ impl Cluster {
 
         let began = Instant::now();
         let found = Arc::new(find(self, &search, deadline).boxed().await?);
-        let until = Instant::now() + FRESH.max(began.elapsed() * REUSE_FACTOR);
+        let until = Instant::now() + (began.elapsed() * REUSE_FACTOR).clamp(FRESH, OLDEST);
         *cached = Some((found.clone(), until));
         Ok(found)
     }

@@ -49,8 +49,8 @@ pub(crate) struct Blamed {
     pub(super) container: String,
 }
 
-/// Returns the diagnosis of a workload, Pod or custom resource; `None` for other objects, and if the
-/// pods cannot be read.
+/// Returns the diagnosis of a workload, Pod or custom resource; `None` for other objects, and if
+/// the pods cannot be read.
 pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis> {
     let reads = Reads::new(cluster, workload);
     if workload["apiVersion"].as_str().is_some_and(is_custom) {

@@ -6,10 +6,11 @@
 //! watched, and the wait ends only when the API server itself reports that the object does not
 //! exist, or returns one with another UID. Finalizers are never changed.
 
+mod container;
 pub(crate) mod owned;
 mod response;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use self::response::{After, after};
 use super::{
     Change, Cluster, Storing,
-    contents::{self, ContentDeletionRules, DefaultObjects, Foreign},
+    contents::DefaultObjects,
     dependents::Dependents,
     metadata::MetadataPatcher,
     object::{self, METADATA_ONLY, ReadResult},
@@ -32,11 +33,9 @@ use crate::{
         warnings,
     },
     mask::Secrets,
-    plan::{kind, relations::is_custom},
+    plan::relations::is_custom,
     policy::{
-        deletion::{
-            ContentClass, Contents, DeletionDecision, DeletionJudge, KeepDecision, Live, Permit,
-        },
+        deletion::{DeletionDecision, DeletionJudge, KeepDecision, Live, Permit},
         responses::{
             classify::{self, RequestEffect, Subject, Verdict},
             failure::{Failure, Reason},
@@ -363,7 +362,8 @@ async fn permit(
                 return Ok(Ok(permit));
             }
             DeletionDecision::ListContents => {
-                contents = Some(Box::pin(judge_contents(cluster, what, deadline, log)).await?);
+                contents =
+                    Some(Box::pin(container::judge_contents(cluster, what, deadline, log)).await?);
             }
             DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
@@ -400,94 +400,9 @@ async fn owns_what_stays(
     Ok(what.judge.keep_for_owned(object, &found.objects))
 }
 
-/// Returns what speaks against deleting the contents of a Namespace or CRD.
-async fn judge_contents(
-    cluster: &Cluster,
-    what: &Removal<'_>,
-    deadline: Instant,
-    log: &mut RemovalProgress,
-) -> Result<Contents, Verdict> {
-    let going = Mutex::default();
-    let foreign = list_contents(cluster, what, &going, deadline).await?;
-    log.left_overs = foreign.named(ContentClass::LeftOver);
-
-    let mut contents = foreign.contents();
-    if contents.objection().is_none() {
-        let going = going.into_inner().expect("nothing panics while it holds the lock");
-        let owners: Vec<Live<'_>> = going.iter().map(GoingResource::live).collect();
-        let kept = owned::kept_with_any(cluster, &what.subject, what.judge, owners, deadline);
-        contents.kept = kept.await?;
-    }
-    Ok(contents)
-}
-
-/// A custom resource that would be deleted with its CRD.
-struct GoingResource {
-    api_version: String,
-    plural: String,
-    metadata: Metadata,
-}
-
-impl GoingResource {
-    fn of(object: Live<'_>) -> Self {
-        let Metadata { name, namespace, uid, .. } = object.metadata.clone();
-        Self {
-            api_version: object.api_version.to_owned(),
-            plural: object.plural.to_owned(),
-            metadata: Metadata { name, namespace, uid, ..Metadata::default() },
-        }
-    }
-
-    fn live(&self) -> Live<'_> {
-        let Self { api_version, plural, metadata } = self;
-        Live { api_version, kind: "", plural, metadata }
-    }
-}
-
 /// Returns the warning about a new object, with this UID, that has the name of the deleted one.
 fn recreated(uid: &str) -> String {
     format!("it has been created again, with uid {uid}; the new object is left in place")
-}
-
-/// Lists the objects that would be deleted with a Namespace or CRD. Adds those of a CRD to `going`
-/// if nothing speaks against that, since they may own objects of other kinds.
-async fn list_contents(
-    cluster: &Cluster,
-    what: &Removal<'_>,
-    going: &Mutex<Vec<GoingResource>>,
-    deadline: Instant,
-) -> Result<Foreign, Verdict> {
-    let subject = &what.subject;
-    let deletes_foreign = what.judge.deletes_foreign();
-    let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
-    let judge = &|object: Live<'_>| {
-        let class = what.judge.content(object, deletes_foreign);
-        if matches!(class, ContentClass::NoLoss | ContentClass::LeftOver)
-            && kind::is_crd(subject.api_version, subject.kind)
-            && !object.is_terminating()
-            && !what.judge.state.has_removed(what.judge.at, object)
-        {
-            let mut going = going.lock().expect("nothing panics while it holds the lock");
-            going.push(GoingResource::of(object));
-        }
-        class
-    };
-    let rules = ContentDeletionRules { judge, deletes_foreign, deletes_crd };
-
-    let listing = async {
-        if kind::is_namespace(subject.api_version, subject.kind) {
-            contents::of_namespace(cluster, subject.name, &rules, what.default_objects, deadline)
-                .await
-        } else {
-            contents::of_crds(cluster, &[subject.name], &rules, deadline).await
-        }
-    };
-
-    let Some(listed) = what.stop.run_until_cancelled(listing).await else {
-        let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
-        return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
-    };
-    listed.map_err(|why| classify::contents_unknown(subject, &why))
 }
 
 /// Returns the `Accept` header for reads of an object that is being deleted. The status of a

@@ -6,8 +6,8 @@ use super::{Command, Edge, Schedule, UnitState, find};
 use crate::plan::target::StepIx;
 
 impl Schedule {
-    /// Ends the waits of the `passing` steps for `unit`, and for all that waits for `unit`. Declared
-    /// dependencies stay, and so does the order of all other steps.
+    /// Ends the waits of the `passing` steps for `unit`, and for all that waits for `unit`.
+    /// Declared dependencies stay, and so does the order of all other steps.
     pub(super) fn let_pass(&mut self, unit: u32, passing: &[StepIx], commands: &mut Vec<Command>) {
         let target = self.units[unit as usize].target;
         let mut held_up = vec![unit];
