@@ -381,6 +381,7 @@ pub(crate) struct LeftOver {
     pub(crate) component: String,
     pub(crate) fate: LeftOverResult,
     pub(crate) kept: Option<KeepDecision>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Result of the search for left-overs.

@@ -70,6 +70,15 @@ pub(super) fn warnings(run: &Run<'_>) -> Vec<String> {
         }
     }
 
+    let pruned = run.left_overs.iter().filter(|left_over| !left_over.warnings.is_empty());
+    let pruned: Vec<_> =
+        pruned.map(|left_over| (object_label(left_over.object.as_ref()), left_over)).collect();
+    for (label, left_over) in &pruned {
+        for warning in &left_over.warnings {
+            about.entry(warning.clone()).or_default().push(label);
+        }
+    }
+
     let mut lines: Vec<_> = run.warnings.iter().map(|warning| super::caution(warning)).collect();
     for (text, mut labels) in about {
         labels.sort_unstable();

@@ -62,7 +62,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
             outcome => ended(run, outcome, left_over.change()),
         };
         let label = left_over.object.as_ref().map(Label::of_object).unwrap_or_default();
-        let text = why(left_over.error.as_ref(), left_over.kept.as_ref(), &[]);
+        let text = why(left_over.error.as_ref(), left_over.kept.as_ref(), &left_over.warnings);
         left_overs.push((Note { state, component: None, label, text }, left_over.cluster.as_str()));
     }
 

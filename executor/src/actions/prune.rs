@@ -26,20 +26,17 @@ use super::{
     pods, rights,
 };
 use crate::{
-    kubernetes::objects::{
-        Change,
-        remove::{self, Removal, Removed},
-    },
+    kubernetes::objects::remove::{self, Removal, Removed},
     plan::{
         Plan,
-        removal::{DeletionPhase, OwnRights, RemovalTarget},
+        removal::{DeletionPhase, OwnRights},
         target::ClusterIx,
     },
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live},
         ownership::tracking::Tracking,
         responses::{
-            classify::{self, Subject, Verdict, lacks_rights},
+            classify::{Subject, Verdict, lacks_rights},
             failure::{Reason, capped},
         },
         resume::{Checkpoint, checkpoint::Pruning},
@@ -64,6 +61,13 @@ pub(super) struct Pruner<'a> {
     direct: &'a DirectActions,
     cx: &'a Context,
     stop: &'a CancellationToken,
+}
+
+/// What has become of one left-over.
+struct LeftOverFate {
+    result: LeftOverResult,
+    kept: Option<KeepDecision>,
+    warnings: Vec<String>,
 }
 
 impl<'a> Pruner<'a> {
@@ -190,7 +194,6 @@ impl<'a> Pruner<'a> {
             .lock()
             .expect("nothing panics while it holds the lock");
         search.found.splice(..0, ahead.drain(..));
-        search.warnings.append(&mut self.direct.left_overs.warnings());
         search
     }
 
@@ -393,9 +396,10 @@ impl<'a> Pruner<'a> {
             if self.cx.plan.prunes() && !self.cx.plan.dry_run {
                 self.announce(at, &wave).boxed().await;
             }
-            let fates: Vec<_> = wave.iter().map(|found| self.fate(at, found).boxed()).collect();
-            let fates: Vec<_> = stream::iter(fates).buffered(AT_ONCE).collect().await;
-            for (found, (fate, kept)) in wave.into_iter().zip(fates) {
+            let fates = self.fates(at, &wave).boxed().await;
+            for (found, LeftOverFate { result: fate, kept, warnings }) in
+                wave.into_iter().zip(fates)
+            {
                 let Live { api_version, kind, metadata, .. } = found.live();
                 if matches!(fate, LeftOverResult::Failed(..))
                     && kept.as_ref().is_none_or(|kept| {
@@ -425,6 +429,7 @@ impl<'a> Pruner<'a> {
                     component: found.live().component(&self.cx.plan.design.id).0,
                     fate,
                     kept,
+                    warnings,
                 });
             }
         }
@@ -485,10 +490,40 @@ impl<'a> Pruner<'a> {
         }
     }
 
+    /// Handles objects that may go at the same time, and waits for what has to be gone before the
+    /// next ones. All are deleted before that wait, so that their pods shut down together.
+    async fn fates(&self, at: ClusterIx, wave: &[&Labelled]) -> Vec<LeftOverFate> {
+        let mut handled = Vec::new();
+        for &found in wave {
+            let handle = async move {
+                let mut warnings = Vec::new();
+                let (result, kept) = self.fate(at, found, &mut warnings).await;
+                LeftOverFate { result, kept, warnings }
+            };
+            handled.push(handle.boxed());
+        }
+        let mut fates: Vec<LeftOverFate> = stream::iter(handled).buffered(AT_ONCE).collect().await;
+
+        let mut waits = Vec::new();
+        for (&found, fate) in wave.iter().zip(&mut fates) {
+            if matches!(fate.result, LeftOverResult::Gone(v1::Change::Removed)) {
+                let wait = async move {
+                    let needs = WorkloadNeeds::OfLeftOver(found);
+                    let wait = self.removal_wait(at, found);
+                    fate.warnings.extend(wait.for_owned(&found.metadata.uid, needs).await);
+                };
+                waits.push(wait.boxed());
+            }
+        }
+        join_all(waits).await;
+        fates
+    }
+
     async fn fate(
         &self,
         at: ClusterIx,
         found: &Labelled,
+        warnings: &mut Vec<String>,
     ) -> (LeftOverResult, Option<KeepDecision>) {
         let judge = self.cx.judge(at, None);
         let object = found.live();
@@ -506,9 +541,12 @@ impl<'a> Pruner<'a> {
         let mut kept = match decision {
             DeletionDecision::Keep(kept) => kept,
             _ if !self.cx.plan.prunes() => return (LeftOverResult::Left, None),
-            _ => match self.remove_in_turn(at, found).await {
+            _ => match self.remove_left_over(at, found).await {
                 Ok(Removed { kept: Some(kept), .. }) => kept,
-                Ok(removed) => return (LeftOverResult::Gone(removed.change.into()), None),
+                Ok(Removed { change, about_owned, .. }) => {
+                    *warnings = about_owned;
+                    return (LeftOverResult::Gone(change.into()), None);
+                }
                 // Those who deploy may have more rights than those who compare.
                 Err(Verdict::Refused(failure))
                     if self.cx.plan.compares && lacks_rights(&failure) =>
@@ -538,38 +576,22 @@ impl<'a> Pruner<'a> {
         (fate, Some(kept))
     }
 
-    /// Removes a left-over once what needs it is gone, and waits for what has to go before the next
-    /// ones.
-    async fn remove_in_turn(&self, at: ClusterIx, found: &Labelled) -> Result<Removed, Verdict> {
-        let Self { cx, direct, stop } = *self;
-        let waits = || RemovalWait {
-            cx,
-            inventory: &direct.inventory,
+    /// Returns the waits around the removal of a left-over, whose time begins now.
+    fn removal_wait<'w>(&'w self, at: ClusterIx, found: &'w Labelled) -> RemovalWait<'w> {
+        RemovalWait {
+            cx: self.cx,
+            inventory: &self.direct.inventory,
             at,
             object: found.live().to_remove(),
-            deadline: Instant::now() + cx.plan.time_on_cluster(),
-            stop,
+            deadline: Instant::now() + self.cx.plan.time_on_cluster(),
+            stop: self.stop,
             progress: None,
-        };
-
-        waits().for_operators().boxed().await;
-        let mut removed = self.remove_left_over(at, found).await?;
-
-        let mut warnings = std::mem::take(&mut removed.about_owned);
-        if removed.change == Change::Removed {
-            let needs = WorkloadNeeds::OfLeftOver(found);
-            warnings.extend(waits().for_owned(&removed.uid, needs).boxed().await);
         }
-
-        let RemovalTarget { api_version, kind, namespace, name } = found.live().to_remove();
-        let subject = Subject::new(&cx.plan.clusters[at], api_version, kind, namespace, name);
-        let name = classify::name(&subject);
-        let warnings = warnings.iter().map(|warning| capped(&format!("{name}: {warning}")));
-        direct.left_overs.warnings().extend(warnings);
-        Ok(removed)
     }
 
     async fn remove_left_over(&self, at: ClusterIx, found: &Labelled) -> Result<Removed, Verdict> {
+        self.removal_wait(at, found).for_operators().boxed().await;
+
         let cluster = self.cx.cluster(at);
         let Live { api_version, kind, metadata, .. } = found.live();
         let Metadata { namespace, name, uid, .. } = metadata;

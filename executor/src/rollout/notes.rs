@@ -48,6 +48,11 @@ impl Notes {
                 .warnings
                 .extend(result.warnings.iter().map(|warning| format!("{about}{warning}")));
         }
+        for left_over in left_overs(events) {
+            let about = left_over.object.as_ref().map(label).unwrap_or_default();
+            let warnings = left_over.warnings.iter();
+            notes.warnings.extend(warnings.map(|warning| format!("{about}: {warning}")));
+        }
         if has_succeeded {
             notes.warnings.extend(summary.warnings.iter().cloned());
         }

@@ -332,6 +332,7 @@ fn would_write(result: &TargetResult) -> bool {
 /// Shows a left-over as kept.
 fn keep(left_over: &mut LeftOver, message: String) {
     left_over.error = None;
+    left_over.warnings.clear();
     left_over.kept = Some(KeptObject { message, ..KeptObject::default() });
     left_over.set_outcome(Outcome::Unspecified);
     left_over.set_change(Change::Unspecified);

@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, HashSet},
     sync::{
-        Mutex, MutexGuard,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -65,8 +65,6 @@ pub(in crate::actions) struct LeftOverSearches {
     pub(in crate::actions) pruned_ahead: Mutex<Vec<LeftOver>>,
     /// Whether one that had to go before the steps of an undeploy was not removed, on any cluster.
     pub(in crate::actions) has_failed_before_steps: AtomicBool,
-    /// Warnings about those that were pruned, whose results have no place for any.
-    warnings: Mutex<Vec<String>>,
 }
 
 /// Result of the search on one cluster.
@@ -101,12 +99,7 @@ impl LeftOverSearches {
             has_met: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             pruned_ahead: Mutex::default(),
             has_failed_before_steps: AtomicBool::new(false),
-            warnings: Mutex::default(),
         }
-    }
-
-    pub(in crate::actions) fn warnings(&self) -> MutexGuard<'_, Vec<String>> {
-        self.warnings.lock().expect("nothing panics while it holds the lock")
     }
 
     /// Records what an attempt shows about the history of the design.

@@ -80,12 +80,13 @@ impl LeftOverSummary {
             self.not_undeployed(plan, &plan.clusters[at], ClusterEffect::None);
         }
 
-        for LeftOver { cluster, object: left, component, fate, kept } in search.found {
+        for LeftOver { cluster, object: left, component, fate, kept, warnings } in search.found {
             let mut message = v1::LeftOver {
                 object: Some(object(left)),
                 component_id: component,
                 kept: kept.as_ref().map(kept_object),
                 cluster: plan.clusters[cluster].clone(),
+                warnings,
                 ..Default::default()
             };
             let is_meant_to_stay = kept.as_ref().is_some_and(|kept| kept.failure.is_none());

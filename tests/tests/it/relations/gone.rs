@@ -176,3 +176,33 @@ async fn kind_whose_conversion_is_broken_does_not_delay_the_undeploy_of_others()
     assert!(began.elapsed() < Duration::from_secs(1) && !exists(&stage, &settings));
     assert!(warnings(&outcome).contains("its conversion webhook does not work"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn pods_of_many_workloads_shut_down_at_the_same_time() {
+    let account = in_shop("ServiceAccount", "robot");
+    let names: Vec<_> = (0..20).map(|number| format!("web-{number}")).collect();
+    let workloads = names.iter().map(|name| {
+        let web = workload(&in_shop("Deployment", name), "v1", &[]);
+        with(&web, "spec template spec serviceAccountName", "robot")
+    });
+    let objects: Vec<_> = workloads.chain([account]).collect();
+    let objects: Vec<_> = objects.iter().collect();
+
+    for undeploy in undeploys(&objects) {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&objects).0).await;
+        for name in &names {
+            let mut pod = with(&pod(), "metadata name", &**name);
+            pod["metadata"]["ownerReferences"][0]["name"] = format!("{name}-5d").into();
+            stage.east.scripted().create(&pod);
+        }
+        let midway = async {
+            sleep(A_WHILE).await;
+            objects.iter().filter(|object| exists(&stage, object)).count()
+        };
+
+        let (_, remaining) = tokio::join!(stage.run_design(undeploy), midway);
+
+        assert_eq!(remaining, 1, "only the ServiceAccount is left");
+    }
+}

@@ -8,7 +8,7 @@ use switchyard_tests::{
 };
 use tokio::time::{Duration, sleep};
 
-use super::{CRD, PVC, controlled_stage, in_shop, manifests, workload};
+use super::{CRD, PVC, ScriptedCase, controlled_stage, in_shop, manifests, workload};
 use crate::{
     deletion::{left_overs, object, path, with},
     stage::Stage,
@@ -17,14 +17,17 @@ use crate::{
 /// Creates an object as a controller does for its owner, and returns it.
 pub(super) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
     let cluster = stage.east.scripted();
-    let owner = cluster.get(&path(owner)).unwrap();
+    cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
+}
+
+fn owned_by(owner: &Value, object: &Value) -> Value {
     let reference = json!({
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
         "name": owner["metadata"]["name"],
         "uid": owner["metadata"]["uid"],
     });
-    cluster.create(&with(object, "metadata ownerReferences", json!([reference])))
+    with(object, "metadata ownerReferences", json!([reference]))
 }
 
 pub(super) fn exists(stage: &Stage, object: &Value) -> bool {
@@ -39,7 +42,13 @@ pub(super) fn define_widgets(stage: &Stage) {
 /// Returns all warnings of a run.
 pub(super) fn warnings(outcome: &Outcome) -> String {
     let of_targets = outcome.targets().flat_map(|target| &target.warnings);
-    of_targets.chain(&outcome.summary.warnings).cloned().collect::<Vec<_>>().join("\n")
+    let of_left_overs = left_overs(outcome).flat_map(|left_over| &left_over.warnings);
+    of_targets
+        .chain(of_left_overs)
+        .chain(&outcome.summary.warnings)
+        .cloned()
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 fn kept(object: &Value) -> Value {
@@ -121,6 +130,18 @@ async fn preview_names_the_claims_that_go_with_their_owner() {
         assert_eq!(stage.run_design(removal).await.verdict(), Verdict::Succeeded);
         assert!(!exists(&stage, &web));
     }
+}
+
+#[tokio::test]
+async fn command_shows_the_claims_before_an_undeploy_by_name() {
+    let case = ScriptedCase::on_loopback().await;
+    let settings = case.object("ConfigMap", "settings");
+    case.run("deploy", &[&settings]).await.ends(0, &[]);
+    case.cluster.create(&owned_by(&case.get(&settings).unwrap(), &case.object(PVC, "data")));
+
+    let preview = case.user.run("switchyard undeploy shop --dry-run").await;
+
+    preview.ends(0, &["ConfigMap shop/settings: the PersistentVolumeClaims", "with it: shop/data"]);
 }
 
 #[tokio::test(start_paused = true)]
