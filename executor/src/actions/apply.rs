@@ -129,10 +129,19 @@ async fn resolve_refusals<W: ApplyWriter>(
             return Err(NoRemedyReason::Paused(paused));
         }
         has_conflicted = FieldConflict::of(&failure.causes).is_some_and(|conflict| conflict.others);
+        let is_with_unknown_manager = conflict::is_with_unknown_manager(&failure);
+
         match conflict::settle(task, failure).await {
             Ok(Settled::Force { from }) => {
                 force = true;
                 outcome = writer.send(task, force).await;
+                if is_with_unknown_manager && !task.options().force_conflicts {
+                    outcome.warnings.push(
+                        "the API server has no record of who had set its values, so they are \
+                         overwritten even if that was somebody else"
+                            .into(),
+                    );
+                }
                 if let Some(design) = from {
                     outcome.warnings.push(format!(
                         "it belonged to {} and was taken over",

@@ -99,6 +99,8 @@ pub(super) async fn remove_in_turn(
 
 /// Deletes the object in a dry run.
 pub(super) async fn dry_run(task: &ObjectTask<'_>) -> AttemptResult {
+    Box::pin(task.removal_wait().for_operators()).await;
+
     let first_seen = OnceLock::new();
     into_attempt(
         task,

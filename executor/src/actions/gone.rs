@@ -20,7 +20,9 @@ use super::{
 use crate::{
     backoff::Backoff,
     kubernetes::objects::{
-        finalizing,
+        dependents::DependentSearch,
+        finalizing::{self, CustomResources},
+        listing::ListError,
         pods::{FRESH, ListedPod},
     },
     plan::{
@@ -29,6 +31,7 @@ use crate::{
         removal::RemovalTarget,
         target::{ClusterIx, StepIx},
     },
+    policy::deletion::{DeletionJudge, Live},
     wire::OwnerReference,
 };
 
@@ -36,6 +39,8 @@ use crate::{
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Time that the garbage collector gets to delete the first pod of a workload that is gone.
 const COLLECTION: Duration = Duration::from_secs(10);
+/// Time for which a dry run repeats a look that fails.
+const RETRIES_IN_DRY_RUN: Duration = Duration::from_secs(2);
 /// Time limit for the requests of one look.
 const LONGEST_LOOK: Duration = Duration::from_secs(10);
 
@@ -57,31 +62,59 @@ pub(super) enum WorkloadNeeds<'a> {
     OfLeftOver(&'a Labelled),
 }
 
+/// Why a wait has ended too early.
+enum Remaining {
+    /// The object with this name is still there.
+    Object(String),
+    /// The last look has failed for this reason.
+    Unknown(String),
+}
+
+impl From<String> for Remaining {
+    fn from(why: String) -> Self {
+        Self::Unknown(why)
+    }
+}
+
 impl RemovalWait<'_> {
     /// Before an object is deleted that may serve an operator, waits until the operators of the
-    /// deployment have nothing left to finalize. If they still have, the object stays.
+    /// deployment have nothing left to finalize. The object stays if they still have, or if a kept
+    /// resource needs them. A dry run only checks the latter.
     pub(super) async fn for_operators(&self) {
         let Self { cx, at, object, .. } = *self;
-        if !may_serve_an_operator(object.api_version, object.kind) || !self.deletes() {
+        if !may_serve_an_operator(object.api_version, object.kind) || cx.plan.options.keep_objects {
             return;
         }
 
-        let cluster = cx.cluster(at);
         let mut waited = cx.operator_waits[at].lock().await;
-        let deletions = cluster.finalizing.deletions();
+        let deletions = cx.cluster(at).finalizing.deletions();
         if *waited >= Some(deletions) {
             return;
         }
 
         // The rest of the time is for the deletion.
-        let until = Instant::now() + self.time_left() * 3 / 4;
-        *waited = match self.unfinalized(&self.own_crds(), until).await {
-            Some(object) => {
-                cx.state.not_finalized(at, &object);
-                Some(usize::MAX)
+        let longest = if cx.plan.dry_run { RETRIES_IN_DRY_RUN } else { Duration::MAX };
+        let until = Instant::now() + longest.min(self.time_left() * 3 / 4);
+        let needed_by = match self.until_finalized(&self.own_crds(), until).await {
+            Ok(None) => {
+                *waited = Some(deletions);
+                return;
             }
-            None => Some(deletions),
+            Ok(Some(kept)) => format!(
+                "{kept}, which is kept, and needs its operator to be read or deleted; to delete \
+                 both, remove the keep annotation from it or from what it owns"
+            ),
+            Err(Remaining::Object(object)) => {
+                format!("{object}, which its operator has not finalized; run again once it is gone")
+            }
+            Err(Remaining::Unknown(why)) => format!(
+                "any object that an operator still has to finalize, and the search for those has \
+                 failed ({why}); run again"
+            ),
         };
+
+        cx.state.needs_operator(at, needed_by);
+        *waited = Some(usize::MAX);
     }
 
     /// After the object with this uid was deleted, waits for what it has owned, if the run or the
@@ -94,16 +127,28 @@ impl RemovalWait<'_> {
 
         let others_follow = cx.plan.undeploys() && cx.plan.sources.has_needs(at);
         if is_custom(object.api_version) && others_follow {
-            let object = self.unfinalized(&BTreeSet::new(), self.deadline).await?;
-            return Some(format!("{object} has not been finalized by its operator yet"));
+            return Some(
+                match self.until_finalized(&BTreeSet::new(), self.deadline).await.err()? {
+                    Remaining::Object(object) => {
+                        format!("{object} has not been finalized by its operator yet")
+                    }
+                    Remaining::Unknown(why) => {
+                        format!("what it has owned may not have been finalized yet: {why}")
+                    }
+                },
+            );
         }
 
         let is_workload = references::is_workload(group(object.api_version), object.kind);
         if !is_workload || object.kind == "Pod" || !(others_follow || self.deletes_any(needs)) {
             return None;
         }
-        let pod = self.remaining_pod(uid).await?;
-        Some(format!("its pod {pod} has not ended yet; what it needs is deleted all the same"))
+
+        let state = match self.remaining_pod(uid).await? {
+            Remaining::Object(pod) => format!("its pod {pod} has not ended yet"),
+            Remaining::Unknown(why) => format!("its pods may not have ended yet ({why})"),
+        };
+        Some(format!("{state}; what it needs is deleted all the same"))
     }
 
     fn deletes(&self) -> bool {
@@ -183,39 +228,92 @@ impl RemovalWait<'_> {
         }
     }
 
-    /// Waits for the objects that deleted custom resources have owned, and for the terminating
-    /// objects of these CRDs. Names one that is still there at `until`.
-    async fn unfinalized(&self, crds: &BTreeSet<&str>, until: Instant) -> Option<String> {
-        let Self { cx, at, .. } = *self;
-        let cluster = cx.cluster(at);
-        let kinds = finalizing::kinds_of(cluster, crds, Instant::now() + LONGEST_LOOK).await;
-        let is_removed = |uid: &str| cx.state.has_removed_uid(at, uid);
-
+    /// Repeats [`look`](Self::look) until nothing remains, or until the time is up.
+    async fn until_finalized(
+        &self,
+        crds: &BTreeSet<&str>,
+        until: Instant,
+    ) -> Result<Option<String>, Remaining> {
         let mut backoff = BACKOFF;
         loop {
-            let deadline = Instant::now() + LONGEST_LOOK;
-            let object = match finalizing::of_deleted_owners(cluster, deadline).await {
-                Some(object) => object,
-                None => finalizing::of_kinds(cluster, &kinds, &is_removed, deadline).await?,
+            let remaining = match self.look(crds).await {
+                Ok(kept) => return Ok(kept),
+                Err(remaining) => remaining,
             };
 
-            let awaited = format!("the operator to finalize {object}");
+            let awaited = match &remaining {
+                Remaining::Object(object) => format!("the operator to finalize {object}"),
+                Remaining::Unknown(why) => format!("a list of what operators finalize: {why}"),
+            };
             if !self.pause(awaited, backoff.pause(), until).await {
-                return Some(object);
+                return Err(remaining);
             }
             backoff.grow();
         }
     }
 
-    /// Waits for the pods of the workload with this uid, and names one that has not ended. Pods
-    /// that cannot be listed are not waited for.
-    async fn remaining_pod(&self, uid: &str) -> Option<String> {
+    /// Fails while something is left to finalize: what deleted custom resources have owned, or a
+    /// terminating object of these CRDs. Then names a kept one of those that needs its operator.
+    async fn look(&self, crds: &BTreeSet<&str>) -> Result<Option<String>, Remaining> {
+        let Self { cx, at, .. } = *self;
+        let cluster = cx.cluster(at);
+        let deadline = Instant::now() + LONGEST_LOOK;
+        let is_removed = |uid: &str| cx.state.has_removed_uid(at, uid);
+
+        if self.deletes()
+            && let Some(object) = finalizing::of_deleted_owners(cluster, deadline).await?
+        {
+            return Err(Remaining::Object(object));
+        }
+
+        let resources = CustomResources::list(cluster, crds, deadline).await?;
+        if self.deletes()
+            && let Some(object) = resources.unfinalized(&is_removed)
+        {
+            return Err(Remaining::Object(object));
+        }
+
+        let staying = resources.staying(&is_removed);
+        if staying.is_empty() {
+            return Ok(None);
+        }
+
+        let converted = resources.converted_crds(cluster, deadline).await?;
+        let in_need: Vec<Live<'_>> = staying
+            .values()
+            .filter(|object| {
+                object.has_finalizer_of_an_operator() || converted.contains(&object.crd_name())
+            })
+            .copied()
+            .collect();
+        if in_need.is_empty() {
+            return Ok(None);
+        }
+
+        let claims = cluster.dependents(DependentSearch::of_kept_claims(), deadline).await?;
+        let judge = DeletionJudge { state: &cx.state, at, step: None };
+        Ok(judge.kept_in_need(&staying, in_need, &claims.objects).as_ref().map(Live::label))
+    }
+
+    /// Waits for the pods of the workload with this uid, unless the credentials may not list pods.
+    /// Returns what remains.
+    async fn remaining_pod(&self, uid: &str) -> Option<Remaining> {
         let cluster = self.cx.cluster(self.at);
         let namespace = self.object.namespace;
         let mut last_sign = Instant::now();
 
         loop {
-            let pods = cluster.pods(namespace, Instant::now() + LONGEST_LOOK).await.ok()?;
+            let pods = match cluster.pods(namespace, Instant::now() + LONGEST_LOOK).await {
+                Ok(pods) => pods,
+                Err(ListError::Forbidden(_)) => return None,
+                Err(ListError::Failed(why)) => {
+                    let awaited = format!("a list of its pods: {why}");
+                    if !self.pause(awaited, FRESH, self.deadline).await {
+                        return Some(Remaining::Unknown(why));
+                    }
+                    continue;
+                }
+            };
             let own: Vec<&ListedPod> =
                 pods.iter().filter(|pod| is_pod_of(pod, self.object, uid)).collect();
             let pod = format!("{namespace}/{}", own.first()?.metadata.name);
@@ -225,7 +323,7 @@ impl RemovalWait<'_> {
             }
             let until = self.deadline.min(last_sign + COLLECTION);
             if !self.pause(format!("its pod {pod} to end"), FRESH, until).await {
-                return Some(pod);
+                return Some(Remaining::Object(pod));
             }
         }
     }
@@ -252,7 +350,7 @@ impl RemovalWait<'_> {
 
 /// Reports whether a pod belongs to a workload. The ReplicaSet or Job between the two is deleted
 /// right after the workload, so it is recognized by its name.
-fn is_pod_of(pod: &ListedPod, workload: RemovalTarget<'_>, uid: &str) -> bool {
+pub(super) fn is_pod_of(pod: &ListedPod, workload: RemovalTarget<'_>, uid: &str) -> bool {
     let hash = pod.metadata.labels.get("pod-template-hash");
     pod.metadata.owner_references.iter().any(
         |OwnerReference { kind, name, uid: owner_uid, .. }| {

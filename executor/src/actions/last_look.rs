@@ -7,11 +7,11 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use serde_json::Value;
 use switchyard_proto::v1::Readiness;
 use switchyard_service::budget::Budget;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    LostReadiness, Ready, context::Context, inventory::list::Query,
+    LostReadiness, Ready, context::Context, gone, inventory::list::Query,
     ready_observations::ReadyObservation, wait,
 };
 use crate::{
@@ -19,16 +19,22 @@ use crate::{
         listing::Kind,
         look::{ObjectLocation, Unseen},
         object::{self, ReadResult},
+        pods::{FRESH, ListedPod},
         readiness::{self, ReadinessReport},
     },
     mask::Secrets,
-    plan::target::{ClusterIx, StepIx},
+    plan::{
+        removal::RemovalTarget,
+        target::{ClusterIx, StepIx},
+    },
     policy::{proof::DESIGN_LABEL, readiness::restarts::Stability, responses::failure::Reason},
 };
 
 const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
 /// Time limit for the reads of one look.
 const LONGEST_LOOK: Duration = Duration::from_secs(30);
+/// Longest wait for pods that are shutting down. This is their default grace period.
+const LONGEST_SHUTDOWN: Duration = Duration::from_secs(30);
 /// Number of kinds, and of objects of one kind, that are looked at concurrently.
 const AT_ONCE: usize = 16;
 /// Number of objects of a kind from which one list is cheaper than reading each.
@@ -65,9 +71,15 @@ impl LastLook<'_> {
         let Some(mut next_look) = observations.values().map(ReadyObservation::due).max() else {
             return Vec::new();
         };
-        if observations.values().all(ReadyObservation::is_current) {
+
+        let mut objects =
+            observations.keys().filter_map(|step| plan.steps[*step].object_on(self.at));
+        if objects.any(|object| object.head.is_crd()) {
+            self.stop.run_until_cancelled(self.until_former_pods_end(observations)).await;
+        } else if observations.values().all(ReadyObservation::is_current) {
             return Vec::new();
         }
+
         let first_deadline = Instant::now() + plan.time_on_cluster();
         let mut deadline = first_deadline;
         let mut findings = Vec::new();
@@ -95,6 +107,32 @@ impl LastLook<'_> {
         let readiness_losses: Vec<_> =
             findings.into_iter().map(|finding| self.lost_readiness(finding).boxed()).collect();
         stream::iter(readiness_losses).buffered(AT_ONCE).collect().await
+    }
+
+    /// Waits a while for the replaced pods of the changed workloads. The API server keeps its
+    /// connection to a conversion webhook, so a former pod would answer in place of a broken one.
+    async fn until_former_pods_end(&self, observations: &BTreeMap<StepIx, ReadyObservation>) {
+        let plan = &self.cx.plan;
+        let until = Instant::now() + plan.time_on_cluster().min(LONGEST_SHUTDOWN);
+        let deployments: Vec<RemovalTarget<'_>> = observations
+            .iter()
+            .filter(|(_, observation)| observation.changed.is_some())
+            .filter_map(|(step, _)| plan.steps[*step].object_on(self.at))
+            .filter(|object| object.head.kind == "Deployment")
+            .map(|object| plan.to_remove(object))
+            .collect();
+
+        for deployment in deployments {
+            let is_former = |pod: &ListedPod| {
+                pod.metadata.deletion_timestamp.is_some() && gone::is_pod_of(pod, deployment, "")
+            };
+            while Instant::now() < until
+                && let Ok(pods) = self.cx.cluster(self.at).pods(deployment.namespace, until).await
+                && pods.iter().any(is_former)
+            {
+                sleep(FRESH).await;
+            }
+        }
     }
 
     async fn lost_readiness(

@@ -278,7 +278,10 @@ impl Formers {
         };
         let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
         direct.cx.state.roll_back();
-        direct.cx.ready_observations.forget((order.step, cluster));
+        // Only the last look shows whether the objects of a CRD can be read again.
+        if !object.head.is_crd() {
+            direct.cx.ready_observations.forget((order.step, cluster));
+        }
         if let Some(verdict) =
             without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some())
         {

@@ -92,10 +92,12 @@ impl<'a> ObjectTask<'a> {
     }
 
     /// Returns the field managers whose values the run overwrites unasked. On an object of this
-    /// design, what Meshery has written is another version of the same design.
+    /// design, what Meshery has written is another version of the same design. So are the fields
+    /// without a manager: an API server forgets all managers of an object that is written while its
+    /// conversion webhook is down.
     pub(super) fn overwritten_in(&self, metadata: &Metadata) -> TakeoverManagers<'a> {
-        let has_meshery = ownership::owner(metadata, &self.cx.plan.design.id) == Owner::Ours;
-        TakeoverManagers { has_meshery, ..self.taken(&Value::Null) }
+        let is_ours = ownership::owner(metadata, &self.cx.plan.design.id) == Owner::Ours;
+        TakeoverManagers { has_meshery: is_ours, has_unknown: is_ours, ..self.taken(&Value::Null) }
     }
 
     /// Reports whether Meshery may have deployed the object. Its designs have ids of their own.

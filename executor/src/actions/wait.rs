@@ -86,9 +86,7 @@ pub(super) fn note_conversion(task: &ObjectTask<'_>) {
         _ => str::from_utf8(&task.object.manifest).is_ok_and(|json| json.contains(r#""Webhook""#)),
     };
     if has_webhook {
-        let now = Instant::now();
-        let observation = ReadyObservation { changed: Some(now), ..ReadyObservation::at(now) };
-        task.cx.ready_observations.note(task.unit(), observation);
+        task.cx.ready_observations.note(task.unit(), ReadyObservation::at(Instant::now()));
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
     plan::{
         DirectObject,
         outcome::RetryPolicy,
-        target::{ClusterIx, StepIx},
+        target::{ClusterIx, StepIx, Target},
         webhooks::{WebhookParts, is_named_in},
     },
     policy::responses::{
@@ -90,8 +90,16 @@ impl RefusedWrite<'_> {
     fn changed(&self, parts: &WebhookParts) -> impl Iterator<Item = StepIx> {
         parts.all().filter(|&step| {
             let before = self.inventory.seen_before((step, self.at));
-            step != self.order.step && before.is_some_and(|before| !before.is_proven)
+            let differs = before.is_some_and(|before| !before.is_proven);
+            step != self.order.step && (differs || self.is_reverted_later(step))
         })
+    }
+
+    /// Reports whether the run takes back the write of an earlier run, or of an earlier executor.
+    /// Its own list then shows the object just as the plan has it.
+    fn is_reverted_later(&self, step: StepIx) -> bool {
+        let former = self.cx.earlier.formers.get(&(step, Target::Cluster(self.at)));
+        self.cx.state.is_rolling_back() && former.is_some_and(|former| former.object.is_some())
     }
 
     /// Reports whether a denial may have come from the former version of the webhook.

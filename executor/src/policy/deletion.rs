@@ -577,6 +577,11 @@ impl Live<'_> {
         )
     }
 
+    /// Returns the name of the CRD, if the object is a custom resource.
+    pub(crate) fn crd_name(&self) -> String {
+        format!("{}.{}", self.plural, kind::group(self.api_version))
+    }
+
     pub(crate) fn has_contents(&self) -> bool {
         kind::has_contents(self.api_version, self.kind)
     }

@@ -1,11 +1,12 @@
 //! Runs that prune after an earlier run, or revert it.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use switchyard_proto::v1::{
     self, DeploymentState, PlanRequest, Verdict, execute_request::Part, follow_up::Action,
 };
 use switchyard_tests::{
     client::{self, Outcome},
+    fault::{Canned, Fault, Rule},
     sandbox::Folder,
 };
 use tonic::Status;
@@ -13,6 +14,7 @@ use tonic::Status;
 use crate::{
     approval::{changes, execute, left_overs, request, with_options},
     by_name::deployments,
+    deletion::{design, with},
     stage::Stage,
 };
 
@@ -97,6 +99,38 @@ async fn later_prune_spares_what_it_is_told_to_and_rules_out_a_revert() {
     assert!(changes(revert(&stage, &run).await).contains("has pruned after it"));
     assert_eq!(prune(&stage, &run, Vec::new()).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(values(&stage).await, "a=2 a=2");
+}
+
+#[tokio::test]
+async fn revert_repeats_a_write_that_the_reverted_webhook_has_denied() {
+    let (stage, _folder) = stage("revert-webhook").await;
+    let version = |number: u32| {
+        let settings = with(&stage.config_map("a"), "data v", number.to_string());
+        let webhook = json!({
+            "name": "check.example.com",
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "clientConfig": {"url": "https://127.0.0.1:1/"},
+            "timeoutSeconds": number,
+        });
+        let configuration = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration",
+            "metadata": {"name": stage.design_id()},
+            "webhooks": [webhook],
+        });
+        let design = design(&stage.design_id(), &[&settings, &configuration]);
+        revertible(client::deploy(design.to_string(), &["east", "west"]))
+    };
+    stage.run_design(version(1)).await;
+    let run = stage.run_design(version(2)).await;
+    let denial = "admission webhook \"check.example.com\" denied the request: no";
+    let denial = Canned::refusal(400, "", denial, Value::Null);
+    stage.east.add(Rule::patch("/configmaps/a", Fault::Respond(denial)).times(2));
+
+    let reverted = revert(&stage, &run).await.unwrap();
+
+    assert_eq!(values(&stage).await, "a=1 a=1", "{:#?}", reverted.summary);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use crate::{
     actions::task::ObjectTask,
     kubernetes::objects::apply::{AppliedObject, DryRunApplied, OwnershipDiff},
     policy::{
+        managed_fields::BEFORE_FIRST_APPLY,
         ownership::{
             FieldConflict, Owner, is_of_a_design, is_ownership_metadata, manager_in, meshery,
         },
@@ -85,7 +86,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
 
     let may_take = conflict.others
         && (design.is_none() || options.existing == Existing::TakeOver)
-        && (!options.take_over_managers.is_empty() || is_with_meshery(&failure));
+        && (!options.take_over_managers.is_empty() || may_be_with_former_version(&failure));
     let facts = write::ApplyConflictFacts {
         design: design.as_deref(),
         with_others: conflict.others,
@@ -128,13 +129,24 @@ async fn other_design(
     Ok(other.map(str::to_owned))
 }
 
-pub(super) fn is_with_meshery(conflict: &Failure) -> bool {
-    conflict.causes.iter().any(|cause| manager_in(&cause.message) == Some(meshery::MANAGER))
+/// Reports whether a conflict is over fields whose manager the API server does not know.
+pub(super) fn is_with_unknown_manager(conflict: &Failure) -> bool {
+    is_with(conflict, BEFORE_FIRST_APPLY)
+}
+
+/// Reports whether the other values in a conflict may be those of the design's former version.
+pub(super) fn may_be_with_former_version(conflict: &Failure) -> bool {
+    is_with(conflict, meshery::MANAGER) || is_with_unknown_manager(conflict)
+}
+
+fn is_with(conflict: &Failure, manager: &str) -> bool {
+    conflict.causes.iter().any(|cause| manager_in(&cause.message) == Some(manager))
 }
 
 /// Reports whether a conflict is only with managers whose fields the run takes over.
 async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<bool, Verdict> {
-    let metadata = if is_with_meshery(conflict) { task.read_metadata().await? } else { None };
+    let metadata =
+        if may_be_with_former_version(conflict) { task.read_metadata().await? } else { None };
     let taken = task.overwritten_in(&metadata.unwrap_or_default());
     let takes_objects = task.options().existing == Existing::TakeOver;
     if !conflict.causes.iter().all(|cause| {

@@ -165,7 +165,7 @@ pub(super) async fn in_conflict(
     let may_force = options.force_conflicts
         || options.existing == Existing::TakeOver
         || !options.take_over_managers.is_empty()
-        || conflict::is_with_meshery(conflict);
+        || conflict::may_be_with_former_version(conflict);
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
         return None;
     }

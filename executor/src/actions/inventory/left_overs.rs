@@ -151,7 +151,10 @@ impl Dropped {
         }
     }
 
-    fn listed(&mut self, kind: &str, result: &Result<bool, ListError>) {
+    /// Notes the result of a list. `is_recorded` tells whether the design is known to have the kind.
+    fn listed(&mut self, kind: &str, is_recorded: bool, result: &Result<bool, ListError>) {
+        self.is_unproven |= is_recorded && !matches!(result, Ok(true));
+
         match result {
             Ok(true) => {}
             Ok(false) => self.gap(
@@ -224,9 +227,7 @@ impl LeftOverSearch<'_> {
         let knows_kinds = recorded.is_complete != Some(false)
             && !is_lost
             && matches!(design_history, Some(DesignHistory::Kinds(_) | DesignHistory::Nothing));
-        dropped.is_unproven = dropped.gaps.values().flatten().any(|kind| {
-            !knows_kinds || lists.kinds.keys().any(|(_, recorded_kind)| recorded_kind == kind)
-        });
+        dropped.is_unproven |= !knows_kinds && !dropped.gaps.is_empty();
 
         let mut uids = HashSet::new();
         dropped.objects.retain(|object| {
@@ -312,7 +313,7 @@ impl LeftOverSearch<'_> {
         for (kind, result) in &lists.kinds {
             match result {
                 Err(ListError::Failed(_)) => wanted.push((kind, owns)),
-                result => dropped.listed(&kind.1, &judged(kind, result.clone())),
+                result => dropped.listed(&kind.1, true, &judged(kind, result.clone())),
             }
         }
         wanted.extend(unrecorded.iter().map(|kind| (kind, owns)));
@@ -345,7 +346,7 @@ impl LeftOverSearch<'_> {
                 );
                 cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
             }
-            dropped.listed(&kind.1, &judged(kind, result));
+            dropped.listed(&kind.1, lists.kinds.contains_key(kind), &judged(kind, result));
         }
     }
 }

@@ -21,7 +21,7 @@ use super::{
     owners,
 };
 use crate::{
-    kubernetes::client::discovery::Resource,
+    kubernetes::client::discovery::{Resource, aggregated},
     plan::relations::is_custom,
     policy::deletion::{
         Live,
@@ -99,6 +99,11 @@ impl DependentSearch {
         Self { namespace: namespace.to_owned(), kinds, with_claims }
     }
 
+    /// Returns the search for the claims that have to stay, in all namespaces.
+    pub(crate) fn of_kept_claims() -> Self {
+        Self { namespace: String::new(), kinds: SearchedKinds::Claims, with_claims: false }
+    }
+
     fn wants(&self, object: Live<'_>) -> bool {
         object.may_have_to_stay()
             || (self.with_claims && object.is_claim())
@@ -111,8 +116,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a message if claims, Secrets or ConfigMaps could not be listed for another reason
-    /// than missing rights.
+    /// Returns a message if discovery has failed, or if claims, Secrets or ConfigMaps could not be
+    /// listed for another reason than missing rights.
     pub(crate) async fn dependents(
         &self,
         search: DependentSearch,
@@ -139,7 +144,7 @@ async fn find(
     search: &DependentSearch,
     deadline: Instant,
 ) -> Result<Dependents, String> {
-    let kinds = kinds_to_list(cluster, search, deadline).await;
+    let kinds = kinds_to_list(cluster, search, deadline).await?;
     let lists: Vec<_> =
         kinds.iter().map(|kind| list(cluster, kind, search, deadline).boxed()).collect();
     let lists: Vec<_> = stream::iter(lists).buffered(AT_ONCE).collect().await;
@@ -177,21 +182,24 @@ async fn kinds_to_list(
     cluster: &Cluster,
     search: &DependentSearch,
     deadline: Instant,
-) -> Vec<Kind> {
+) -> Result<Vec<Kind>, String> {
     let core = if search.kinds == SearchedKinds::Claims { &[CLAIMS][..] } else { &WITH_DATA };
     let mut kinds: Vec<Kind> = core.iter().copied().map(core_kind).collect();
     if search.kinds != SearchedKinds::All {
-        return kinds;
+        return Ok(kinds);
     }
 
+    let mut groups = listing::groups_at(cluster, aggregated::CORE, deadline).await?;
+    groups.extend(listing::groups_at(cluster, aggregated::NAMED, deadline).await?);
+
     // The garbage collector cannot see the objects of an API that is down either.
-    let (all, _) = listing::all_kinds(cluster, deadline).await;
-    kinds.extend(all.into_iter().filter(|kind| {
+    let served = groups.into_iter().flat_map(|group| group.kinds.unwrap_or_default());
+    kinds.extend(served.filter(|kind| {
         let is_short_lived = !is_custom(&kind.api_version) && SHORT_LIVED.contains(&&*kind.kind);
         let may_be_owned = kind.resource.namespaced || search.namespace.is_empty();
         may_be_owned && !is_short_lived && !holds_data(kind)
     }));
-    kinds
+    Ok(kinds)
 }
 
 fn core_kind((kind, plural): (&str, &str)) -> Kind {
@@ -233,7 +241,7 @@ async fn list(
 
     let attempt = || listing::list(cluster, kind, &search.namespace, deadline, keep, |_| false);
     let listed = match attempt().await {
-        Err(ListError::Failed(_)) if holds_data(kind) => attempt().await,
+        Err(error @ ListError::Failed(_)) if !error.blames_conversion() => attempt().await,
         listed => listed,
     };
     Ok(listed?.items)

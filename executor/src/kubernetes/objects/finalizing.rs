@@ -2,20 +2,20 @@
 //! stay Terminating for ever, and so do their CRD and their Namespace.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::{Mutex, MutexGuard},
 };
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::Instant;
 
 use super::{
-    Cluster,
-    listing::{self, Kind},
-    owners,
+    Cluster, contents,
+    listing::{self, Kind, ListError},
 };
 use crate::{
-    plan::kind::group,
+    kubernetes::client::discovery::{Resource, aggregated},
+    plan::{kind::group, relations::is_custom},
     policy::deletion::{Live, owned::OwnedObject},
     wire::{Metadata, OwnerReference},
 };
@@ -37,9 +37,10 @@ struct StartedDeletions {
 
 #[derive(Clone)]
 struct FinalizedObject {
-    label: String,
+    kind: Kind,
     namespace: String,
-    reference: OwnerReference,
+    uid: String,
+    label: String,
 }
 
 impl Finalizing {
@@ -68,127 +69,198 @@ impl Finalizing {
 
 impl FinalizedObject {
     fn of(owned: &OwnedObject) -> Self {
-        let reference = OwnerReference {
-            api_version: owned.api_version.clone(),
-            kind: owned.kind.clone(),
-            name: owned.metadata.name.clone(),
-            uid: owned.metadata.uid.clone(),
+        let namespace = owned.metadata.namespace.clone();
+        let resource = Resource {
+            plural: owned.plural.clone(),
+            namespaced: !namespace.is_empty(),
+            has_status: false,
         };
-        Self { label: owned.live().label(), namespace: owned.metadata.namespace.clone(), reference }
+        let kind =
+            Kind { api_version: owned.api_version.clone(), kind: owned.kind.clone(), resource };
+        Self { kind, namespace, uid: owned.metadata.uid.clone(), label: owned.live().label() }
     }
 }
 
 /// Names an object that a deleted custom resource has owned, and that is still there.
-pub(crate) async fn of_deleted_owners(cluster: &Cluster, deadline: Instant) -> Option<String> {
+///
+/// # Errors
+///
+/// Returns a message if that cannot be determined now.
+pub(crate) async fn of_deleted_owners(
+    cluster: &Cluster,
+    deadline: Instant,
+) -> Result<Option<String>, String> {
     loop {
-        let object = cluster.finalizing.lock().owned.last().cloned()?;
-        let FinalizedObject { label, namespace, reference } = object;
-        if let Ok(Some(_)) = owners::read(cluster, &reference, &namespace, deadline).await {
-            return Some(label);
+        let mut awaited = cluster.finalizing.lock().owned.clone();
+        let Some(FinalizedObject { kind, namespace, .. }) = awaited.last().cloned() else {
+            return Ok(None);
+        };
+        awaited.retain(|object| object.kind == kind && object.namespace == namespace);
+
+        let listed = visible_objects(cluster, &kind, &namespace, deadline).await?;
+        let present: HashSet<&str> = listed.iter().map(|object| &*object.uid).collect();
+        if let Some(object) = awaited.iter().find(|object| present.contains(&*object.uid)) {
+            return Ok(Some(object.label.clone()));
         }
 
-        cluster.finalizing.lock().owned.retain(|other| other.reference.uid != reference.uid);
+        let gone: HashSet<&str> = awaited.iter().map(|object| &*object.uid).collect();
+        cluster.finalizing.lock().owned.retain(|object| !gone.contains(&*object.uid));
     }
+}
+
+/// The objects of some CRDs, in all namespaces.
+pub(crate) struct CustomResources(Vec<(Kind, Vec<Metadata>)>);
+
+impl CustomResources {
+    /// Lists the objects of the CRDs with these names.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if they cannot be determined now.
+    pub(crate) async fn list(
+        cluster: &Cluster,
+        crds: &BTreeSet<&str>,
+        deadline: Instant,
+    ) -> Result<Self, String> {
+        let kinds = kinds_of(cluster, crds, deadline).await?;
+        let lists: Vec<_> =
+            kinds.iter().map(|kind| visible_objects(cluster, kind, "", deadline).boxed()).collect();
+        let lists: Vec<_> = stream::iter(lists).buffered(AT_ONCE).try_collect().await?;
+        Ok(Self(kinds.into_iter().zip(lists).collect()))
+    }
+
+    /// Names an object that waits for its operator, or is about to. `is_removed` reports whether
+    /// the run has deleted the object with a uid.
+    pub(crate) fn unfinalized(&self, is_removed: &dyn Fn(&str) -> bool) -> Option<String> {
+        let staying = self.staying(is_removed);
+        let mut going = self.all().filter(|object| !staying.contains_key(&*object.metadata.uid));
+        going.find(Live::has_finalizer_of_an_operator).as_ref().map(Live::label)
+    }
+
+    /// Returns, by uid, the objects that are not terminating and whose owners are not all going.
+    /// The garbage collector takes its time for each link of a chain.
+    pub(crate) fn staying(&self, is_removed: &dyn Fn(&str) -> bool) -> BTreeMap<&str, Live<'_>> {
+        let kinds: HashSet<_> =
+            self.0.iter().map(|(kind, _)| (kind.group(), &*kind.kind)).collect();
+        let mut staying: BTreeMap<&str, Live<'_>> = self
+            .all()
+            .filter(|object| !object.is_terminating() && !is_removed(&object.metadata.uid))
+            .map(|object| (&*object.metadata.uid, object))
+            .collect();
+
+        loop {
+            let is_going = |owner: &OwnerReference| {
+                let is_listed = kinds.contains(&(group(&owner.api_version), &*owner.kind));
+                is_removed(&owner.uid) || (is_listed && !staying.contains_key(&*owner.uid))
+            };
+            let orphans: Vec<&str> = staying
+                .values()
+                .map(|object| object.metadata)
+                .filter(|object| !object.owner_references.is_empty())
+                .filter(|object| object.owner_references.iter().all(is_going))
+                .map(|object| &*object.uid)
+                .collect();
+            if orphans.is_empty() {
+                return staying;
+            }
+
+            for uid in orphans {
+                staying.remove(uid);
+            }
+        }
+    }
+
+    /// Returns the names of the CRDs that have objects and a conversion webhook.
+    pub(crate) async fn converted_crds(
+        &self,
+        cluster: &Cluster,
+        deadline: Instant,
+    ) -> Result<HashSet<String>, String> {
+        let mut converted = HashSet::new();
+        for (kind, _) in self.0.iter().filter(|(_, objects)| !objects.is_empty()) {
+            let name = crd_name(kind);
+            let crd = contents::fetch_crd(cluster, &name, deadline).await?;
+            if crd.is_some_and(|crd| crd.spec.conversion.has_webhook()) {
+                converted.insert(name);
+            }
+        }
+        Ok(converted)
+    }
+
+    fn all(&self) -> impl Iterator<Item = Live<'_>> {
+        self.0.iter().flat_map(|(kind, objects)| objects.iter().map(|object| live(kind, object)))
+    }
+}
+
+fn live<'a>(Kind { api_version, kind, resource }: &'a Kind, metadata: &'a Metadata) -> Live<'a> {
+    Live { api_version, kind, plural: &resource.plural, metadata }
 }
 
 /// Returns the kinds that the cluster serves for CRDs with these names.
-pub(crate) async fn kinds_of(
+async fn kinds_of(
     cluster: &Cluster,
     crds: &BTreeSet<&str>,
     deadline: Instant,
-) -> Vec<Kind> {
+) -> Result<Vec<Kind>, String> {
+    let mut kinds = Vec::new();
     if crds.is_empty() {
-        return Vec::new();
+        return Ok(kinds);
     }
 
-    let (mut kinds, _) = listing::all_kinds(cluster, deadline).await;
-    kinds.retain(|kind| crds.contains(&*format!("{}.{}", kind.resource.plural, kind.group())));
-    kinds
+    let groups: HashSet<&str> =
+        crds.iter().filter_map(|crd| crd.split_once('.')).map(|(_, group)| group).collect();
+    for group in listing::groups_at(cluster, aggregated::NAMED, deadline).await? {
+        if groups.contains(&*group.name) {
+            kinds.extend(group.kinds?);
+        }
+    }
+
+    kinds.retain(|kind| crds.contains(&*crd_name(kind)));
+    Ok(kinds)
 }
 
-/// Names an object of these kinds, in any namespace, that waits for its operator or is about to.
-/// `is_removed` reports whether the run has deleted the object with a uid. Kinds that cannot be
-/// listed are left out.
-pub(crate) async fn of_kinds(
+/// Lists a kind. It counts as empty if the credentials may not list it or its conversion webhook is
+/// broken: waiting changes neither, and the operator could never be removed.
+async fn visible_objects(
     cluster: &Cluster,
-    kinds: &[Kind],
-    is_removed: &(dyn Fn(&str) -> bool + Sync),
+    kind: &Kind,
+    namespace: &str,
     deadline: Instant,
-) -> Option<String> {
-    let lists: Vec<_> = kinds
-        .iter()
-        .map(|kind| listing::list(cluster, kind, "", deadline, essentials, |_| false).boxed())
-        .collect();
-    let lists: Vec<_> = stream::iter(lists).buffered(AT_ONCE).collect().await;
+) -> Result<Vec<Metadata>, String> {
+    let keep = |metadata| essentials(kind, metadata);
+    let why = match listing::list(cluster, kind, namespace, deadline, keep, |_| false).await {
+        Ok(listed) => return Ok(listed.items),
+        Err(ListError::Forbidden(_)) => return Ok(Vec::new()),
+        Err(error) if error.blames_conversion() => return Ok(Vec::new()),
+        Err(ListError::Failed(why)) => why,
+    };
 
-    let listed: Vec<(&Kind, Vec<Metadata>)> =
-        kinds.iter().zip(lists).filter_map(|(kind, list)| Some((kind, list.ok()?.items))).collect();
-    first_unfinalized(&listed, is_removed)
+    // The CRD may have been deleted since the kind was discovered.
+    let crd = crd_name(kind);
+    if is_custom(&kind.api_version)
+        && kinds_of(cluster, &[&*crd].into(), deadline).await?.is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    Err(why)
 }
 
-fn essentials(metadata: Metadata) -> Metadata {
-    let Metadata { name, namespace, uid, finalizers, owner_references, .. } = metadata;
-    let deletion_timestamp = metadata.deletion_timestamp;
-    Metadata {
-        name,
-        namespace,
-        uid,
-        finalizers,
-        owner_references,
-        deletion_timestamp,
-        ..Metadata::default()
-    }
+fn crd_name(kind: &Kind) -> String {
+    format!("{}.{}", kind.resource.plural, kind.group())
 }
 
-/// Names the first object with a finalizer that is terminating, or whose owners are all going. The
-/// garbage collector takes its time for each link of a chain.
-fn first_unfinalized(
-    listed: &[(&Kind, Vec<Metadata>)],
-    is_removed: &dyn Fn(&str) -> bool,
-) -> Option<String> {
-    let objects: Vec<Live<'_>> = listed
-        .iter()
-        .flat_map(|(Kind { api_version, kind, resource }, items)| {
-            items.iter().map(|metadata| Live {
-                api_version,
-                kind,
-                plural: &resource.plural,
-                metadata,
-            })
-        })
-        .collect();
-    let kinds: HashSet<_> = listed.iter().map(|(kind, _)| (kind.group(), &*kind.kind)).collect();
-    let staying_at_first = objects.iter().filter(|object| !object.is_terminating());
-    let mut staying: HashSet<&str> = staying_at_first.map(|object| &*object.metadata.uid).collect();
-
-    loop {
-        let is_going = |owner: &OwnerReference| {
-            let is_listed = kinds.contains(&(group(&owner.api_version), &*owner.kind));
-            is_removed(&owner.uid) || (is_listed && !staying.contains(&*owner.uid))
-        };
-        let orphans: Vec<&str> = objects
-            .iter()
-            .map(|object| object.metadata)
-            .filter(|object| staying.contains(&*object.uid) && !object.owner_references.is_empty())
-            .filter(|object| object.owner_references.iter().all(is_going))
-            .map(|object| &*object.uid)
-            .collect();
-        if orphans.is_empty() {
-            break;
-        }
-        for uid in orphans {
-            staying.remove(uid);
-        }
+/// Drops what is large. Labels and annotations matter only if they ask to keep the object.
+fn essentials(kind: &Kind, mut metadata: Metadata) -> Metadata {
+    if !live(kind, &metadata).may_have_to_stay() {
+        metadata.labels.clear();
+        metadata.annotations.clear();
     }
-
-    let mut going = objects.iter().filter(|object| !staying.contains(&*object.metadata.uid));
-    going.find(|object| object.has_finalizer_of_an_operator()).map(Live::label)
+    Metadata { managed_fields: Vec::new(), ..metadata }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::client::discovery::Resource;
 
     fn task(name: &str, owners: &[(&str, &str)], finalizers: &[&str]) -> Metadata {
         let reference = |&(kind, uid): &(&str, &str)| OwnerReference {
@@ -209,7 +281,7 @@ mod tests {
     fn awaited(tasks: Vec<Metadata>) -> Option<String> {
         let resource = Resource { plural: "tasks".into(), namespaced: false, has_status: false };
         let kind = Kind { api_version: "a.example/v1".into(), kind: "Task".into(), resource };
-        first_unfinalized(&[(&kind, tasks)], &|uid| uid == "removed")
+        CustomResources(vec![(kind, tasks)]).unfinalized(&|uid| uid == "removed")
     }
 
     const CLEAN_UP: &[&str] = &["a.example/clean-up"];

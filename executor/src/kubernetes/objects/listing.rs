@@ -33,6 +33,7 @@ const PAGE: usize = 500;
 /// Maximum number of restarts of a list whose continue token has expired (410). A token is valid
 /// for about five minutes.
 const RESTARTS: usize = 3;
+const BROKEN_CONVERSION: &str = "because its conversion webhook does not work";
 
 /// Groups that serve only metrics of other objects. Their kinds cannot be deleted, so it does not
 /// matter if a metrics server is down.
@@ -93,6 +94,13 @@ pub(crate) enum ListError {
     /// The credentials may not list the kind there.
     Forbidden(String),
     Failed(String),
+}
+
+impl ListError {
+    /// Reports whether the kind cannot be read because its conversion webhook does not work.
+    pub(super) fn blames_conversion(&self) -> bool {
+        matches!(self, Self::Failed(why) if why.ends_with(BROKEN_CONVERSION))
+    }
 }
 
 impl From<ListError> for String {
@@ -301,7 +309,7 @@ pub(super) fn page<'a, T: Deserialize<'a>>(
     let plural = &kind.resource.plural;
     if reply.status != StatusCode::OK {
         let cause = if reply.blames_conversion() {
-            "because its conversion webhook does not work".to_owned()
+            BROKEN_CONVERSION.to_owned()
         } else {
             format!("with {}", reply.status)
         };
@@ -327,15 +335,32 @@ pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind
     let mut kinds = Vec::new();
     let mut unknown = Vec::new();
     for path in [aggregated::CORE, aggregated::NAMED] {
-        let groups = aggregated::read(cluster, path, deadline)
-            .await
-            .map_err(|why| unknown.push(why))
-            .unwrap_or_default();
-        for group in groups.into_iter().filter(|group| !MEASUREMENTS.contains(&group.name())) {
-            kinds.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
+        let groups = groups_at(cluster, path, deadline).await;
+        for group in groups.map_err(|why| unknown.push(why)).unwrap_or_default() {
+            kinds.extend(group.kinds.map_err(|why| unknown.push(why)).unwrap_or_default());
         }
     }
     (kinds, unknown)
+}
+
+/// An API group with its kinds that can be listed and deleted, or the reason why they are unknown.
+pub(super) struct ServedGroup {
+    pub(super) name: String,
+    pub(super) kinds: Result<Vec<Kind>, String>,
+}
+
+/// Returns the groups at `path`, which is [`aggregated::CORE`] or [`aggregated::NAMED`].
+pub(super) async fn groups_at(
+    cluster: &Cluster,
+    path: &'static str,
+    deadline: Instant,
+) -> Result<Vec<ServedGroup>, String> {
+    let groups = aggregated::read(cluster, path, deadline).await?;
+    let served = groups
+        .into_iter()
+        .filter(|group| !MEASUREMENTS.contains(&group.name()))
+        .map(|group| ServedGroup { name: group.name().to_owned(), kinds: contents_of(group) });
+    Ok(served.collect())
 }
 
 fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String> {

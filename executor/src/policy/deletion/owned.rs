@@ -1,5 +1,7 @@
 //! Decides what it means for a deletion that the garbage collector deletes what an object owns.
 
+use std::collections::{BTreeMap, HashSet};
+
 use super::{DeletionJudge, DependentObject, Live, Stay};
 use crate::{plan::relations::is_custom, wire::Metadata};
 
@@ -97,6 +99,35 @@ impl DeletionJudge<'_> {
             owned.live().label()
         );
         Some(DependentObject { by, stay: Stay::Failed })
+    }
+
+    /// Returns one of the `staying` custom resources that is kept, and that is or owns one of those
+    /// that are `in_need` of their operator. It may be kept for one of the `candidates`.
+    pub(crate) fn kept_in_need<'o>(
+        &self,
+        staying: &BTreeMap<&str, Live<'o>>,
+        mut in_need: Vec<Live<'o>>,
+        candidates: &[OwnedObject],
+    ) -> Option<Live<'o>> {
+        let mut seen = HashSet::new();
+        while let Some(object) = in_need.pop() {
+            let uid = &*object.metadata.uid;
+            if !seen.insert(uid) {
+                continue;
+            }
+
+            let is_kept_for_owned = self.state.lock()[self.at].by_owned.contains_key(uid);
+            if is_kept_for_owned
+                || self.is_asked_to_keep(object)
+                || self.kept_with(object, candidates).is_some()
+            {
+                return Some(object);
+            }
+
+            let owners = object.metadata.owner_references.iter();
+            in_need.extend(owners.filter_map(|owner| staying.get(&*owner.uid)));
+        }
+        None
     }
 
     fn has_to_stay(&self, owned: &OwnedObject) -> bool {

@@ -236,11 +236,9 @@ impl DeletionState {
         self.lock()[at].need(keys, &need);
     }
 
-    /// Records that an object has not been finalized in time, so that whatever may be its operator
-    /// stays.
-    pub(crate) fn not_finalized(&self, at: ClusterIx, object: &str) {
-        let by =
-            format!("{object}, which its operator has not finalized; run again once it is gone");
+    /// Records that an object still needs its operator, so that whatever may be that operator
+    /// stays. `by` names the object, and says what to do.
+    pub(crate) fn needs_operator(&self, at: ClusterIx, by: String) {
         let need = DependentObject { by, stay: Stay::Failed };
         let keys = [DeletionKey::Operators, DeletionKey::OwnRights];
 

@@ -38,6 +38,8 @@ pub(crate) struct TakeoverManagers<'a> {
     pub(crate) has_kubectl: bool,
     /// Whether Meshery is among them, which depends on the object.
     pub(crate) has_meshery: bool,
+    /// Whether the manager is among them that the API server names for fields without one.
+    pub(crate) has_unknown: bool,
 }
 
 /// A field that another manager owns and the design does not have.
@@ -62,12 +64,14 @@ impl<'a> TakeoverManagers<'a> {
             forces: options.force_conflicts,
             has_kubectl: false,
             has_meshery: false,
+            has_unknown: false,
         }
     }
 
     pub(crate) fn has(self, manager: &str) -> bool {
         (self.forces && manager == CLIENT_SIDE)
             || (self.has_meshery && manager == meshery::MANAGER)
+            || (self.has_unknown && manager == BEFORE_FIRST_APPLY)
             || (self.has_kubectl && manager.starts_with("kubectl") && !BESIDE.contains(&manager))
             || (self.named.iter().any(|named| named == manager) && !is_of_a_design(manager))
     }

@@ -35,8 +35,13 @@ fn controller_that_adds_a_field_to_a_list_item_is_not_taken_for_a_former_deploym
     let injected = item(json!({".": {}, "f:name": {}, "f:caBundle": {}}));
     let deployed = item(json!({".": {}, "f:name": {}, "f:caBundle": {}, "f:sideEffects": {}}));
     let object = json!({"webhooks": [{"name": "a", "sideEffects": "None", "caBundle": "YQ=="}]});
-    let nobody =
-        TakeoverManagers { named: &[], forces: false, has_kubectl: false, has_meshery: false };
+    let nobody = TakeoverManagers {
+        named: &[],
+        forces: false,
+        has_kubectl: false,
+        has_meshery: false,
+        has_unknown: false,
+    };
 
     for (theirs, warned) in [(injected, 0), (deployed, 1)] {
         let object = owned(object.clone(), &[(OURS, ours.clone()), ("other", theirs)]);
@@ -174,9 +179,14 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
             ("operator", of_operator.clone()),
         ],
     );
-    let (go, stay) =
-        TakeoverManagers { named: &[], forces: true, has_kubectl: false, has_meshery: false }
-            .undeclared(&object, OURS, &[]);
+    let (go, stay) = TakeoverManagers {
+        named: &[],
+        forces: true,
+        has_kubectl: false,
+        has_meshery: false,
+        has_unknown: false,
+    }
+    .undeclared(&object, OURS, &[]);
     let warnings = others::warnings(&stay, ForeignFieldOutcome::Stay);
     assert!(go.is_empty() && warnings.len() == 1, "{warnings:?}");
     assert!(
@@ -190,6 +200,7 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
         forces: false,
         has_kubectl: false,
         has_meshery: false,
+        has_unknown: false,
     };
     let warnings =
         others::warnings(&taken.undeclared(&object, OURS, &[]).0, ForeignFieldOutcome::Removed);

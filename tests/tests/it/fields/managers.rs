@@ -262,3 +262,25 @@ async fn writes_of_others_during_a_run_are_no_change_by_the_design() {
     };
     tokio::select! { () = runs => {}, () = writes => {} }
 }
+
+#[tokio::test]
+async fn own_object_whose_managers_the_api_server_has_lost_is_updated() {
+    let place = Place::new("lost-managers").await;
+    let version =
+        |a: &str, b: &str| with(&place.object("ConfigMap", "map"), "data", json!({"a": a, "b": b}));
+    let forget = || json!({"metadata": {"managedFields": [{}]}});
+
+    place.create("somebody", &version("0", "0")).await;
+    place.edit("somebody", &version("0", "0"), forget()).await;
+    assert_refused(&place.request(&[&version("1", "1")]), "CONFLICT", "before-first-apply").await;
+
+    place.request(&[&version("1", "1")]).options(force).run(Verdict::Succeeded).await;
+    place.edit("somebody", &version("1", "1"), forget()).await;
+    for next in [version("2", "1"), version("2", "2")] {
+        let results = agreed(&place.request(&[&next]), &next, Change::Configured).await;
+        assert_warn(&results, &["no record of who had set its values"]);
+    }
+
+    place.edit("somebody", &version("2", "2"), json!({"data": {"a": "hotfix"}})).await;
+    assert_refused(&place.request(&[&version("3", "3")]), "CONFLICT", "somebody").await;
+}

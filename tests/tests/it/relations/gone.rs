@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use switchyard_proto::v1::{PlanRequest, Verdict};
+use switchyard_proto::v1::{DeploymentState, PlanRequest, Verdict};
 use switchyard_tests::fault::{Canned, Fault, Rule};
 use tokio::time::{Instant, sleep};
 
@@ -43,7 +43,7 @@ async fn finalize(stage: &Stage, object: &Value) {
 }
 
 /// Returns a pod of the Deployment `web`.
-fn pod() -> Value {
+pub(super) fn pod() -> Value {
     let owner =
         json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d", "uid": "1"});
     json!({
@@ -204,5 +204,152 @@ async fn pods_of_many_workloads_shut_down_at_the_same_time() {
         let (_, remaining) = tokio::join!(stage.run_design(undeploy), midway);
 
         assert_eq!(remaining, 1, "only the ServiceAccount is left");
+    }
+}
+
+/// The list of the kind, or the discovery that leads to it, fails after the resource is deleted.
+#[tokio::test(start_paused = true)]
+async fn failed_request_does_not_prove_that_everything_is_finalized() {
+    let keep = json!({"helm.sh/resource-policy": "keep"});
+    let crd = with(&object(CRD, "shop", "shop"), "metadata annotations", keep);
+    let operator = workload(&in_shop("Deployment", "operator"), "v1", &[]);
+    let order = in_shop("Widget", "order");
+    let task = with_finalizer(&in_shop("Widget", "task"));
+    let broken_conversion =
+        Canned::refusal(500, "InternalError", "conversion webhook for shop failed", Value::Null);
+    let failing = |path, status| Rule::get(path, Fault::Respond(Canned::status(status)));
+
+    for (case, rule, operator_stays) in [
+        ("list of what was owned", failing("/shop/widgets", 500), true),
+        ("list of all namespaces", failing("/v1/widgets", 500), true),
+        ("404 of a proxy", failing("/widgets", 404), true),
+        ("discovery", failing("/apis", 500).whole(), true),
+        ("missing right", failing("/widgets", 403), false),
+        ("conversion", Rule::get("/widgets", Fault::Respond(broken_conversion)), false),
+    ] {
+        let objects = [&crd, &operator, &order];
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&objects).0).await;
+        create_owned(&stage, &order, &task);
+        let outage = async {
+            sleep(A_WHILE).await;
+            stage.east.add(rule);
+            stage.east.scripted().edit(&path(&task), |task| {
+                task["metadata"]["finalizers"] = json!([]);
+            });
+            stage.delete(&stage.east, &path(&task)).await;
+        };
+
+        let undeploy = manifests(&objects).undeploy().timeout(40).0;
+        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), outage);
+
+        let events = format!("{:?}", outcome.events);
+        assert_eq!(exists(&stage, &operator), operator_stays, "{case}: {events}");
+        assert_eq!(events.contains("the search for those has failed"), operator_stays);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_list_does_not_prove_that_pods_have_ended() {
+    let account = in_shop("ServiceAccount", "robot");
+    let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
+    let web = with(&web, "spec template spec serviceAccountName", "robot");
+
+    for (status, waits) in [(500, true), (403, false)] {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&[&account, &web]).0).await;
+        stage.east.scripted().create(&pod());
+        stage.east.add(Rule::get("/pods", Fault::Respond(Canned::status(status))));
+        let outage = async {
+            sleep(A_WHILE).await;
+            assert_eq!(exists(&stage, &account), waits);
+            stage.east.clear();
+            stage.delete(&stage.east, &path(&pod())).await;
+        };
+
+        let undeploy = manifests(&[&account, &web]).undeploy().timeout(40).0;
+        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), outage);
+
+        assert_eq!(outcome.verdict(), Verdict::Succeeded);
+        assert!(!exists(&stage, &account));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_request_does_not_hide_a_kept_object_from_the_deletion_of_its_owner() {
+    let order = in_shop("Widget", "order");
+    let keep = json!({"switchyard.dev/keep": "true"});
+    let record = with(&in_shop("Service", "record"), "metadata annotations", keep);
+    let failing = |path| Rule::get(path, Fault::Respond(Canned::status(500)));
+    // The first request for that path checks the access to the cluster.
+    let discovery = failing("/api").whole().after(1);
+
+    for (case, rule) in [("list", failing("/shop/services").times(1)), ("discovery", discovery)] {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        stage.run_design(manifests(&[&order]).0).await;
+        create_owned(&stage, &order, &record);
+        stage.east.add(rule);
+
+        stage.run_design(manifests(&[&order]).undeploy().0).await;
+
+        assert!(exists(&stage, &order), "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_resource_keeps_its_operator_only_if_it_cannot_do_without() {
+    let keep = json!({"switchyard.dev/keep": "true"});
+    let plain_crd = with(&object(CRD, "shop", "shop"), "metadata annotations", keep.clone());
+    let webhook = json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"]}});
+    let converted_crd = with(&plain_crd, "spec conversion", webhook);
+    let operator = workload(&in_shop("Deployment", "operator"), "v1", &[]);
+    let order = in_shop("Widget", "order");
+    let task = with_finalizer(&in_shop("Widget", "task"));
+    let claim = in_shop("PersistentVolumeClaim", "data");
+    let kept_claim = with(&claim, "metadata annotations", keep);
+
+    for (case, crd, owned, operator_stays) in [
+        ("finalizer", &plain_crd, &[&kept_claim, &task][..], true),
+        ("conversion", &converted_crd, &[&kept_claim], true),
+        ("needs nothing", &plain_crd, &[&kept_claim], false),
+        ("is not kept", &converted_crd, &[&claim, &task], false),
+    ] {
+        for undeploy in undeploys(&[crd, &operator]) {
+            let stage = controlled_stage().await;
+            stage.run_design(manifests(&[crd, &operator]).0).await;
+            stage.east.scripted().create(&order);
+            for object in owned {
+                create_owned(&stage, &order, object);
+            }
+
+            for dry_run in [true, false] {
+                let outcome = stage.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
+
+                let events = format!("{:?}", outcome.events);
+                let names_it = events.contains("shop/order, which is kept, and needs its operator");
+                assert_eq!(names_it, operator_stays, "{case}: {events}");
+            }
+            assert_eq!(exists(&stage, &operator), operator_stays, "{case}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_kind_of_others_is_not_taken_for_an_own_kind_of_the_same_name() {
+    for (group, is_own) in [("other.example", false), ("shop.example", true)] {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        stage.east.scripted().create(&object(CRD, "other", "other"));
+        let settings = in_shop("ConfigMap", "settings");
+        stage.run_design(manifests(&[&settings, &in_shop("Widget", "order")]).0).await;
+        let failure = Fault::Respond(Canned::status(500));
+        stage.east.add(Rule::get(&format!("/apis/{group}/v1/widgets"), failure).whole());
+
+        let by_name = PlanRequest { design: None, ..manifests(&[]).undeploy().prune().0 };
+        let outcome = stage.run_design(by_name).await;
+
+        assert!(warnings(&outcome).contains("search for left-overs"), "{group}");
+        assert_eq!(outcome.summary.state() == DeploymentState::Unknown, is_own, "{group}");
     }
 }

@@ -1,6 +1,6 @@
 //! A deployment repairs its own webhook, and waits for what its operator provides.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, Outcome, Verdict};
@@ -11,7 +11,9 @@ use switchyard_tests::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    CRD, controlled_stage, image, in_shop, manifests,
+    CRD, controlled_stage,
+    gone::pod,
+    image, in_shop, manifests,
     owners::{define_widgets, exists, warnings},
     workload,
 };
@@ -227,11 +229,54 @@ async fn kind_whose_conversion_fails_is_not_ready() {
     assert_eq!(stage.run_design(request().0).await.verdict(), Verdict::Succeeded);
 
     let failure = "conversion webhook for shop/v2, Kind=Widget failed: connection refused";
-    stage.east.add(Rule::get("/v1/widgets", refusal(failure)));
-    let outcome = stage.run_design(request().0).await;
+    stage.east.scripted().create(&in_shop("Widget", "one"));
 
-    assert_eq!(outcome.verdict(), Verdict::Partial);
-    assert!(outcome.summary.rows[0].because.contains(failure), "{:#?}", outcome.summary);
+    // The API server may answer a list from its cache, so that only the read of an object fails.
+    for path in ["/v1/widgets", "/widgets/one"] {
+        stage.east.clear();
+        stage.east.add(Rule::get(path, refusal(failure)));
+        let outcome = stage.run_design(request().0).await;
+
+        assert_eq!(outcome.verdict(), Verdict::Partial, "{path}");
+        assert!(outcome.summary.rows[0].because.contains(failure), "{:#?}", outcome.summary);
+    }
+}
+
+/// The conversion breaks only when the former pod has ended, and heals some time after a rollback.
+#[tokio::test(start_paused = true)]
+async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollback() {
+    let stage = controlled_stage().await;
+    let webhook = json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"]}});
+    let crd = with(&object(CRD, "shop", "shop"), "spec conversion", webhook);
+    let [former, broken] =
+        ["v1", "v2"].map(|tag| workload(&in_shop("Deployment", "web"), tag, &[]));
+    stage.run_design(manifests(&[&crd, &former]).0).await;
+
+    let pod = with(&pod(), "metadata finalizers", json!(["example.com/grace-period"]));
+    stage.east.scripted().create(&pod);
+    stage.delete(&stage.east, &path(&pod)).await;
+    let is_healed = Cell::new(false);
+    let cluster = async {
+        sleep(Duration::from_secs(10)).await;
+        stage.east.add(Rule::get("/v1/widgets", refusal("conversion webhook for shop failed")));
+        stage.east.scripted().edit(&path(&pod), |pod| pod["status"]["phase"] = "Succeeded".into());
+
+        while image(&stage.east.scripted().get(&path(&former)).unwrap()) != image(&former) {
+            sleep(Duration::from_millis(100)).await;
+        }
+        sleep(Duration::from_secs(10)).await;
+        stage.east.clear();
+        is_healed.set(true);
+    };
+    let atomic = manifests(&[&crd, &broken]).timeout(20).options(|options| {
+        options.require_ready = true;
+        options.set_on_failure(OnFailure::RollBack);
+    });
+
+    let outcome = run_beside(&stage, atomic, cluster).await;
+
+    assert_eq!(outcome.summary.state(), DeploymentState::RolledBack);
+    assert!(is_healed.get());
 }
 
 #[tokio::test(start_paused = true)]
