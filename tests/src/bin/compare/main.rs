@@ -97,7 +97,8 @@ pub(crate) enum Named {
     Drift(drift::Args),
     /// A project of 24 charts beside `helmfile sync`, and one of 240.
     Projects(projects::Args),
-    /// An unchanged deployment with and without `--wait`, beside another build of the command.
+    /// An unchanged deployment with and without `--wait`, and its undeploy, beside another build of
+    /// the command.
     Waiting(waiting::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),

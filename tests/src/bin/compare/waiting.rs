@@ -1,4 +1,5 @@
-//! An unchanged deployment with and without `--wait`, beside another build of the command.
+//! An unchanged deployment with and without `--wait`, and its undeploy, beside another build of the
+//! command.
 
 use std::{
     fs,
@@ -28,20 +29,30 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
         Bench::on(ControlPlane::builder().controller_manager().scheduler().kwok().start().await?)
             .await?;
     let commands = [programs::command().await?, args.beside.clone()];
-    let deploy = async |command: &Path, flags: &str| {
+    let run = async |command: &Path, verb: &str| {
         apps::until_idle(&bench.control_plane).await;
-        let line = format!("deploy --yes --store none --name application{flags}");
+        let line = format!("{verb} --yes --store none --name application");
         anyhow::Ok(bench.run_with(command, &line, Some(&args.application)).await?.0)
     };
-    deploy(&args.beside, " --wait --timeout 5m").await?;
-    let mut table = Table::new(&["unchanged deployment", "ms", "ms of the other build", "ratio"]);
-    for (what, flags) in [("with --wait", " --wait"), ("without", "")] {
+    let install = async || run(&args.beside, "deploy --wait --timeout 5m").await;
+
+    install().await?;
+    let mut table = Table::new(&["command", "ms", "ms of the other build", "ratio"]);
+    for (what, verb) in [
+        ("unchanged, with --wait", "deploy --wait"),
+        ("unchanged, without", "deploy"),
+        ("undeploy", "undeploy"),
+    ] {
         let mut times: [Vec<f64>; 2] = Default::default();
         for round in 0..usize::from(args.rounds) {
             for who in [round % 2, 1 - round % 2] {
-                times[who].push(deploy(&commands[who], flags).await?);
+                times[who].push(run(&commands[who], verb).await?);
+                if verb == "undeploy" {
+                    install().await?;
+                }
             }
         }
+
         let [time, other] = times.map(|times| Spread::of(times).map(|spread| spread.median));
         let (time, other) = time.zip(other).context("there are no rounds")?;
         table.row([
