@@ -77,14 +77,17 @@ impl Node {
     /// Panics if the node does not start.
     pub async fn shared() -> Option<&'static Self> {
         static SHARED: OnceCell<Result<Node, String>> = OnceCell::const_new();
-        if let Some(missing) =
-            [Prerequisite::Root, Prerequisite::Containerd].into_iter().find(|need| !need.is_met())
-        {
-            missing.skip();
+        if Self::skips_test() {
             return None;
         }
         let start = async || Self::start().await.map_err(|error| format!("{error:#}"));
         Some(SHARED.get_or_init(start).await.as_ref().unwrap_or_else(|error| panic!("{error}")))
+    }
+
+    /// Reports whether no node can run here. If so, the test is reported as skipped.
+    pub fn skips_test() -> bool {
+        let needs = [Prerequisite::Root, Prerequisite::Containerd];
+        needs.into_iter().find(|need| !need.is_met()).map(Prerequisite::skip).is_some()
     }
 
     /// Reports whether the programs are installed that a node takes from the machine.

@@ -80,6 +80,9 @@ pub enum Tool {
     FluxApply,
     /// A program around the applier of cli-utils, for `cargo compare`.
     CliUtilsApply,
+    /// An operator with webhooks and finalizers, for the real node. Always built from its source in
+    /// this repository.
+    Operator,
     /// An OCI registry for charts, always built from its source in this repository.
     Registry,
     /// Go's parsers for YAML and JSON, as the reference for ours. Always built from its source in
@@ -111,7 +114,7 @@ const KUBERNETES_1_30_VERSION: &str = "-X k8s.io/component-base/version.gitVersi
 
 impl Tool {
     /// Every tool, in the order of their names.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Adapter,
         Self::Buf,
         Self::CliUtilsApply,
@@ -129,6 +132,7 @@ impl Tool {
         Self::KubeScheduler,
         Self::Kubectl,
         Self::Kwok,
+        Self::Operator,
         Self::Registry,
         Self::YamlJudge,
     ];
@@ -284,6 +288,9 @@ impl Tool {
                 "",
                 60,
             ),
+            Self::Operator => {
+                facts("operator", &[], None, "operator", "switchyard.test/operator", "", 30)
+            }
             Self::Registry => {
                 facts("registry", &[], None, "registry", "switchyard.test/registry", "", 15)
             }
@@ -433,7 +440,12 @@ fn packaged(tool: Tool) -> Option<PathBuf> {
 fn named(tool: Tool) -> anyhow::Result<Option<PathBuf>> {
     let ours = matches!(
         tool,
-        Tool::Adapter | Tool::Registry | Tool::FluxApply | Tool::CliUtilsApply | Tool::YamlJudge
+        Tool::Adapter
+            | Tool::Operator
+            | Tool::Registry
+            | Tool::FluxApply
+            | Tool::CliUtilsApply
+            | Tool::YamlJudge
     );
     // A program with the same name would not be ours; and the older API servers must have exactly
     // the pinned version.
