@@ -151,7 +151,7 @@ impl Dropped {
         }
     }
 
-    /// Notes the result of a list. `is_recorded` tells whether the design is known to have the kind.
+    /// Notes the result of a list. `is_recorded` tells whether the design has had the kind.
     fn listed(&mut self, kind: &str, is_recorded: bool, result: &Result<bool, ListError>) {
         self.is_unproven |= is_recorded && !matches!(result, Ok(true));
 
