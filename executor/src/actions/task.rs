@@ -93,8 +93,8 @@ impl<'a> ObjectTask<'a> {
 
     /// Returns the field managers whose values the run overwrites unasked. On an object of this
     /// design, what Meshery has written is another version of the same design. So are the fields
-    /// without a manager: an API server forgets all managers of an object that is written while its
-    /// conversion webhook is down.
+    /// without a manager: an API server may forget all managers of an object that is written while
+    /// its conversion webhook is down.
     pub(super) fn overwritten_in(&self, metadata: &Metadata) -> TakeoverManagers<'a> {
         let is_ours = ownership::owner(metadata, &self.cx.plan.design.id) == Owner::Ours;
         TakeoverManagers { has_meshery: is_ours, has_unknown: is_ours, ..self.taken(&Value::Null) }
