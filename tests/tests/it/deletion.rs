@@ -1,6 +1,7 @@
 //! When objects are deleted, from designs as users write them, on a cluster with controllers.
 
 mod cases;
+mod hanging;
 mod histories;
 mod model;
 mod site;

@@ -4,10 +4,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
-use kube::{
-    Api,
-    api::{Patch, PatchParams, PostParams},
-};
+use kube::{Api, api::PostParams};
 use serde_json::json;
 use switchyard_proto::v1::{
     Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict,
@@ -20,15 +17,15 @@ use crate::{
     world::{LIMIT, RUNS_OUT, World},
 };
 
-async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {
+pub(crate) async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(world.cluster().client().await.unwrap(), namespace)
 }
 
-fn deploy(design: &Design) -> PlanRequest {
+pub(crate) fn deploy(design: &Design) -> PlanRequest {
     client::deploy(design.text(), &["main"])
 }
 
-fn undeploy(design: &Design) -> PlanRequest {
+pub(crate) fn undeploy(design: &Design) -> PlanRequest {
     let options = Some(RunOptions { step_timeout: LIMIT.try_into().ok(), ..RunOptions::default() });
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
 }
@@ -270,37 +267,6 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let client = world.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
-}
-
-/// A namespace whose deletion hangs fails at the timeout, with the controller's message about the
-/// cause.
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn namespace_that_hangs_says_what_it_waits_for() {
-    let world = World::shared().await;
-    let namespace = format!("hangs-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-    let design = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}");
-    world.run(deploy(&design)).await;
-    let api = config_maps(world, &namespace).await;
-    let stays = ConfigMap {
-        metadata: kube::api::ObjectMeta {
-            name: Some("stays".into()),
-            finalizers: Some(vec!["example.com/protect".into()]),
-            ..Default::default()
-        },
-        ..Default::default()
-    };
-    api.create(&PostParams::default(), &stays).await.unwrap();
-    let mut request = undeploy(&design);
-    let options = request.options.as_mut().unwrap();
-    options.delete_foreign = true;
-    options.step_timeout = Some(prost_types::Duration { seconds: 3 * RUNS_OUT, nanos: 0 });
-    let down = world.run(request).await;
-    let failure = down.target(&namespace, "main").unwrap().error.clone().unwrap();
-    assert_eq!(failure.reason, "FINALIZERS_PENDING", "{failure:?}");
-    assert!(failure.message.contains("example.com/protect"), "{}", failure.message);
-    let clear = json!({"metadata": {"finalizers": null}});
-    api.patch("stays", &PatchParams::default(), &Patch::Merge(&clear)).await.unwrap();
 }
 
 /// Namespaces that every cluster needs are never deleted, whatever their ownership label.
