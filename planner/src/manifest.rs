@@ -12,6 +12,7 @@ pub(crate) mod repair;
 pub(crate) mod schema;
 mod values;
 mod versions;
+pub(crate) mod yaml_text;
 
 pub(crate) use clean::clean_manifest;
 pub use clean::{Cleaned, Suspicion, clean};

@@ -407,7 +407,7 @@ struct PlanOptions {
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
     variant: Option<Variant>,
-    outer_id: Option<String>,
+    outer_id: Option<input::OuterId>,
     operation: Operation,
     dry_run: bool,
     clusters: Vec<String>,
@@ -478,8 +478,9 @@ fn planned(
         }
     }
 
-    let outer_id = if id.is_empty() { options.outer_id.as_deref() } else { None };
-    let mut id = outer_id.unwrap_or(&id).to_owned();
+    let own_id = id;
+    let outer_id = options.outer_id.as_ref().and_then(|outer| outer.in_place_of(&own_id));
+    let mut id = outer_id.unwrap_or(&own_id).to_owned();
     if !options.name.is_empty() && id.is_empty() {
         id = design::derived_id(&options.name, "");
         name = options.name.clone().into();
@@ -493,12 +494,20 @@ fn planned(
     }
 
     let mut marks = marks(&id, &name, &version, &mut warnings);
-    if outer_id.is_some() {
+    if outer_id.is_some() && own_id.is_empty() {
         let message = format!(
             "the design has no id; it takes {}, the id of the response around it",
             marks.design
         );
         warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
+    } else if outer_id.is_some() {
+        let message = format!(
+            "`patternId` replaces the design's id {} with {}, as in Meshery; to go on with objects \
+             that were deployed under the design's own id, remove `patternId`",
+            problem::quoted(&own_id),
+            marks.design
+        );
+        warnings.add(|| Warning::of_design("patternId", Code::ValueSuspicious, message));
     }
     marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
 

@@ -167,6 +167,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
             }
 
             self.report(components.typos(), Some(&component), problems, warnings);
+            component.read_yaml_text(problems, budget)?;
             if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped
             {
                 budget.spend(DRAWING)?;
@@ -560,6 +561,25 @@ impl Draft<'_, '_> {
 }
 
 impl<'t> Component<'t> {
+    /// Turns YAML text into objects where Meshery does. A manifest is taken as it is.
+    fn read_yaml_text(&mut self, problems: &mut Problems, budget: &Budget) -> Result<(), Spent> {
+        if self.is_manifest() {
+            return Ok(());
+        }
+
+        let Self { configuration, api_version, kind, .. } = self;
+        let unreadable = manifest::yaml_text::to_objects(configuration, api_version, kind, budget)?;
+        for (path, at) in unreadable {
+            let configuration = self.position.field(self.position.layout().configuration);
+            let message = format!(
+                "`{path}` is a text that is not one YAML map; correct it, or write the map itself"
+            );
+            let path = configuration.join(&path.to_string());
+            problems.push(Problem::new(Kind::WrongType, path, at, message).of(self.subject()));
+        }
+        Ok(())
+    }
+
     fn change(
         &mut self,
         changes: &mut Changes<'_>,

@@ -175,7 +175,7 @@ impl<'t> ParsedInput<'t> {
 
     /// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design,
     /// an upsert or a search result, and the id that stands beside it.
-    pub(super) fn wrapped(&self) -> Option<(String, Option<String>)> {
+    pub(super) fn wrapped(&self) -> Option<(String, Option<OuterId>)> {
         let (InputContent::Design(Some(node)), Some(_)) = (&self.content, self.text) else {
             return None;
         };
@@ -191,11 +191,31 @@ impl<'t> ParsedInput<'t> {
             foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
 
         let beside = node.get(&keys[..keys.len() - 1])?;
-        let mut ids = ["id", "pattern_id", "patternId"]
-            .into_iter()
-            .filter_map(|key| beside.get(&[key])?.as_str());
-        (!text.is_empty())
-            .then(|| (text.to_owned(), ids.find(|id| !design::is_no_id(id)).map(str::to_owned)))
+        let id_under = |key: &str| {
+            beside.get(&[key])?.as_str().filter(|id| !design::is_no_id(id)).map(str::to_owned)
+        };
+        let of_request = id_under("patternId").or_else(|| id_under("pattern_id"));
+        let id = of_request.map(OuterId::OfRequest).or_else(|| id_under("id").map(OuterId::Stored));
+        (!text.is_empty()).then(|| (text.to_owned(), id))
+    }
+}
+
+/// The id that stands beside a wrapped design.
+pub(super) enum OuterId {
+    /// That of a deploy request, which Meshery uses in place of the design's own.
+    OfRequest(String),
+    /// That of a stored design, which counts only if the design has none.
+    Stored(String),
+}
+
+impl OuterId {
+    /// Returns the id if it replaces the design's own.
+    pub(super) fn in_place_of(&self, own: &str) -> Option<&str> {
+        match self {
+            Self::OfRequest(id) if id != own => Some(id),
+            Self::Stored(id) if own.is_empty() => Some(id),
+            Self::OfRequest(_) | Self::Stored(_) => None,
+        }
     }
 }
 

@@ -609,6 +609,62 @@ fn a_design_in_a_wrapper_is_found() {
 }
 
 #[test]
+fn id_of_a_deploy_request_replaces_that_of_the_design_and_that_of_a_stored_design_does_not() {
+    let own = "7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001";
+    let nil = "00000000-0000-0000-0000-000000000000";
+    for (key, outer, expected) in [
+        ("patternId", "outer", "outer"),
+        ("pattern_id", "outer", "outer"),
+        ("patternId", own, own),
+        ("patternId", nil, own),
+        ("id", "outer", own),
+    ] {
+        let plan = plan(&json!({"patternFile": design([component("a")]), key: outer}).to_string());
+
+        assert_eq!(
+            manifest(&plan)["metadata"]["labels"]["design.meshery.io/id"],
+            expected,
+            "{key}"
+        );
+        let warnings = Vec::from_iter((expected != own).then_some("VALUE_SUSPICIOUS patternId"));
+        assert_eq!(warned(&plan), warnings, "{key}");
+    }
+}
+
+#[test]
+fn yaml_text_becomes_an_object_in_the_fields_of_istio_where_meshery_converts_it() {
+    let of = |kind: &str, version: &str, spec: Value| {
+        let mut component = configured(component("a"), json!({"spec": spec}));
+        component["component"] = json!({"kind": kind, "version": version});
+        design([component])
+    };
+    let filter = |value: &str| {
+        let patches =
+            json!([{"patch": {"value": {"kept": "a: b"}}}, {}, {"patch": {"value": value}}]);
+        of("EnvoyFilter", "networking.istio.io/v1alpha3", json!({"config Patches": patches}))
+    };
+    let spec_of = |design: &str| manifest(&plan(design))["spec"].clone();
+
+    let patches = &spec_of(&filter("    a key: {enabled: yes}\n    port: 80\n"))["configPatches"];
+    assert_eq!(patches[0]["patch"]["value"], json!({"kept": "a: b"}));
+    assert_eq!(patches[2]["patch"]["value"], json!({"a key": {"enabled": true}, "port": 80}));
+
+    for (version, text, expected) in [
+        ("extensions.istio.io/v1alpha1", r#"{"a": [1]}"#, json!({"a": [1]})),
+        ("extensions.istio.io/v1alpha1", "", json!({})),
+        ("other.example/v1", "a: b", json!("a: b")),
+    ] {
+        let plugin = of("WasmPlugin", version, json!({"pluginConfig": text}));
+        assert_eq!(spec_of(&plugin)["pluginConfig"], expected);
+    }
+
+    for text in ["a: [", "only text", "- a", "a: b\n---\nc: d"] {
+        let field = "components[0].configuration.spec.configPatches[2].patch.value";
+        assert_eq!(refused_for(&filter(text)), [format!("WRONG_TYPE {field}")], "{text}");
+    }
+}
+
+#[test]
 fn ids_are_unique_and_derived_when_missing() {
     let nil = "00000000-0000-0000-0000-000000000000";
     let without = |name: &str, id: Value| {
