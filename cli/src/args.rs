@@ -215,6 +215,13 @@ pub(crate) enum Command {
     /// List and import the models of Meshery designs; a model registry says who deploys each
     #[command(subcommand)]
     Registry(Registry),
+    /// Serve the gRPC API on one port; runs planner and executor with your kubeconfig
+    #[command(after_help = examples::SERVE, disable_help_flag = true)]
+    Serve {
+        /// Flags of the two services; `switchyard serve --help` lists them
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAG")]
+        flags: Vec<OsString>,
+    },
     /// Print a completion script for a shell
     Completion {
         /// The shell
@@ -897,9 +904,10 @@ impl Command {
             Self::Render(Render { output, .. }) | Self::Get(Get { output, .. }) => output.is_json(),
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
-            Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => {
-                false
-            }
+            Self::Report { .. }
+            | Self::Registry(Registry::Import(_))
+            | Self::Serve { .. }
+            | Self::Completion { .. } => false,
         }
     }
 }
@@ -979,6 +987,7 @@ impl Input {
             one_plan: false,
             patches: Vec::new(),
             images: Vec::new(),
+            refuse_unknown_fields: false,
         }
     }
 }

@@ -110,6 +110,7 @@ pub(crate) async fn run(
         Command::Registry(args::Registry::Import(flags)) => {
             interruptible(stop, registry::import(&flags, screen)).await
         }
+        Command::Serve { .. } => unreachable!("`main` has started the server instead"),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Args::command(), "switchyard", &mut script);

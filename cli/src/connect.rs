@@ -4,10 +4,8 @@ use std::{
     collections::HashMap,
     env, fs,
     io::{self, IsTerminal as _},
-    net::IpAddr,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
@@ -18,7 +16,7 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
-use switchyard_service::{program, status::ExtendedReason, telemetry, wording};
+use switchyard_service::{dial, program, status::ExtendedReason, telemetry, wording};
 use tokio::sync::OnceCell;
 use tonic::{
     body::Body,
@@ -466,11 +464,7 @@ async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transpor
 }
 
 fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint, Error> {
-    // A run can be silent for minutes, and only pings tell that from a dead network.
-    let endpoint = Endpoint::from(url)
-        .connect_timeout(Duration::from_secs(10))
-        .http2_keep_alive_interval(Duration::from_secs(30))
-        .keep_alive_timeout(Duration::from_secs(10));
+    let endpoint = dial::endpoint(url);
     if endpoint.uri().scheme_str() != Some("https") {
         return Ok(endpoint);
     }
@@ -490,62 +484,23 @@ fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint,
     endpoint.tls_config(config).map_err(unusable)
 }
 
-/// Returns where to connect with a token, and where else if that fails. In plaintext, `localhost`
-/// is not looked up, because a resolver may answer with another machine.
 fn targets_for_token(url: &http::Uri) -> Result<(http::Uri, Option<http::Uri>), Error> {
-    let host = url.host().unwrap_or_default();
-    if url.scheme_str() == Some("https") || is_loopback_ip(host) {
-        return Ok((url.clone(), None));
-    }
-    let at = |ip: &str| {
-        format!("http://{ip}:{}", url.port_u16().unwrap_or(80)).parse::<http::Uri>().ok()
-    };
-    let refused = || {
+    dial::targets_for_token(url).ok_or_else(|| {
         Error::Usage(format!(
             "{url} is plaintext and not loopback, so the token of --token-file is not sent; use \
              https://, or a tunnel to localhost such as `kubectl port-forward`"
         ))
-    };
-    if !host.eq_ignore_ascii_case("localhost") {
-        return Err(refused());
-    }
-    Ok((at("127.0.0.1").ok_or_else(refused)?, at("[::1]")))
+    })
 }
 
-fn is_loopback_ip(host: &str) -> bool {
-    host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-/// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if
-/// the address says `http://`.
 fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
-    let invalid = || {
-        let shown = switchyard_proto::without_userinfo(address);
-        Error::Usage(format!(
-            "`{shown}` is not an address such as localhost:7002 or https://executor.example:7002"
-        ))
-    };
-    let url: http::Uri = address.parse().map_err(|_| invalid())?;
-    if address.contains('@') {
-        return Err(invalid());
-    }
-    let host = url.host().ok_or_else(invalid)?;
-    let is_loopback = host == "localhost" || is_loopback_ip(host);
-    match url.scheme_str() {
-        None if is_loopback && !has_tls_flags => {
-            format!("http://{address}").parse().map_err(|_| invalid())
-        }
-        None => format!("https://{address}").parse().map_err(|_| invalid()),
-        Some("http") if has_tls_flags => {
-            Err(Error::Usage(format!("{address} is plaintext; with TLS flags, use https://")))
-        }
-        Some("http" | "https") => Ok(url),
-        Some(_) => Err(invalid()),
-    }
+    dial::url(address, has_tls_flags).map_err(Error::Usage)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test]

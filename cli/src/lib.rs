@@ -20,6 +20,7 @@ mod records;
 mod revisions;
 mod rollout;
 mod run;
+mod serve;
 mod sources;
 mod store;
 mod token;
@@ -37,7 +38,7 @@ use switchyard_service::telemetry;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    args::Args,
+    args::{Args, Command},
     error::{Error, Exit},
     render::Screen,
 };
@@ -47,6 +48,11 @@ pub fn main() -> ExitCode {
     let line: Vec<OsString> = std::env::args_os().collect();
     let matches = args::parse(&line).unwrap_or_else(|error| error.exit());
     let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    // A server has its own runtime, log, signals and exit codes.
+    if let Command::Serve { flags } = command {
+        return serve::main(flags);
+    }
+
     let screen = Screen::new();
     screen.know_as_public(&names_in(&matches));
     let is_json = command.is_json();

@@ -57,8 +57,8 @@ pub(crate) fn configure(
             return Err(no_history(&format!("{url} does not exist")));
         }
         (Some(url), _) => url,
-        (None, Need::History) => default_url().map_err(|why| no_history(&why))?,
-        (None, Need::Record) => match default_url() {
+        (None, Need::History) => default_url(FILE).map_err(|why| no_history(&why))?,
+        (None, Need::Record) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {
                 let text = format!(
@@ -98,10 +98,11 @@ pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Creates the folder of the default store, and returns the store's URL or why it cannot be used.
-fn default_url() -> Result<String, String> {
+/// Creates the folder for default stores, and returns the URL of the store with this file name, or
+/// why it cannot be used.
+pub(crate) fn default_url(file_name: &str) -> Result<String, String> {
     let folder = state_path().ok_or("neither XDG_STATE_HOME nor HOME is an absolute path")?;
-    let file = folder.join(FILE);
+    let file = folder.join(file_name);
     let path = file.to_str().ok_or_else(|| format!("the path {} is not UTF-8", file.display()))?;
     prepare(&folder, &file).map_err(|error| format!("cannot write {path}: {}", error.kind()))?;
     Ok(format!("sqlite://{path}"))

@@ -31,6 +31,8 @@ pub mod transport {
     };
 }
 
+#[doc(hidden)]
+pub use crate::api::server::run_with_planner;
 pub use crate::{
     api::{
         config::RunLock,

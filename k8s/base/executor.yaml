@@ -31,6 +31,9 @@ spec:
             - --insecure-listen
             # The process takes up to twice as much; the rest of the memory limit is for helm.
             - --max-held-bytes=512MiB
+          env:
+            - name: SWITCHYARD_PLANNER
+              value: http://switchyard-planner:7001
           ports:
             - name: grpc
               containerPort: 7002

@@ -147,6 +147,7 @@ impl Intake {
             fleet,
             patches,
             images,
+            refuse_unknown_fields: _,
         } = request;
         let mut mistakes = Mistakes::default();
         if !patches.is_empty() || !images.is_empty() {
@@ -524,7 +525,10 @@ impl IntoIterator for Parts {
             .chain(steps.into_iter().map(Part::Step))
             .chain(std::iter::once(Part::Trailer(trailer)));
         let sent = move |part| if encoded { self::encoded(part) } else { part };
-        Box::new(parts.map(move |part| v1::PlanResponse { part: Some(sent(part)), strategy: None }))
+        Box::new(
+            parts
+                .map(move |part| v1::PlanResponse { part: Some(sent(part)), ..Default::default() }),
+        )
     }
 }
 

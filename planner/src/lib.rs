@@ -38,6 +38,7 @@ use switchyard_service::program;
 use switchyard_service::serve::{Drained, Server};
 use switchyard_service::shutdown::Shutdown;
 use tokio::net::TcpListener;
+use tonic::service::Routes;
 
 use crate::document::Limits;
 use crate::registration::Endpoint;
@@ -154,51 +155,94 @@ pub async fn run_with(
     listener: TcpListener,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
-    let Flags {
-        args: Args { serve, registry, max_planning_time },
-        default_registrant,
-        auth,
-        kubeconfig,
-        register,
-    } = flags;
-    let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
-    // Templates of Deployments set variables that are not used to the empty string.
-    let default_registrant = default_registrant.filter(|name| !name.is_empty());
-    let endpoint = Endpoint::open(&register, registry.as_deref(), serve.insecure_listen).await?;
-    let registrations =
-        endpoint.as_ref().map(|endpoint| endpoint.folder.clone()).or(register.register_folder);
-    let paths = (registry.is_some() || registrations.is_some())
-        .then_some(Paths { registry, registrations });
-    let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone())).transpose();
-    let watch = watch.map_err(|error| program::Error::usage(watch::chain(&error)))?;
-    let shared = match &watch {
-        Some(watch) => watch.shared(),
-        None => {
-            let mut registry = Registry::builtin();
-            if let Some(name) = &default_registrant {
-                registry
-                    .set_default(name)
-                    .map_err(|error| program::Error::usage(error.to_string()))?;
+    let auth = Auth::new(&flags.auth, flags.kubeconfig.as_deref()).await?;
+    let server = Server::new(&flags.args.serve, shutdown).auth(auth, &[]);
+
+    let services = Services::prepare(flags).await?;
+    let (server, _) = services.adder()(server);
+    services.beside(async { Ok(server.serve(listener).await?) }).await
+}
+
+/// The planner's services before they have a server, which the executor's may share.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Services {
+    registry: Shared,
+    /// `None` if the registry has no files.
+    watch: Option<Watch>,
+    registration: Option<Endpoint>,
+    max_message_bytes: usize,
+    max_planning_time: Duration,
+}
+
+impl Services {
+    /// Reads the registry, and opens the port for registrations.
+    pub async fn prepare(flags: Flags) -> Result<Self, program::Error> {
+        let Flags {
+            args: Args { serve, registry, max_planning_time },
+            default_registrant,
+            register,
+            ..
+        } = flags;
+        // Templates of Deployments set variables that are not used to the empty string.
+        let default_registrant = default_registrant.filter(|name| !name.is_empty());
+        let endpoint =
+            Endpoint::open(&register, registry.as_deref(), serve.insecure_listen).await?;
+        let registrations =
+            endpoint.as_ref().map(|endpoint| endpoint.folder.clone()).or(register.register_folder);
+
+        let paths = (registry.is_some() || registrations.is_some())
+            .then_some(Paths { registry, registrations });
+        let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone()));
+        let watch =
+            watch.transpose().map_err(|error| program::Error::usage(watch::chain(&error)))?;
+        let registry = match &watch {
+            Some(watch) => watch.shared(),
+            None => {
+                let mut registry = Registry::builtin();
+                if let Some(name) = &default_registrant {
+                    registry
+                        .set_default(name)
+                        .map_err(|error| program::Error::usage(error.to_string()))?;
+                }
+                Shared::new(registry)
             }
-            Shared::new(registry)
+        };
+
+        let max_message_bytes = serve.max_message_bytes();
+        Ok(Self { registry, watch, registration: endpoint, max_message_bytes, max_planning_time })
+    }
+
+    /// Returns a function that adds the services to a server. That also returns PlannerService for
+    /// calls within the process, which no layer of the server sees.
+    pub fn adder(&self) -> impl FnOnce(Server) -> (Server, Routes) + Send + use<> {
+        let registry = self.registry.clone();
+        let limit = self.max_message_bytes;
+        let bounds =
+            service::Bounds { limits: Limits::for_bytes(limit), time: self.max_planning_time };
+
+        move |server| {
+            let planner = service::Planner::new(registry.clone(), bounds, server.budget());
+            let door = service::Door::new(planner, limit);
+            let models = service::Models::server(registry);
+            (server.with_rule(METHODS).add(door.clone()).add(models), Routes::new(door).prepare())
         }
-    };
-    let limit = serve.max_message_bytes();
-    let bounds = service::Bounds { limits: Limits::for_bytes(limit), time: max_planning_time };
-    let server = Server::new(&serve, shutdown).auth(auth, METHODS);
-    let planner = service::Planner::new(shared.clone(), bounds, server.budget());
-    let server = server
-        .add(service::Door::new(planner, limit))
-        .add(service::Models::server(shared.clone()))
-        .serve(listener);
-    match watch {
-        None => Ok(server.await?),
-        Some(watch) => tokio::select! {
-            drained = server => Ok(drained?),
-            Some(never) = async { Some(endpoint?.serve(shared).await) } => match never {},
+    }
+
+    /// Reloads the registry and takes registrations until `serving` has ended.
+    pub async fn beside(
+        self,
+        serving: impl Future<Output = Result<Drained, program::Error>>,
+    ) -> Result<Drained, program::Error> {
+        let Self { registry, watch, registration, .. } = self;
+        let Some(watch) = watch else { return serving.await };
+
+        tokio::select! {
+            drained = serving => drained,
+            Some(never) = async { Some(registration?.serve(registry).await) } => match never {},
             // Ends only with the runtime, or because of a bug. It must not go unnoticed that the
             // registry is no longer reloaded.
             () = watch.run() => Err(program::Error::failed("the registry is no longer watched")),
-        },
+        }
     }
 }

@@ -88,6 +88,7 @@ impl Planner {
                 "has_stages",
                 "by_name",
                 "follow_up",
+                "refuse_unknown_fields",
             ]
             .map(String::from)
             .into(),
@@ -124,6 +125,9 @@ impl Planner {
         let traceparent = telemetry::traceparent_for_plan(request.metadata()).unwrap_or_default();
         let request = request.into_inner();
         let problems_as_parts = request.problems_as_parts;
+        let confirmation = request
+            .refuse_unknown_fields
+            .then(|| PlanResponse { all_fields_known: true, ..PlanResponse::default() });
         let registry = self.registry.now();
         let Bounds { limits, time, .. } = self.bounds;
         let permit = self.lanes.acquire(bytes).await.ok_or_else(refuse::too_busy)?;
@@ -169,9 +173,10 @@ impl Planner {
         };
         drop(stop_on_drop);
         let (strategy, plans) = parts;
-        let strategy =
-            strategy.map(|strategy| PlanResponse { part: None, strategy: Some(strategy) });
-        let held = strategy.into_iter().chain(plans.into_iter().flatten()).map(move |part| {
+        let strategy = strategy
+            .map(|strategy| PlanResponse { strategy: Some(strategy), ..Default::default() });
+        let before_plans = confirmation.into_iter().chain(strategy);
+        let held = before_plans.chain(plans.into_iter().flatten()).map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;
             Ok(part)
@@ -193,5 +198,5 @@ impl Drop for StopOnDrop {
 pub type PlanStream = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
 
 fn part(problem: v1::Problem) -> PlanResponse {
-    PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), strategy: None }
+    PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), ..Default::default() }
 }

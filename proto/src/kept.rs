@@ -8,7 +8,10 @@ use prost::{
     encoding::{self, DecodeContext, WireType},
 };
 
-use crate::v1::{ExecuteResponse, StartRolloutRequest};
+use crate::{
+    unknown::pool,
+    v1::{DeployRequest, ExecuteResponse, Problem, RolloutStarted, StartRolloutRequest},
+};
 
 /// A message in encoded form. It takes as much memory as on the wire, and is sent without being
 /// copied or encoded again. Receivers see an ordinary message.
@@ -60,13 +63,7 @@ impl Message for KeptStartRolloutRequest {
         if tag != Self::STRATEGY {
             return self.other.merge_field(tag, wire_type, buffer, context);
         }
-        let mut more = Bytes::new();
-        encoding::bytes::merge(wire_type, &mut more, buffer, context)?;
-        // A message may come in several pieces, which mean the same as their concatenation.
-        let mut strategy = BytesMut::from(self.strategy.take().unwrap_or_default());
-        strategy.extend_from_slice(&more);
-        self.strategy = Some(strategy.freeze());
-        Ok(())
+        merge_encoded(&mut self.strategy, wire_type, buffer, context)
     }
 
     fn encoded_len(&self) -> usize {
@@ -80,6 +77,102 @@ impl Message for KeptStartRolloutRequest {
     fn clear(&mut self) {
         *self = Self::default();
     }
+}
+
+/// `DeployRequest` whose plan request stays encoded, so that the planner gets the fields of a later
+/// version too.
+#[derive(Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct KeptDeployRequest {
+    /// The encoded `PlanRequest`, if the request has one.
+    pub plan: Option<Bytes>,
+    /// The request with its other fields.
+    pub other: DeployRequest,
+    /// Number of a field that this version does not know, if the request has one.
+    pub unknown_field: Option<u32>,
+}
+
+impl KeptDeployRequest {
+    /// Number of the field `plan`.
+    const PLAN: u32 = 1;
+}
+
+/// Leaves the plan request out, since it may hold secrets.
+impl std::fmt::Debug for KeptDeployRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeptDeployRequest").field("other", &self.other).finish_non_exhaustive()
+    }
+}
+
+impl Message for KeptDeployRequest {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        if let Some(plan) = &self.plan {
+            encoding::bytes::encode(Self::PLAN, plan, buffer);
+        }
+        self.other.encode_raw(buffer);
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        if tag == Self::PLAN {
+            return merge_encoded(&mut self.plan, wire_type, buffer, context);
+        }
+
+        let descriptor = pool().get_message_by_name("switchyard.v1.DeployRequest");
+        if descriptor.and_then(|message| message.get_field(tag)).is_none() {
+            self.unknown_field = Some(tag);
+        }
+        self.other.merge_field(tag, wire_type, buffer, context)
+    }
+
+    fn encoded_len(&self) -> usize {
+        let of_plan = self.plan.as_ref().map(|plan| encoding::bytes::encoded_len(Self::PLAN, plan));
+        of_plan.unwrap_or(0) + self.other.encoded_len()
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+/// `DeployResponse` with a [`Kept`] event or problem. Set one field.
+#[derive(Clone, PartialEq, Message)]
+#[non_exhaustive]
+pub struct KeptDeployResponse {
+    /// An event of the run.
+    #[prost(message, optional, tag = "1")]
+    pub event: Option<Kept<ExecuteResponse>>,
+    /// The rollout that was started.
+    #[prost(message, optional, tag = "2")]
+    pub rollout: Option<RolloutStarted>,
+    /// A problem of the design.
+    #[prost(message, optional, tag = "3")]
+    pub problem: Option<Kept<Problem>>,
+}
+
+/// Reads a message field without decoding it.
+fn merge_encoded(
+    field: &mut Option<Bytes>,
+    wire_type: WireType,
+    buffer: &mut impl Buf,
+    context: DecodeContext,
+) -> Result<(), DecodeError> {
+    let mut piece = Bytes::new();
+    encoding::bytes::merge(wire_type, &mut piece, buffer, context)?;
+
+    // A message may come in several pieces, which mean the same as their concatenation.
+    if let Some(earlier) = field.take() {
+        let mut whole = BytesMut::from(earlier);
+        whole.extend_from_slice(&piece);
+        piece = whole.freeze();
+    }
+    *field = Some(piece);
+    Ok(())
 }
 
 impl<M> Kept<M> {

@@ -20,7 +20,9 @@ mod redact;
 pub mod references;
 mod unknown;
 
-pub use kept::{Kept, KeptStartRolloutRequest, KeptWatchRunResponse};
+pub use kept::{
+    Kept, KeptDeployRequest, KeptDeployResponse, KeptStartRolloutRequest, KeptWatchRunResponse,
+};
 pub use redact::{presentable, userinfo, without_userinfo};
 #[cfg(test)]
 pub(crate) use unknown::pool;
@@ -38,7 +40,7 @@ pub mod v1 {
 }
 
 /// The executor's servers with [`Kept`] events, which are stored and sent to several clients, and
-/// with [`KeptStartRolloutRequest`].
+/// with [`KeptStartRolloutRequest`] and [`KeptDeployRequest`].
 #[allow(
     clippy::all,
     missing_docs,
@@ -66,6 +68,9 @@ pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 *
 /// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has
 /// this limit.
 pub const MAX_CHART_VALUES: usize = 1024 * 1024;
+
+/// Number of revisions that Deploy and the command keep by default.
+pub const DEFAULT_HISTORY: u32 = 10;
 
 /// Highest value of `RunOptions.history_max`.
 pub const MAX_HISTORY: u32 = 100;

@@ -3,8 +3,8 @@
 //!
 //! A bearer token is checked by TokenReview, a client certificate by the TLS handshake, and a
 //! permission by SubjectAccessReview. With [`Server::auth`](crate::serve::Server::auth), a handler
-//! finds the caller as `Arc<Identity>` in the request's extensions, and a [`Credential`] that it
-//! cannot read. If the cluster does not respond, calls are refused.
+//! finds the caller as `Arc<Identity>` in the request's extensions, and its [`Credential`]. If the
+//! cluster does not respond, calls are refused.
 
 mod cache;
 mod certificate;

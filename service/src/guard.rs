@@ -45,7 +45,7 @@ pub(crate) struct GuardState {
     /// runs that delay it.
     pub(crate) to_the_end: Vec<&'static str>,
     /// With authentication, the paths of the methods that have a rule for who may call them.
-    pub(crate) ruled: Option<&'static [&'static str]>,
+    pub(crate) ruled: Option<Vec<&'static str>>,
     pub(crate) shutdown: Shutdown,
     /// Holds one token for each call to one of `services` until its response has ended.
     pub(crate) calls: TaskTracker,
@@ -144,7 +144,7 @@ impl GuardState {
     /// Reports whether calls to the path are denied to everybody, because no rule says who may make
     /// them.
     pub(crate) fn lacks_rule(&self, path: &str) -> bool {
-        self.ruled.is_some_and(|ruled| self.is_work(path) && !ruled.contains(&path))
+        self.ruled.as_ref().is_some_and(|ruled| self.is_work(path) && !ruled.contains(&path))
     }
 
     /// Reports whether the call's first message may contain the parent of its span.

@@ -17,6 +17,8 @@ pub mod cluster;
 pub mod config;
 mod connection;
 #[doc(hidden)]
+pub mod dial;
+#[doc(hidden)]
 pub mod encoding;
 #[doc(hidden)]
 pub mod file;

@@ -120,8 +120,19 @@ where
     F: FnOnce(A, TcpListener, Shutdown) -> R,
     R: Future<Output = Result<Drained, Error>>,
 {
+    main_from(program, std::env::args_os().collect(), run)
+}
+
+/// Like [`main`], with another command line than that of the process.
+#[doc(hidden)]
+pub fn main_from<A, F, R>(program: &Program, line: Vec<OsString>, run: F) -> ExitCode
+where
+    A: Parser + AsRef<ServeArgs>,
+    F: FnOnce(A, TcpListener, Shutdown) -> R,
+    R: Future<Output = Result<Drained, Error>>,
+{
     install_crypto();
-    let args: A = match parse_from(program, std::env::args_os()) {
+    let args: A = match parse_from(program, line) {
         Ok(args) => args,
         // Prints help or the version.
         Err(error) if !error.use_stderr() => error.exit(),

@@ -94,7 +94,7 @@ pub struct Server {
     polled: Vec<&'static str>,
     to_the_end: Vec<&'static str>,
     auth: Option<Auth>,
-    ruled: &'static [&'static str],
+    ruled: Vec<&'static str>,
     routes: RoutesBuilder,
     budget: Budget,
 }
@@ -111,7 +111,7 @@ impl Server {
             polled: Vec::new(),
             to_the_end: Vec::new(),
             auth: None,
-            ruled: &[],
+            ruled: Vec::new(),
             routes: Routes::builder(),
             budget: Budget::new(args.max_held_bytes.bytes()),
         }
@@ -168,7 +168,14 @@ impl Server {
     /// added services are denied.
     pub fn auth(mut self, auth: Option<Auth>, methods: &'static [&'static str]) -> Self {
         self.auth = auth;
-        self.ruled = methods;
+        self.ruled = methods.to_vec();
+        self
+    }
+
+    /// Adds to the `methods` of [`auth`](Self::auth), which must have been called before.
+    #[doc(hidden)]
+    pub fn with_rule(mut self, methods: &[&'static str]) -> Self {
+        self.ruled.extend(methods);
         self
     }
 

@@ -209,6 +209,20 @@ pub fn too_busy(limit: impl Into<String>, text: impl Into<String>) -> Refusal {
     refusal(Reason::TooBusy, text.as_str()).quota(limit, text).retry_after(Duration::from_secs(1))
 }
 
+/// Refuses a request with fields that this `program` does not know, and would otherwise ignore.
+#[doc(hidden)]
+pub fn request_too_new(program: &str, fields: &[String]) -> Refusal {
+    let text = format!(
+        "the {program} is older than the client, and does not know these fields of the request: \
+         {}. Upgrade the {program}, or leave them out",
+        capped(&fields.join("; "), TEXT_BYTES / 2),
+    );
+    let refusal = extended_refusal(ExtendedReason::RequestTooNew, text);
+    fields.iter().fold(refusal, |refusal, field| {
+        refusal.precondition("FIELD", field, format!("the {program} does not know {field}"))
+    })
+}
+
 /// Refuses a call because of a bug in Switchyard. The details belong in the log, not in the status.
 pub fn internal() -> Refusal {
     refusal(Reason::Internal, "internal error; see the log of this server for details")
@@ -221,7 +235,8 @@ pub fn reason_of(status: &Status) -> Option<Reason> {
 }
 
 /// Formats an error and its sources as one line.
-pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+#[doc(hidden)]
+pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let sources = std::iter::successors(error.source(), |error| error.source());
     sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
 }

@@ -224,6 +224,18 @@ impl Client {
         self.execute(plan, access).await?.finish().await
     }
 
+    /// Calls Deploy, and reads all events of its run.
+    pub async fn deploy(&self, request: v1::DeployRequest) -> Result<Outcome, Status> {
+        let mut responses = self.executor().deploy(self.request(request)).await?.into_inner();
+        let mut outcome = Outcome::default();
+        while let Some(response) = responses.message().await? {
+            if let Some(v1::deploy_response::Part::Event(event)) = response.part {
+                outcome.take(event);
+            }
+        }
+        outcome.complete()
+    }
+
     /// Plans and executes at the same time: each part of the plan is passed on as it arrives, and
     /// not read. If the planner's response breaks off, the executor refuses the plan as incomplete.
     /// Nothing can be sent after the plan.

@@ -57,8 +57,14 @@ impl Program {
 
     /// Prepares a start on a free port.
     pub fn prepare(self) -> Preparation {
-        Preparation { program: self, arguments: Vec::new(), environment: Vec::new() }
+        Preparation { program: Some(self), arguments: Vec::new(), environment: Vec::new() }
     }
+}
+
+/// Prepares a start of `switchyard serve` on a free port, with this folder as its home.
+pub fn serve(home: &Path) -> Preparation {
+    let preparation = Preparation { program: None, arguments: Vec::new(), environment: Vec::new() };
+    preparation.env("HOME", home).env("XDG_STATE_HOME", "")
 }
 
 /// Name of the bare loop that Switchyard is compared with.
@@ -144,7 +150,8 @@ async fn built(name: &'static str, helpers: &'static [&str]) -> anyhow::Result<P
 /// Arguments and environment for starting a program.
 #[derive(Debug, Clone)]
 pub struct Preparation {
-    program: Program,
+    /// `None` is `switchyard serve`, which is both.
+    program: Option<Program>,
     arguments: Vec<OsString>,
     environment: Vec<(String, OsString)>,
 }
@@ -176,10 +183,14 @@ impl Preparation {
     /// [`start_serving`](Self::start_serving).
     pub async fn start(self) -> anyhow::Result<Running> {
         let Self { program, arguments, environment } = self;
-        let name = program.name();
+        let name = program.map_or(COMMAND, Program::name);
         let folder = Folder::new(name.trim_start_matches("switchyard-"))?;
         let port_file = folder.path().join("address");
-        let mut command = Command::new(program.path().await?);
+        let mut command = Command::new(match program {
+            Some(program) => program.path().await?,
+            None => command().await?,
+        });
+        command.args(program.is_none().then_some("serve"));
         for (key, _) in env::vars_os() {
             let text = key.to_string_lossy();
             if text.starts_with("SWITCHYARD_") || text.starts_with("OTEL_") || text == "KUBECONFIG"
@@ -187,7 +198,7 @@ impl Preparation {
                 command.env_remove(&key);
             }
         }
-        if program == Program::Planner && cfg!(debug_assertions) {
+        if program != Some(Program::Executor) && cfg!(debug_assertions) {
             // More than the default, for unoptimised code on a busy machine.
             command.env("SWITCHYARD_MAX_PLANNING_TIME", "2m");
         }

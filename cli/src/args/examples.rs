@@ -107,3 +107,8 @@ Examples:
   switchyard rollout status shop
   switchyard rollout approve shop
   switchyard rollout resume 3f2a91c0 --retry";
+
+pub(super) const SERVE: &str = "\
+Examples:
+  switchyard serve
+  switchyard serve --registry registry.yaml --adapter-allow localhost:10000";

@@ -74,7 +74,7 @@ pub(crate) const SUBCOMMANDS: [(&str, &str); 5] = [
     ("Look at clusters", "list status history get"),
     ("Look at files", "validate plan render"),
     ("Look at runs", "runs watch report cancel"),
-    ("Other", "registry completion"),
+    ("Other", "serve registry completion"),
 ];
 
 /// Returns the group of a flag, such as `Input` for `filename`.

@@ -33,9 +33,6 @@ pub(super) const SERVER_IS_TOO_OLD: &str = "helm cannot see the clusters of this
                                             server, leave out --executor, or pipe `helm template` \
                                             to `-f -` if the chart needs nothing from a cluster";
 
-/// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
-pub(super) const HISTORY_MAX: u32 = 10;
-
 pub(super) enum DeployVerb {
     Diff,
     Deploy(Approval, args::Webhooks),
@@ -290,7 +287,7 @@ impl Subcommand {
             interruptible(stop, resolving).await?;
         }
         if self.deploys() && apply.history_max.is_none() && executor.knows("history_max").await {
-            request.options.get_or_insert_default().history_max = HISTORY_MAX;
+            request.options.get_or_insert_default().history_max = switchyard_proto::DEFAULT_HISTORY;
         }
         if let Some(name) = fleet.as_ref().and_then(Fleet::recorded_name)
             && self.operation() == Operation::Deploy

@@ -24,6 +24,7 @@ use crate::{
 pub(crate) const MAX_RUNS: u16 = 64;
 pub(crate) const MAX_PLAN_BYTES: ByteSize = ByteSize(256 << 20);
 pub(crate) const PLAN_TIMEOUT: &str = "10m";
+pub(crate) const PLANNER_TIMEOUT: &str = "1m";
 pub(crate) const RETENTION: &str = "30d";
 pub(crate) const LOCK_NAMESPACE: &str = "kube-system";
 pub(crate) const RUN_LOCK: RunLock = RunLock::Lease;

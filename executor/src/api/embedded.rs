@@ -200,6 +200,7 @@ impl Embedded {
             engine.clone(),
             ahead.clone(),
             limits,
+            None,
             TaskTracker::new(),
         ))
         .add_service(deployments)

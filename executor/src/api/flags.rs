@@ -195,6 +195,36 @@ pub struct Flags {
         value_parser = config::past_time,
     )]
     pub restored_at: Option<SystemTime>,
+    /// Planner that makes the plans for Deploy, as HOST:PORT or a URL. Without a scheme it is
+    /// reached over TLS, except on loopback. It gets each caller's bearer token, but in plaintext
+    /// only on loopback. Default: none; Deploy is refused.
+    #[arg(long, env = "SWITCHYARD_PLANNER", value_name = "ADDRESS")]
+    pub planner: Option<String>,
+    /// PEM file with the certificate authorities that the planner is verified with, reloaded when
+    /// it changes. Default: those of the system.
+    #[arg(long, env = "SWITCHYARD_PLANNER_CA", value_name = "PATH", requires = "planner")]
+    pub planner_ca: Option<PathBuf>,
+    /// PEM file with the client certificate for the planner, reloaded when it changes. Default:
+    /// none.
+    #[arg(
+        long,
+        env = "SWITCHYARD_PLANNER_CERT",
+        value_name = "PATH",
+        requires_all = ["planner", "planner_key"],
+    )]
+    pub planner_cert: Option<PathBuf>,
+    /// PEM file with the private key of --planner-cert. Default: none.
+    #[arg(long, env = "SWITCHYARD_PLANNER_KEY", value_name = "PATH", requires = "planner_cert")]
+    pub planner_key: Option<PathBuf>,
+    /// Time limit for the planner to send the whole plan of a Deploy.
+    #[arg(
+        long,
+        env = "SWITCHYARD_PLANNER_TIMEOUT",
+        value_name = "DURATION",
+        default_value = config::PLANNER_TIMEOUT,
+        value_parser = duration,
+    )]
+    pub planner_timeout: Duration,
     /// The flags for authenticating callers.
     #[command(flatten)]
     pub auth: AuthArgs,

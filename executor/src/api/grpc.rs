@@ -2,8 +2,10 @@
 //! a `tonic::Status`.
 
 mod access;
+mod deploy;
 mod deployments;
 mod incoming;
+mod planner;
 mod refuse;
 mod revision;
 mod rollouts;
@@ -11,5 +13,10 @@ mod service;
 mod session;
 
 pub(crate) use self::{
-    deployments::Deployments, incoming::Incoming, rollouts::RolloutsApi, service::Executor,
+    deploy::Deployer,
+    deployments::Deployments,
+    incoming::Incoming,
+    planner::{PlannerClient, RemotePlanner, TlsFiles},
+    rollouts::RolloutsApi,
+    service::Executor,
 };

@@ -10,6 +10,7 @@ use switchyard_service::{
     shutdown::Shutdown,
 };
 use tokio::net::TcpListener;
+use tonic::service::Routes;
 
 use super::{
     config::{self, RunLock},
@@ -56,6 +57,7 @@ const POLLED: [&str; 8] = [
 /// denied.
 const WITH_RULE: &[&str] = &[
     EXECUTE,
+    "/switchyard.v1.ExecutorService/Deploy",
     "/switchyard.v1.DeploymentService/GetCluster",
     "/switchyard.v1.DeploymentService/GetRevision",
     "/switchyard.v1.DeploymentService/GetStatus",
@@ -97,6 +99,11 @@ pub async fn run(
         store_key_file: None,
         retention,
         restored_at: None,
+        planner: None,
+        planner_ca: None,
+        planner_cert: None,
+        planner_key: None,
+        planner_timeout: duration(config::PLANNER_TIMEOUT).map_err(program::Error::usage)?,
         auth: AuthArgs::default(),
         impersonate: false,
         max_runs_per_caller: None,
@@ -114,7 +121,23 @@ pub async fn run_with(
     listener: TcpListener,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
-    serve(flags, listener.into(), None, shutdown).await
+    serve(flags, listener.into(), None, None, shutdown).await
+}
+
+/// Like [`run_with`], with a planner on the same port, which Deploy then uses. `add_planner` adds
+/// its services to the server, and returns them for calls within the process.
+///
+/// # Errors
+///
+/// As [`run_with`].
+#[doc(hidden)]
+pub async fn run_with_planner(
+    flags: Flags,
+    listener: TcpListener,
+    shutdown: Shutdown,
+    add_planner: impl FnOnce(Server) -> (Server, Routes) + Send + 'static,
+) -> Result<Drained, program::Error> {
+    serve(flags, listener.into(), None, Some(Box::new(add_planner)), shutdown).await
 }
 
 /// Like [`run_with`], but `clusters` opens the connections to API servers. With that and a listener
@@ -129,13 +152,33 @@ pub async fn run_with_connector(
     clusters: Connector,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
-    serve(flags, listener, Some(clusters), shutdown).await
+    serve(flags, listener, Some(clusters), None, shutdown).await
+}
+
+type AddPlanner = Box<dyn FnOnce(Server) -> (Server, Routes) + Send>;
+
+/// Returns the planner of `--planner`, if that names one.
+fn remote_planner(
+    address: Option<String>,
+    files: grpc::TlsFiles,
+) -> Result<Option<grpc::RemotePlanner>, program::Error> {
+    // Templates of Deployments set variables that are not used to the empty string.
+    let Some(address) = address.filter(|address| !address.is_empty()) else { return Ok(None) };
+    let planner = grpc::RemotePlanner::new(&address, files)
+        .map_err(|why| program::Error::usage(format!("--planner: {why}")))?;
+
+    // Only Deploy needs these files, so the other methods are served without them.
+    if let Some(trouble) = planner.trouble() {
+        tracing::warn!(trouble, "Deploy is refused until --planner can be used");
+    }
+    Ok(Some(planner))
 }
 
 async fn serve(
     flags: Flags,
     listener: Listener,
     clusters: Option<Connector>,
+    add_planner: Option<AddPlanner>,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
     let Flags {
@@ -147,6 +190,11 @@ async fn serve(
         store_key_file,
         retention,
         restored_at,
+        planner,
+        planner_ca,
+        planner_cert,
+        planner_key,
+        planner_timeout,
         auth,
         impersonate,
         max_runs_per_caller,
@@ -186,6 +234,8 @@ async fn serve(
             "--impersonate and --max-runs-per-caller require --auth-cluster",
         ));
     }
+    let files = grpc::TlsFiles { ca: planner_ca, cert: planner_cert, key: planner_key };
+    let planner = remote_planner(planner, files)?;
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
     let prometheus = config::prometheus(prometheus_config.as_deref(), UnlistedUrlPolicy::Refused)?;
@@ -202,7 +252,17 @@ async fn serve(
     for trouble in access.problems() {
         tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
     }
+
     let server = Server::new(&serve, shutdown.clone()).auth(auth.clone(), WITH_RULE);
+    let max_bytes = serve.max_message_bytes();
+    let (server, planner) = if let Some(add_planner) = add_planner {
+        let (server, routes) = add_planner(server);
+        (server, Some(grpc::PlannerClient::in_process(routes, planner_timeout, max_bytes)))
+    } else {
+        let client = |remote| grpc::PlannerClient::remote(remote, planner_timeout, max_bytes);
+        (server, planner.map(client))
+    };
+
     let engine = engine::open(engine::Config {
         access,
         adapters: Adapters::new(tls, adapter_allow.clone(), reach),
@@ -231,12 +291,17 @@ async fn serve(
         serve.max_message_bytes(),
         max_plan_bytes.bytes(),
     ));
-    let server = server.add(grpc::RolloutsApi::server(
-        engine.clone(),
-        Rollouts::open(&engine),
-        limits.clone(),
-    ));
-    let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
+    let rollouts = Rollouts::open(&engine);
+    let server =
+        server.add(grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone()));
+    let deployer = planner.map(|planner| grpc::Deployer {
+        engine: engine.clone(),
+        incoming: limits.0.clone(),
+        planner,
+        rollouts,
+    });
+    let service =
+        grpc::Executor::server(engine.clone(), Arc::default(), limits, deployer, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let server = POLLED.into_iter().fold(server, Server::polled);
     let drained = server

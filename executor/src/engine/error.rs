@@ -128,6 +128,10 @@ impl From<locks::Error> for Error {
 }
 
 impl Error {
+    pub(crate) fn no_store_for_rollouts() -> Self {
+        Self::Rollout("rollouts need a store, and this executor has none; give it --store".into())
+    }
+
     /// Returns the error as the contract reports it.
     pub(crate) fn refusal(&self) -> Refusal {
         let text = self.to_string();

@@ -16,7 +16,7 @@ pub(crate) mod revision;
 pub(crate) mod revisions;
 pub(crate) mod rollout;
 pub(crate) mod source;
-mod start;
+pub(crate) mod start;
 pub(crate) mod stored;
 mod variants;
 
@@ -53,6 +53,9 @@ use crate::{
 
 /// Maximum number of unknown fields of a part that a refusal names.
 const MAX_UNKNOWN_NAMED: usize = 20;
+
+pub(crate) const NOT_A_DIGEST: &str =
+    "this is not the digest of a dry run or comparison; copy all of it";
 
 /// Labels of a follow-up, with the id of the run that it follows. The clusters record them, which
 /// lets a follow-up be repeated.
@@ -306,8 +309,7 @@ impl Intake {
             }
             Some(Part::Approval(approval)) => {
                 let Some(digest) = ApprovalDigest::parse(&approval.digest) else {
-                    let what = "this is not the digest of a dry run or comparison; copy all of it";
-                    return invalid("approval.digest", what);
+                    return invalid("approval.digest", NOT_A_DIGEST);
                 };
                 self.approval = Some(digest);
             }

@@ -23,6 +23,11 @@ spec:
             - --max-runs-per-caller=4
             # No team can write here, so none can remove a Lease.
             - --lock-namespace=switchyard
+          env:
+            - name: SWITCHYARD_PLANNER
+              value: https://switchyard-planner.switchyard.svc:7001
+            - name: SWITCHYARD_PLANNER_CA
+              value: /etc/switchyard/tls/ca.crt
           # Kubernetes' gRPC probes do not support TLS.
           readinessProbe:
             grpc: null

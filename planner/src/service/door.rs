@@ -20,6 +20,7 @@ use switchyard_proto::v1::{
     PlannerServiceGetCapabilitiesResponse,
 };
 use switchyard_service::received::Received;
+use switchyard_service::status::request_too_new;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{BufferSettings, Codec, CompressionEncoding, DecodeBuf, Decoder};
@@ -100,9 +101,15 @@ impl ServerStreamingService<Bytes> for PlanCall {
                 received.taken_out();
             }
             let budget = Arc::new(Budget::of_request(bytes.len(), planner.all_requests()));
-            budget.spend(weigh(&bytes)).map_err(|spent| refuse::spent(spent, &budget))?;
+            let weight = weigh(&bytes);
+            budget.spend(weight).map_err(|spent| refuse::spent(spent, &budget))?;
             let size = bytes.len();
-            let request = PlanRequest::decode(bytes).map_err(refuse::undecodable)?;
+            let request = PlanRequest::decode(bytes.clone()).map_err(refuse::undecodable)?;
+            if request.refuse_unknown_fields {
+                refuse_unknown_fields(&bytes, weight, &budget)?;
+            }
+            drop(bytes);
+
             planner
                 .plan(
                     tonic::Request::from_parts(metadata, extensions, request),
@@ -113,6 +120,18 @@ impl ServerStreamingService<Bytes> for PlanCall {
                 .await
         })
     }
+}
+
+/// Refuses an encoded request that has fields of a later version. This decodes it once more, which
+/// takes its `weight` for that time.
+fn refuse_unknown_fields(request: &Bytes, weight: usize, budget: &Budget) -> Result<(), Status> {
+    let before = budget.checkpoint();
+    budget.spend(weight).map_err(|spent| refuse::spent(spent, budget))?;
+    let unknown = switchyard_proto::unknown_fields("switchyard.v1.PlanRequest", request.clone());
+    budget.rewind(before);
+
+    let unknown = unknown.map_err(refuse::undecodable)?;
+    if unknown.is_empty() { Ok(()) } else { Err(request_too_new("planner", &unknown).into()) }
 }
 
 /// One call of `GetCapabilities`.

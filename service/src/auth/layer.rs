@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, Either};
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::Span;
@@ -143,6 +143,14 @@ impl Credential {
             log_denial(Some(caller), refusal.name(), &refusal.message());
             refusal.into_status()
         })
+    }
+
+    /// Returns the header with the caller's token, for a call to the planner on its behalf; `None`
+    /// if the caller has only a certificate.
+    #[doc(hidden)]
+    pub fn authorization(&self) -> Option<HeaderValue> {
+        let token = self.token.as_ref().ok()?.as_ref()?;
+        HeaderValue::try_from(format!("Bearer {}", token.expose())).ok()
     }
 
     /// Returns the caller. The certificate counts only if the call has no `authorization` header:

@@ -146,9 +146,16 @@ pub enum ExtendedReason {
     RolloutRefused,
     /// The plan has stages, and was sent to Execute.
     PlanHasStages,
+    /// The executor's planner is down or too slow.
+    PlannerUnavailable,
+    /// The executor has no planner, or one that is too old or refuses the credentials.
+    PlannerUnusable,
+    /// The request has fields that this server does not know; each is a `PreconditionFailure`
+    /// violation.
+    RequestTooNew,
 }
 
-const EXTENDED: [(ExtendedReason, &str, Code); 8] = [
+const EXTENDED: [(ExtendedReason, &str, Code); 11] = [
     (ExtendedReason::StoreUnavailable, "STORE_UNAVAILABLE", Code::Unavailable),
     (ExtendedReason::StoreUnreadable, "STORE_UNREADABLE", Code::DataLoss),
     (ExtendedReason::Unauthenticated, "UNAUTHENTICATED", Code::Unauthenticated),
@@ -157,6 +164,9 @@ const EXTENDED: [(ExtendedReason, &str, Code); 8] = [
     (ExtendedReason::RolloutUnknown, "ROLLOUT_UNKNOWN", Code::NotFound),
     (ExtendedReason::RolloutRefused, "ROLLOUT_REFUSED", Code::FailedPrecondition),
     (ExtendedReason::PlanHasStages, "PLAN_HAS_STAGES", Code::FailedPrecondition),
+    (ExtendedReason::PlannerUnavailable, "PLANNER_UNAVAILABLE", Code::Unavailable),
+    (ExtendedReason::PlannerUnusable, "PLANNER_UNUSABLE", Code::FailedPrecondition),
+    (ExtendedReason::RequestTooNew, "REQUEST_TOO_NEW", Code::FailedPrecondition),
 ];
 
 impl ExtendedReason {

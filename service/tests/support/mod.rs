@@ -87,7 +87,7 @@ pub fn part(plan_id: &str) -> PlanResponse {
             plan_id: plan_id.to_owned(),
             ..PlanHeader::default()
         })),
-        strategy: None,
+        ..PlanResponse::default()
     }
 }
 

@@ -4,11 +4,14 @@
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::ConfigMap};
 use kube::Api;
 use serde_json::{Value, json};
+use switchyard_proto::v1::DeployRequest;
 use switchyard_tests::{
+    client,
     clients::{Client, Language},
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Tool, Toolbox},
 };
+use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 
 use crate::{command::User, design::Design, manifests::apply, readme::read};
 
@@ -22,14 +25,15 @@ async fn teams_and_auditor_share_the_services_of_the_overlay() {
     apply(cluster, "overlays/multi-tenant").await;
     let stage = Stage::set(cluster).await;
 
-    let planner = stage.start(Program::Planner, true).await;
-    let executor = stage.start(Program::Executor, true).await;
+    let planner = stage.start(Program::Planner, true, None).await;
+    let executor = stage.start(Program::Executor, true, Some(&planner)).await;
     stage.command_is_held_to_its_callers_rights(&planner, &executor).await;
     stage.grpcurl_calls_as_the_manual_prints_it(&executor).await;
+    stage.deploy_passes_the_token_on_over_tls(&executor).await;
     stage.executor_has_no_further_rights().await;
     // The example clients have no TLS.
-    let planner = stage.start(Program::Planner, false).await;
-    let executor = stage.start(Program::Executor, false).await;
+    let planner = stage.start(Program::Planner, false, None).await;
+    let executor = stage.start(Program::Executor, false, Some(&planner)).await;
     for language in [Language::Rust].into_iter().chain(Language::OTHERS) {
         stage.client_sends_its_token(language, &planner, &executor).await;
     }
@@ -74,7 +78,7 @@ impl<'a> Stage<'a> {
 
     /// Starts a program with the flags of its pod, on loopback. The context `pod` stands for
     /// `in-cluster` as the auth cluster.
-    async fn start(&self, program: Program, has_tls: bool) -> Running {
+    async fn start(&self, program: Program, has_tls: bool, planner: Option<&Running>) -> Running {
         let deployments = Api::<Deployment>::namespaced(self.kube.clone(), "switchyard");
         let pod = deployments.get(program.name()).await.unwrap().spec.template.spec.unwrap();
         assert_eq!(pod.automount_service_account_token, Some(true));
@@ -98,7 +102,17 @@ impl<'a> Stage<'a> {
             flag.replace(&mount.mount_path, self.user.folder.path().to_str().unwrap())
                 .replace("=in-cluster", "=pod")
         });
-        let preparation = program.prepare().arg("--kubeconfig").arg(kubeconfig.unwrap());
+        let mut preparation = program.prepare().arg("--kubeconfig").arg(kubeconfig.unwrap());
+        if let Some(planner) = planner {
+            preparation = preparation.env("SWITCHYARD_PLANNER", planner.address().to_string());
+        }
+        if planner.is_some() && has_tls {
+            let ca =
+                container.env.iter().flatten().find(|named| named.name.ends_with("_CA")).unwrap();
+            let path = ca.value.as_ref().unwrap();
+            let path = path.replace(&mount.mount_path, self.user.folder.path().to_str().unwrap());
+            preparation = preparation.env(&ca.name, path);
+        }
         flags.fold(preparation, |preparation, flag| preparation.arg(flag)).start().await.unwrap()
     }
 
@@ -187,6 +201,24 @@ impl<'a> Stage<'a> {
             .run(&format!("PATH={folder}:$PATH; cp team-a token{script}"))
             .await
             .ends(0, &[TEAM_A]);
+    }
+
+    async fn deploy_passes_the_token_on_over_tls(&self, executor: &Running) {
+        let ca = Certificate::from_pem(self.cluster.authority().certificate());
+        let endpoint = Channel::from_shared(format!("https://{}", executor.address())).unwrap();
+        let endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca)).unwrap();
+        let channel = endpoint.connect().await.unwrap();
+        let token = self.token("team-a", "deployer", &["switchyard"]).await;
+        let client = client::Client::over(channel.clone(), channel).with_token(&token);
+
+        let design = Design::new().config_map("in-one-call", "team-a", &[]);
+        let mut plan = client::deploy(design.text(), &["in-cluster"]);
+        plan.options.get_or_insert_default().default_namespace = "team-a".into();
+        let request = DeployRequest { plan: Some(plan), ..Default::default() };
+        let outcome = client.deploy(request).await.unwrap();
+
+        assert_eq!(outcome.started().unwrap().caller, TEAM_A);
+        assert!(self.exists("team-a", "in-one-call").await, "{outcome:?}");
     }
 
     async fn executor_has_no_further_rights(&self) {

@@ -69,7 +69,7 @@ impl Pair {
         }
 
         let planner = planner.start().await?;
-        let executor = executor.start().await?;
+        let executor = executor.arg("--planner").arg(planner.url()).start().await?;
         Ok(Self { world, planner, executor, _folder: folder })
     }
 
@@ -105,11 +105,13 @@ impl ScriptedPair {
         let kubeconfig = folder.write("kubeconfig.yaml", &kubeconfig).unwrap();
 
         let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
-        let executor = change(prepared.clone().arg(ANY_ADAPTER)).start_serving().await.unwrap();
-        Self { planner: planner().await, executor, east, west, prepared, _folder: folder }
+        let planner = planner().await;
+        let executor = prepared.clone().arg(ANY_ADAPTER).arg("--planner").arg(planner.url());
+        let executor = change(executor).start_serving().await.unwrap();
+        Self { planner, executor, east, west, prepared, _folder: folder }
     }
 
-    /// Prepares a further executor with the same contexts. It allows no adapter.
+    /// Prepares a further executor with the same contexts. It has no planner, and allows no adapter.
     pub(crate) fn another_executor(&self) -> Preparation {
         self.prepared.clone()
     }

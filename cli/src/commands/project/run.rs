@@ -21,7 +21,7 @@ use super::{
 use crate::{
     args::{self, Format},
     commands::{
-        deploy::{HISTORY_MAX, SERVER_IS_TOO_OLD, Subcommand, takes_charts},
+        deploy::{SERVER_IS_TOO_OLD, Subcommand, takes_charts},
         rollout::Staged,
         runs::ReportFile,
         session::Mode,
@@ -192,7 +192,8 @@ impl ProjectCommand<'_> {
                     if keeps_revisions {
                         let history_max =
                             self.subcommand.apply.history_max.or(described.options.history_max);
-                        options.history_max = history_max.unwrap_or(HISTORY_MAX);
+                        options.history_max =
+                            history_max.unwrap_or(switchyard_proto::DEFAULT_HISTORY);
                     }
                 },
             )

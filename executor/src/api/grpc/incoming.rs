@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use switchyard_proto::{
     KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part},
@@ -18,7 +21,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::{
     api::grpc::refuse,
@@ -47,6 +50,9 @@ const MOST_OF_CALLER: usize = MOST / 4;
 const REVISIONS_AT_ONCE: usize = 8;
 /// Interval between two checks of a silent stream.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// The messages that bring a plan: from a caller or, for Deploy, from the planner.
+pub(crate) type Requests<M> = BoxStream<'static, Result<M, Status>>;
 
 /// The plans being received.
 pub(crate) struct Incoming {
@@ -103,7 +109,7 @@ impl Incoming {
     pub(crate) async fn receive(
         &self,
         caller: Option<&Identity>,
-        requests: &mut Streaming<ExecuteRequest>,
+        requests: &mut Requests<ExecuteRequest>,
         waiting: Option<&Received>,
         deadline: Option<Instant>,
         mut begun: impl FnMut(&Outlook<'_>),
@@ -163,7 +169,7 @@ impl Incoming {
     pub(super) async fn receive_rollout(
         &self,
         caller: Option<&Identity>,
-        mut requests: Streaming<KeptStartRolloutRequest>,
+        mut requests: Requests<KeptStartRolloutRequest>,
         waiting: Option<Received>,
     ) -> Result<intake::rollout::PartialRolloutRequest, Status> {
         let place = self.enter(caller)?;
@@ -261,7 +267,7 @@ impl Incoming {
     async fn next<M>(
         &self,
         place: &Receiving<'_>,
-        requests: &mut Streaming<M>,
+        requests: &mut Requests<M>,
         end: Instant,
         deadline: Option<Instant>,
     ) -> Result<Option<M>, Status> {
@@ -269,7 +275,7 @@ impl Incoming {
         loop {
             let check = [Some(end), deadline, Some(Instant::now() + CHECK_EVERY)];
             let check = check.into_iter().flatten().min().unwrap_or(end);
-            if let Ok(message) = timeout_at(check, requests.message()).await {
+            if let Ok(message) = timeout_at(check, requests.try_next()).await {
                 return message;
             }
             let now = Instant::now();

@@ -1,6 +1,6 @@
 //! Builds the status for every refused call.
 
-use switchyard_service::status::{self, Reason, refusal};
+use switchyard_service::status::{self, ExtendedReason, Reason, extended_refusal, refusal};
 use tonic::Status;
 
 use crate::{
@@ -63,6 +63,26 @@ pub(crate) fn too_many_plans_of_caller(most: usize) -> Status {
          moment"
     );
     status::too_busy("plans of the caller that come in", text).into_status()
+}
+
+pub(super) fn no_planner() -> Status {
+    planner_unusable(
+        "Deploy needs a planner, and this executor has none; start it with --planner, or call Plan \
+         and Execute",
+    )
+}
+
+/// Refuses a Deploy that will fail until an operator has changed something.
+pub(super) fn planner_unusable(why: &str) -> Status {
+    let text = format!("{why}. This call has started nothing");
+    extended_refusal(ExtendedReason::PlannerUnusable, text).into_status()
+}
+
+/// Refuses a Deploy that may succeed later.
+pub(super) fn planner_unavailable(why: &str) -> Status {
+    let text = format!("{why}. This call has started nothing; try again in a moment");
+    let refusal = extended_refusal(ExtendedReason::PlannerUnavailable, text);
+    refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
 }
 
 /// Refuses a request because of an invalid field.

@@ -53,11 +53,7 @@ impl RolloutsApi {
     }
 
     fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
-        self.stored.as_deref().ok_or_else(|| {
-            Error::Rollout(
-                "rollouts need a store, and this executor has none; give it --store".into(),
-            )
-        })
+        self.stored.as_deref().ok_or_else(Error::no_store_for_rollouts)
     }
 
     async fn order<T: Sync>(
@@ -119,7 +115,7 @@ impl RolloutService for RolloutsApi {
         let (_, mut extensions, requests) = request.into_parts();
         let receiving = self.incoming.receive_rollout(
             caller.as_deref(),
-            requests,
+            requests.boxed(),
             extensions.remove::<Received>(),
         );
         let request = self

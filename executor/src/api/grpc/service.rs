@@ -4,7 +4,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use switchyard_proto::{
-    Kept, KeptWatchRunResponse,
+    Kept, KeptDeployRequest, KeptDeployResponse, KeptWatchRunResponse,
     serving::executor_service_server::{ExecutorService, ExecutorServiceServer},
     v1,
 };
@@ -23,9 +23,10 @@ use tracing::Instrument;
 
 use crate::{
     api::grpc::{
-        incoming::Incoming,
+        deploy::{Deployer, Planned},
+        incoming::{Incoming, Requests},
         refuse,
-        session::{ExecuteSession, hand_on},
+        session::{ExecuteSession, hand_on, record_refusal},
     },
     engine::{Engine, preflight::EarlyPreflight, runs::RunPageRequest},
     run::journal::{BATCH, fit::MAX_LISTED},
@@ -91,6 +92,8 @@ pub(crate) struct Executor {
     engine: Arc<Engine>,
     ahead: Arc<EarlyPreflight>,
     incoming: Arc<Incoming>,
+    /// `None` without a planner.
+    deployer: Option<Arc<Deployer>>,
     /// The tasks that serve streams.
     streams: TaskTracker,
     /// The response to GetCapabilities, except for `has_helm` and `contexts`, which may change.
@@ -105,6 +108,7 @@ impl Executor {
         engine: Arc<Engine>,
         ahead: Arc<EarlyPreflight>,
         (incoming, max_message_bytes): (Arc<Incoming>, usize),
+        deployer: Option<Deployer>,
         streams: TaskTracker,
     ) -> ExecutorServiceServer<Self> {
         let with_store: &[&str] = if engine.has_store() { &WITH_STORE } else { &[] };
@@ -113,6 +117,7 @@ impl Executor {
             features: FEATURES
                 .into_iter()
                 .chain(with_store.iter().copied())
+                .chain(deployer.is_some().then_some("deploy"))
                 .chain(engine.callers.auth.is_some().then_some("callers"))
                 .chain(engine.callers.impersonates.then_some("impersonate"))
                 .map(String::from)
@@ -125,21 +130,29 @@ impl Executor {
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
             contexts: Vec::new(),
         };
-        ExecutorServiceServer::new(Self { engine, ahead, incoming, streams, capabilities })
-            .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(max_message_bytes)
+        let deployer = deployer.map(Arc::new);
+        ExecutorServiceServer::new(Self {
+            engine,
+            ahead,
+            incoming,
+            deployer,
+            streams,
+            capabilities,
+        })
+        .accept_compressed(CompressionEncoding::Gzip)
+        .max_decoding_message_size(max_message_bytes)
     }
 
-    /// Starts the session of an Execute or Compare call.
+    /// Starts the session that takes a plan and streams the events of its run.
     fn start_session(
         &self,
-        request: Request<Streaming<v1::ExecuteRequest>>,
+        request: Request<Requests<v1::ExecuteRequest>>,
+        deadline: Option<Instant>,
         compares: bool,
     ) -> Result<Response<ResponseStream<Kept<v1::ExecuteResponse>>>, Status> {
         let caller = caller(&self.engine, &request)?;
         // Answered before the first message is read: a client may wait for headers before it sends.
         let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
-        let deadline = deadline(request.metadata());
         let unparented = request.extensions().get::<Unparented>().cloned();
         let waiting = request.extensions().get::<Received>().cloned();
         let credential = request.extensions().get::<Credential>().cloned();
@@ -170,18 +183,47 @@ impl ExecutorService for Executor {
     type CompareStream = Self::ExecuteStream;
     type WatchRunStream = ResponseStream<KeptWatchRunResponse>;
 
+    async fn deploy(
+        &self,
+        request: Request<KeptDeployRequest>,
+    ) -> Result<Response<ResponseStream<KeptDeployResponse>>, Status> {
+        let deadline = deadline(request.metadata());
+        let caller = caller(&self.engine, &request)?;
+        let (metadata, extensions, message) = request.into_parts();
+
+        let planning = async {
+            let deployer = self.deployer.as_ref().ok_or_else(refuse::no_planner)?;
+            deployer.plan(caller.as_deref().zip(extensions.get()), &metadata, message).await
+        };
+        let planned = planning.await;
+        let planned = planned.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
+
+        let parts = match planned {
+            Planned::Run(parts) => Request::from_parts(metadata, extensions, parts),
+            Planned::WithoutRun(responses) => return Ok(Response::new(responses)),
+        };
+        let events = self.start_session(parts, deadline, false)?.into_inner();
+        Ok(Response::new(Box::pin(events.map_ok(|event| {
+            let mut response = KeptDeployResponse::default();
+            response.event = Some(event);
+            response
+        }))))
+    }
+
     async fn execute(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::ExecuteStream>, Status> {
-        self.start_session(request, false)
+        let deadline = deadline(request.metadata());
+        self.start_session(request.map(StreamExt::boxed), deadline, false)
     }
 
     async fn compare(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::CompareStream>, Status> {
-        self.start_session(request, true)
+        let deadline = deadline(request.metadata());
+        self.start_session(request.map(StreamExt::boxed), deadline, true)
     }
 
     async fn watch_run(

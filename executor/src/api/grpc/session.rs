@@ -19,12 +19,15 @@ use switchyard_service::{
     wording::phrases::DESIGN,
 };
 use tokio::{sync::mpsc, time::Instant};
-use tonic::{Status, Streaming};
+use tonic::Status;
 use tracing::{Instrument, Span};
 
 use self::follow::follow;
 pub(crate) use self::follow::hand_on;
-use super::{incoming::Incoming, refuse};
+use super::{
+    incoming::{Incoming, Requests},
+    refuse,
+};
 use crate::{
     engine::{
         self, Engine, callers,
@@ -45,7 +48,7 @@ pub(crate) struct ExecuteSession {
     /// `None` without authentication.
     pub(crate) caller: Option<Arc<Identity>>,
     pub(crate) credential: Option<Credential>,
-    pub(crate) requests: Streaming<ExecuteRequest>,
+    pub(crate) requests: Requests<ExecuteRequest>,
     /// Received bytes of `requests` that have not been read yet.
     pub(crate) waiting: Option<Received>,
     pub(crate) responses: ResponseSender,
@@ -172,7 +175,7 @@ fn why_closed(shutdown: &Shutdown) -> &'static str {
 }
 
 /// Logs and counts a plan that was not accepted.
-fn record_refusal(status: &Status, caller: Option<&Identity>) {
+pub(super) fn record_refusal(status: &Status, caller: Option<&Identity>) {
     let (reason, why) = status::reason_and_message(status);
     engine::record_refusal(status.code(), &reason, &why, callers::name(caller), &Span::none());
 }

@@ -14,7 +14,7 @@ const MAX_KEY: usize = 63;
 const MAX_VALUE: usize = 255;
 
 /// Returns the start that a run or a rollout gets.
-pub(super) fn checked(mut start: v1::Start) -> Result<v1::Start, Error> {
+pub(crate) fn checked(mut start: v1::Start) -> Result<v1::Start, Error> {
     check(&start)?;
     // A caller may pass on the labels that a cluster records. Its run would then pass for a
     // follow-up, and a repeated one could prune its objects.

@@ -1,5 +1,5 @@
-//! Each guarantee holds behind each door: the command, the command with `--executor`, grpcurl, and
-//! a client that drops unknown fields.
+//! Each guarantee holds behind each door: the command, the command with `--executor`, grpcurl, a
+//! client that drops unknown fields, and Deploy.
 
 mod doors;
 
@@ -20,8 +20,8 @@ use switchyard_tests::{
 use self::doors::{Answer, Door, Order, Visitor};
 use super::stage::Stage;
 
-const DOORS: [Door; 4] =
-    [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::OlderClient];
+const DOORS: [Door; 5] =
+    [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::OlderClient, Door::Deploy];
 
 struct Guarantee {
     name: &'static str,
@@ -56,7 +56,12 @@ const GUARANTEES: [Guarantee; 8] = [
     Guarantee {
         name: "ownership",
         holds: |case| case.ownership().boxed_local(),
-        uses: &["PlannerService/Plan", "ExecutorService/Execute", "ExecuteRequest.encoded"],
+        uses: &[
+            "PlannerService/Plan",
+            "ExecutorService/Deploy",
+            "ExecutorService/Execute",
+            "ExecuteRequest.encoded",
+        ],
     },
     Guarantee { name: "undeploy", holds: |case| case.undeploy().boxed_local(), uses: &[] },
     Guarantee {
@@ -184,7 +189,7 @@ impl Case<'_> {
         let order = Order { has_stages: true, ..self.deploy("1", &["app"]) };
 
         failed(self.visitor.send(&order).await);
-        if !self.visitor.is_command() {
+        if self.visitor.relays_plans() {
             self.expect(&[("app", None)]).await;
             self.visitor.roll_out(&order).await;
         }
@@ -309,7 +314,8 @@ fn every_rpc_and_part_has_a_row() {
 async fn each_guarantee_holds_behind_each_door() {
     let stage = &Stage::set().await;
     let planner = &stage.start(Program::Planner.prepare()).await;
-    let executor = &stage.start(stage.storing(Program::Executor.prepare())).await;
+    let executor = Program::Executor.prepare().arg("--planner").arg(planner.url());
+    let executor = &stage.start(stage.storing(executor)).await;
     let member = stage.tenant("member", &["deploy", "undeploy", "compare", "get"], &[]).await;
     let stranger = stage.tenant("stranger", &[], &[]).await;
 

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetClusterRequest,
-    GetRevisionRequest, GetRunRequest, GetStageDiffRequest, ListDeploymentsRequest,
-    ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest,
-    execute_request::Part,
+    AbortRolloutRequest, CancelRunRequest, DeployRequest, DeploymentFilter, ExecuteRequest,
+    GetClusterRequest, GetRevisionRequest, GetRunRequest, GetStageDiffRequest,
+    ListDeploymentsRequest, ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision,
+    Verdict, WatchRunRequest, execute_request::Part,
 };
 use switchyard_tests::{
     client,
     plan::Draft,
-    programs::Program,
+    programs::{self, Program},
     rollout::Rollout,
     work::{Shape, Work},
 };
@@ -24,6 +24,7 @@ use super::{
     stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
     wire::{Call, Protocol, WEB},
 };
+use crate::design::Design;
 
 const NOBODY: &str = "nobody";
 const TEAM_EAST: &str = "team-east";
@@ -76,6 +77,13 @@ struct Row {
 /// Requests about rollouts have their id or page size in the same field as those about runs, so one
 /// `Ask` serves both.
 const ROWS: &[Row] = &[
+    Row {
+        methods: &["switchyard.v1.ExecutorService/Deploy"],
+        ask: Ask::PlanAndDeploy,
+        east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed)],
+        west: &[(TEAM_WEST, Allowed)],
+        others: Denied,
+    },
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
         ask: Ask::Deploy,
@@ -270,6 +278,7 @@ fn classify(response: Result<Vec<u8>, Status>, ask: Ask, run_id: &str) -> Result
 
 #[derive(Debug, Clone, Copy)]
 enum Ask {
+    PlanAndDeploy,
     Deploy,
     Undeploy,
     DryRun,
@@ -305,6 +314,12 @@ impl Ask {
             clusters: vec![cluster.into()],
         });
         vec![match self {
+            Self::PlanAndDeploy => {
+                let name = uuid::Uuid::new_v4().to_string();
+                let design = Design::new().config_map(&name, stage.tenants.namespace(), &[]);
+                let plan = Some(client::deploy(design.text(), &[cluster]));
+                DeployRequest { plan, ..Default::default() }.encode_to_vec()
+            }
             Self::Content => GetRevisionRequest { revision, ..Default::default() }.encode_to_vec(),
             Self::Deploy => return execute(stage.draft(&[cluster])),
             Self::Undeploy => return execute(stage.draft(&[cluster]).undeploy()),
@@ -378,8 +393,11 @@ fn every_method_has_a_row() {
 async fn each_caller_gets_what_rbac_allows() {
     let stage = Stage::set().await;
     let planner = stage.start(Program::Planner.prepare().arg(WEB)).await;
-    let executor = stage.start(Program::Executor.prepare().arg(WEB)).await;
-    let with_store = stage.start(stage.storing(Program::Executor.prepare().arg(WEB))).await;
+    let executor = Program::Executor.prepare().arg(WEB).arg("--planner").arg(planner.url());
+    let executor = stage.start(executor).await;
+    // Both services in one process, which has to check the calls of both.
+    let serve = programs::serve(stage.folder.path());
+    let with_store = stage.start(stage.storing(serve.arg(WEB))).await;
     let mut tenants = Vec::new();
     let mut callers = vec![(None, None)];
     for (account, verbs, contexts) in TENANTS {
@@ -416,7 +434,8 @@ async fn each_caller_gets_what_rbac_allows() {
                 (&executor, &outcome.summary.run_id)
             };
             let is_planners = method.contains("Planner") || method.contains("Registry");
-            let services = [(&planner, is_planners), (executor, !is_planners)];
+            let services =
+                [(&planner, is_planners), (&with_store, is_planners), (executor, !is_planners)];
             for (service, _) in
                 services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc."))
             {

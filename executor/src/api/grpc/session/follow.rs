@@ -8,14 +8,15 @@ use std::{
     time::Duration,
 };
 
+use futures::TryStreamExt as _;
 use switchyard_proto::v1::{CancelledBy, ExecuteRequest, PlanPartKind, execute_request::Part};
 use switchyard_service::received::Received;
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::{ResponseSender, why_closed};
 use crate::{
-    api::grpc::refuse,
+    api::grpc::{incoming::Requests, refuse},
     engine::{Engine, feed::Feed, intake, permits::CancelPermit, runs::RunFollower},
     telemetry::attributes,
 };
@@ -31,7 +32,7 @@ const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 /// names those of the run.
 pub(super) async fn follow(
     caller: RunFollower,
-    (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
+    (requests, waiting): (Requests<ExecuteRequest>, Option<Received>),
     responses: &ResponseSender,
     deadline: Option<Instant>,
     engine: &Arc<Engine>,
@@ -153,12 +154,12 @@ pub(crate) async fn hand_on(
 async fn listen(
     engine: &Engine,
     permit: CancelPermit,
-    mut requests: Streaming<ExecuteRequest>,
+    mut requests: Requests<ExecuteRequest>,
     waiting: Option<Received>,
     has_second_plan: &AtomicBool,
 ) -> Status {
     let mut cancelled = false;
-    while let Ok(Some(message)) = requests.message().await {
+    while let Ok(Some(message)) = requests.try_next().await {
         if let Some(waiting) = &waiting {
             waiting.taken_out();
         }

@@ -1,4 +1,4 @@
-//! The four ways to reach the engine, each of which takes the same orders.
+//! The ways to reach the engine, each of which takes the same orders.
 
 use std::{collections::BTreeSet, process::Stdio, sync::Mutex};
 
@@ -7,7 +7,7 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
 use switchyard_proto::v1::{
     self, ExecuteRequest, ExecuteResponse, PlanRequest, PlanResponse, StartRolloutRequest,
-    execute_request::Part, execute_response::Event,
+    deploy_response::Part as OfDeploy, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
     programs::Running,
@@ -32,6 +32,7 @@ pub(super) enum Door {
     Grpcurl,
     /// A client that drops all fields which its release did not have.
     OlderClient,
+    Deploy,
 }
 
 /// Somebody at a door.
@@ -71,17 +72,72 @@ pub(super) struct Answer {
     run_id: String,
 }
 
+impl Answer {
+    fn of(events: Vec<ExecuteResponse>) -> Self {
+        let mut answer = Self { text: format!("{events:?}"), ..Self::default() };
+        for event in events.into_iter().filter_map(|response| response.event) {
+            match event {
+                Event::TargetResult(result) if !result.observed.is_empty() => {
+                    let Some(v1::target_result::Target::Cluster(cluster)) = result.target else {
+                        continue;
+                    };
+                    let v1::TargetResult { step_id, observed, .. } = result;
+                    answer.tokens.push(v1::Expectation { step_id, cluster, observed });
+                }
+                Event::Summary(summary) => {
+                    answer.has_succeeded = summary.verdict() == v1::Verdict::Succeeded;
+                    answer.digest = summary.digest;
+                    answer.run_id = summary.run_id;
+                }
+                _ => {}
+            }
+        }
+        answer
+    }
+}
+
 impl Visitor<'_> {
-    pub(super) fn is_command(&self) -> bool {
-        matches!(self.door, Door::Command | Door::CommandWithExecutor)
+    /// Reports whether the visitor passes plans from the planner to the executor.
+    pub(super) fn relays_plans(&self) -> bool {
+        matches!(self.door, Door::Grpcurl | Door::OlderClient)
     }
 
-    /// A client of the API passes on whatever parts of the plan it understands.
     pub(super) async fn send(&self, order: &Order) -> Answer {
-        if self.is_command() {
-            return self.command_for(order).await;
+        match self.door {
+            Door::Command | Door::CommandWithExecutor => self.command_for(order).await,
+            Door::Grpcurl | Door::OlderClient => self.relay(order).await,
+            Door::Deploy => self.deploy(order).await,
         }
+    }
 
+    /// A rollout that this starts has not succeeded yet: it waits for its approval.
+    async fn deploy(&self, order: &Order) -> Answer {
+        let request = v1::DeployRequest {
+            plan: Some(self.plan_request(order)),
+            digest: order.approved.iter().map(|preview| preview.digest.as_str()).collect(),
+            ..Default::default()
+        };
+        let responses: Vec<v1::DeployResponse> =
+            match self.call("ExecutorService/Deploy", vec![request]).await {
+                Ok(responses) => responses,
+                Err(text) => return Answer { text, ..Answer::default() },
+            };
+
+        let mut events = Vec::new();
+        for response in responses {
+            match response.part.unwrap() {
+                OfDeploy::Event(event) => events.push(event),
+                OfDeploy::Rollout(rollout) => {
+                    self.until_it_awaits_approval(rollout.rollout_id).await
+                }
+                OfDeploy::Problem(problem) => panic!("{problem:?}"),
+            }
+        }
+        Answer::of(events)
+    }
+
+    /// Passes on whatever parts of the plan the visitor understands.
+    async fn relay(&self, order: &Order) -> Answer {
         let mut parts: Vec<ExecuteRequest> = self.plan(order).await;
         // The stages are the first message, and no part of the plan.
         parts.drain(..usize::from(order.has_stages));
@@ -106,8 +162,10 @@ impl Visitor<'_> {
         let parts: Vec<StartRolloutRequest> = self.plan(order).await;
         let started: Vec<v1::StartRolloutResponse> =
             self.call("RolloutService/StartRollout", parts).await.unwrap();
-        let rollout_id = started[0].rollout.clone().unwrap().rollout_id;
+        self.until_it_awaits_approval(started[0].rollout.clone().unwrap().rollout_id).await;
+    }
 
+    async fn until_it_awaits_approval(&self, rollout_id: String) {
         crate::world::eventually("the rollout to wait for its approval", async || {
             let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
             let found: Vec<v1::GetRolloutResponse> =
@@ -123,7 +181,7 @@ impl Visitor<'_> {
             Door::Command | Door::CommandWithExecutor => {
                 return self.command(&format!("rollback {name} --yes"), "").await;
             }
-            Door::Grpcurl => Part::FollowUp(v1::FollowUp {
+            Door::Grpcurl | Door::Deploy => Part::FollowUp(v1::FollowUp {
                 run_id: second.run_id.clone(),
                 action: Some(v1::follow_up::Action::Revert(v1::FollowUpRevert::default())),
             }),
@@ -180,9 +238,7 @@ impl Visitor<'_> {
         }
     }
 
-    /// Returns the responses of the planner as requests of the executor, whose fields have the same
-    /// numbers.
-    async fn plan<Request: Message + Default>(&self, order: &Order) -> Vec<Request> {
+    fn plan_request(&self, order: &Order) -> PlanRequest {
         let design = match &order.manifests {
             Some(text) => v1::design::Source::Document(text.clone()),
             None => v1::design::Source::Files(v1::Files::default()),
@@ -190,7 +246,7 @@ impl Visitor<'_> {
         let fleet = v1::File { name: "fleet".into(), content: FLEET.into(), ..Default::default() };
         let operation =
             if order.manifests.is_some() { v1::Operation::Deploy } else { v1::Operation::Undeploy };
-        let request = PlanRequest {
+        PlanRequest {
             name: order.name.clone(),
             design: Some(v1::Design { source: Some(design) }),
             operation: operation.into(),
@@ -211,10 +267,14 @@ impl Visitor<'_> {
                 ..Default::default()
             }),
             ..Default::default()
-        };
+        }
+    }
 
+    /// Returns the responses of the planner as requests of the executor, whose fields have the same
+    /// numbers.
+    async fn plan<Request: Message + Default>(&self, order: &Order) -> Vec<Request> {
         let responses: Vec<PlanResponse> =
-            self.call("PlannerService/Plan", vec![request]).await.unwrap();
+            self.call("PlannerService/Plan", vec![self.plan_request(order)]).await.unwrap();
         responses
             .iter()
             .map(|part| Request::decode(&*part.encode_to_vec()).unwrap_or_default())
@@ -222,31 +282,10 @@ impl Visitor<'_> {
     }
 
     async fn run(&self, method: &str, parts: Vec<ExecuteRequest>) -> Answer {
-        let events: Vec<ExecuteResponse> =
-            match self.call(&format!("ExecutorService/{method}"), parts).await {
-                Ok(events) => events,
-                Err(text) => return Answer { text, ..Answer::default() },
-            };
-
-        let mut answer = Answer { text: format!("{events:?}"), ..Answer::default() };
-        for event in events.into_iter().filter_map(|response| response.event) {
-            match event {
-                Event::TargetResult(result) if !result.observed.is_empty() => {
-                    let Some(v1::target_result::Target::Cluster(cluster)) = result.target else {
-                        continue;
-                    };
-                    let v1::TargetResult { step_id, observed, .. } = result;
-                    answer.tokens.push(v1::Expectation { step_id, cluster, observed });
-                }
-                Event::Summary(summary) => {
-                    answer.has_succeeded = summary.verdict() == v1::Verdict::Succeeded;
-                    answer.digest = summary.digest;
-                    answer.run_id = summary.run_id;
-                }
-                _ => {}
-            }
+        match self.call(&format!("ExecutorService/{method}"), parts).await {
+            Ok(events) => Answer::of(events),
+            Err(text) => Answer { text, ..Answer::default() },
         }
-        answer
     }
 
     /// Calls a method such as `PlannerService/Plan`. The error is what the visitor was told.
@@ -267,7 +306,7 @@ impl Visitor<'_> {
         self.note_use(method, &requests);
 
         let server = if method.starts_with("Planner") { self.planner } else { self.executor };
-        let responses = if is_older {
+        let responses = if self.door != Door::Grpcurl {
             let requests = requests.iter().map(|request| request.transcode_to().unwrap()).collect();
             let responses = self.by_tonic::<Request, Response>(server, method, requests).await;
             let responses = responses.map_err(|status| format!("{status:?}"))?;

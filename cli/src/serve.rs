@@ -1,0 +1,159 @@
+//! `switchyard serve`: planner and executor as one server. It has the flags of both, and differs
+//! from them only in its defaults.
+
+use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+
+use clap::{
+    ArgMatches, Command, CommandFactory, FromArgMatches, Id,
+    builder::{OsStr, Resettable},
+};
+use switchyard_executor::Flags as ExecutorFlags;
+use switchyard_planner::{Flags as PlannerFlags, Services};
+use switchyard_service::{
+    Shutdown,
+    config::ServeArgs,
+    program::{self, Program},
+    serve::Drained,
+};
+use tokio::net::TcpListener;
+
+use crate::{sources::home::find_kubeconfig, store};
+
+/// It has the executor's port, so that a client of the executor needs no other address.
+const PROGRAM: Program = Program {
+    name: "switchyard serve",
+    version: env!("VERSION_AND_COMMIT"),
+    listen: "127.0.0.1:7002",
+};
+
+/// Not the store of the other subcommands. Those end the runs of a killed program, which a
+/// restarted server is to continue.
+const STORE_FILE: &str = "serve.db";
+
+/// Flags of the executor that name another planner.
+const OF_OTHER_PLANNER: [&str; 4] = ["planner", "planner_ca", "planner_cert", "planner_key"];
+
+/// Flags of the executor that need a store, which this server has without `--store`.
+const NEED_A_STORE: [&str; 3] = ["webhooks", "store_key_file", "restored_at"];
+
+/// Serves until a signal comes. `flags` are the words after `serve`.
+pub(crate) fn main(flags: Vec<OsString>) -> ExitCode {
+    let line = [PROGRAM.name.into()].into_iter().chain(flags).collect();
+    program::main_from(&PROGRAM, line, serve)
+}
+
+async fn serve(
+    ServeFlags { mut executor, planner }: ServeFlags,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
+    if executor.planner.is_some() {
+        return Err(program::Error::usage(
+            "--planner: this server has a planner of its own; to use another, run \
+             switchyard-executor",
+        ));
+    }
+    executor.args.kubeconfig = executor.args.kubeconfig.or_else(kubeconfig_of_user);
+    if executor.store.is_none() {
+        let url = store::default_url(STORE_FILE).map_err(|why| {
+            program::Error::usage(format!("{why}; name a store with --store, or use --store none"))
+        })?;
+        executor.store = Some(url.into());
+    }
+
+    let planner = Services::prepare(planner).await?;
+    let add_planner = planner.adder();
+    let serving = switchyard_executor::run_with_planner(executor, listener, shutdown, add_planner);
+    planner.beside(serving).await
+}
+
+/// Returns the kubeconfig that kubectl would use, if one of its files exists. Without one, requests
+/// can still bring their own.
+fn kubeconfig_of_user() -> Option<PathBuf> {
+    let paths = find_kubeconfig(None).ok().flatten()?;
+    std::env::split_paths(&paths).any(|file| file.exists()).then_some(paths)
+}
+
+/// The flags of both services. One that both have, such as `--listen`, is in both fields.
+struct ServeFlags {
+    executor: ExecutorFlags,
+    planner: PlannerFlags,
+}
+
+impl AsRef<ServeArgs> for ServeFlags {
+    fn as_ref(&self) -> &ServeArgs {
+        self.executor.as_ref()
+    }
+}
+
+impl CommandFactory for ServeFlags {
+    fn command() -> Command {
+        let mut command = ExecutorFlags::command();
+        for flag in PlannerFlags::command().get_arguments() {
+            if command.get_arguments().all(|known| known.get_id() != flag.get_id()) {
+                command = command.arg(flag.clone());
+            }
+        }
+
+        // Users of the other subcommands may have SWITCHYARD_PLANNER in their environment.
+        for id in OF_OTHER_PLANNER {
+            command = command.mut_arg(id, |flag| flag.hide(true).env(Resettable::<OsStr>::Reset));
+        }
+        for id in NEED_A_STORE {
+            command = command.mut_arg(id, |flag| flag.requires(Resettable::<Id>::Reset));
+        }
+
+        command
+            .about("Serves the gRPC API of planner and executor on one port.")
+            .long_about(None)
+            .mut_arg("kubeconfig", |flag| {
+                flag.help(
+                    "Kubeconfig whose contexts requests can name as clusters, or several separated \
+                     by colons. Default: KUBECONFIG, or else ~/.kube/config",
+                )
+            })
+            .mut_arg("store", |flag| {
+                flag.help(format!(
+                    "Database for runs: sqlite://PATH, postgres://…, or none to keep them in \
+                     memory. Default: {STORE_FILE} in ~/.local/state/switchyard, or below \
+                     XDG_STATE_HOME"
+                ))
+            })
+    }
+
+    fn command_for_update() -> Command {
+        Self::command()
+    }
+}
+
+impl FromArgMatches for ServeFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self {
+            executor: ExecutorFlags::from_arg_matches(matches)?,
+            planner: PlannerFlags::from_arg_matches(matches)?,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.executor.update_from_arg_matches(matches)?;
+        self.planner.update_from_arg_matches(matches)
+    }
+}
+
+impl clap::Parser for ServeFlags {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_of_both_services_are_taken() {
+        let line = "serve --registry models --max-runs 3 --webhooks hooks.yaml --insecure-listen";
+        let flags: ServeFlags = program::parse_from(&PROGRAM, line.split(' ')).unwrap();
+
+        assert_eq!(flags.planner.args.registry, Some("models".into()));
+        assert_eq!(flags.executor.args.max_runs, 3);
+        assert!(flags.planner.args.serve.insecure_listen && flags.as_ref().insecure_listen);
+        assert_eq!(flags.as_ref().listen.to_string(), "127.0.0.1:7002");
+    }
+}

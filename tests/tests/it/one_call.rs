@@ -1,0 +1,212 @@
+//! Deploy, which plans and executes in one call, and `switchyard serve`. The table in
+//! `callers::guarantees` has the guarantees that it shares with Execute.
+
+mod planner;
+
+use futures::TryStreamExt as _;
+use switchyard_proto::v1::{
+    self, DeployRequest, PlanRequest, Verdict, deploy_response::Part as Response,
+};
+use switchyard_service::status::reason_and_message;
+use switchyard_tests::{
+    client::{self, Client, TraceParent},
+    fault::{Proxy, Seen},
+    programs::{self, Running},
+    sandbox::Folder,
+    scripted::ScriptedCluster,
+};
+use tonic::Status;
+
+use crate::{
+    design::Design,
+    pair::{Pair, SHOP, ScriptedPair},
+    stage::scripted_cluster,
+    world::{LIMIT, eventually},
+};
+
+/// East is the canary, and west needs an approval.
+const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary"}}, {"name": "west"}],
+    "stages": [{"name": "canary", "select": "ring=canary"}, {"name": "prod", "approval": true}]}"#;
+
+/// Returns a request to deploy a new design with one ConfigMap to both clusters.
+fn request() -> DeployRequest {
+    let design = Design::new().config_map("settings", SHOP, &[]);
+    let plan = client::deploy(design.text(), &["east", "west"]);
+    DeployRequest { plan: Some(plan), ..Default::default() }
+}
+
+fn with_plan(request: &DeployRequest, change: impl FnOnce(&mut PlanRequest)) -> DeployRequest {
+    let mut request = request.clone();
+    change(request.plan.as_mut().unwrap());
+    request
+}
+
+fn with_stages(request: &DeployRequest) -> DeployRequest {
+    let file = v1::File { name: "fleet".into(), content: FLEET.into(), ..Default::default() };
+    let source = Some(v1::fleet_input::Source::File(file));
+    with_plan(request, |plan| plan.fleet = Some(v1::FleetInput { source, ..Default::default() }))
+}
+
+async fn responses(client: &Client, request: DeployRequest) -> Result<Vec<Response>, Status> {
+    let responses = client.executor().deploy(request).await?.into_inner();
+    responses.map_ok(|response| response.part.unwrap()).try_collect().await
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(response: Result<T, Status>, reason: &str, words: &str) {
+    let (found, message) = reason_and_message(&response.unwrap_err());
+    assert!(found == reason && message.contains(words), "{found}: {message}");
+}
+
+/// `switchyard serve` without flags, for a user with two scripted clusters.
+pub(crate) struct Served {
+    pub(crate) clusters: [Proxy; 2],
+    pub(crate) home: Folder,
+}
+
+impl Served {
+    /// `cluster` makes the cluster of a name.
+    pub(crate) async fn prepare(cluster: fn(&str) -> ScriptedCluster) -> Self {
+        let east = Proxy::before_scripted(&cluster("east")).await.unwrap();
+        let west = Proxy::before_scripted(&cluster("west")).await.unwrap();
+        let home = Folder::new("serve").unwrap();
+        std::fs::create_dir(home.path().join(".kube")).unwrap();
+        home.write(".kube/config", &east.kubeconfig().merge(west.kubeconfig()).to_string())
+            .unwrap();
+        Self { clusters: [east, west], home }
+    }
+
+    pub(crate) fn server(&self) -> programs::Preparation {
+        programs::serve(self.home.path())
+    }
+
+    async fn start(&self) -> (Running, Client) {
+        // Users of the other subcommands may have this variable.
+        let server = self.server().env("SWITCHYARD_PLANNER", "127.0.0.1:1").start().await.unwrap();
+        let client = Client::connect(&server.url(), &server.url()).await.unwrap();
+        (server, client)
+    }
+}
+
+#[tokio::test]
+async fn deploy_keeps_a_revision_and_a_repeated_request_gets_the_same_run() {
+    let pair = ScriptedPair::start().await;
+    let client = pair.client().await;
+    let labels = [("team".to_owned(), "web".to_owned())].into();
+    let first = DeployRequest { request_id: "first".into(), labels, ..request() };
+    // A name beside an id is a warning of the planner.
+    let first = with_plan(&first, |plan| plan.name = "unused".into());
+    let revisions = || pair.east.count(|seen| seen.is_write() && seen.path.contains("/secrets"));
+
+    let without =
+        DeployRequest { without_revisions: true, request_id: String::new(), ..first.clone() };
+    assert_eq!(client.deploy(without).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(revisions(), 0);
+
+    let outcome = client.deploy(first.clone()).await.unwrap();
+    let started = outcome.started().unwrap();
+    assert_eq!((outcome.verdict(), revisions()), (Verdict::Succeeded, 1));
+    assert_eq!(started.options.as_ref().unwrap().on_disconnect(), v1::OnDisconnect::Continue);
+    assert_eq!((started.plan_warnings.len(), &started.labels), (1, &first.labels));
+
+    assert_eq!(client.deploy(first).await.unwrap().events, outcome.events);
+    let other = DeployRequest { request_id: "first".into(), ..request() };
+    assert_refused(client.deploy(other).await, "REQUEST_ID_REUSED", "");
+}
+
+#[tokio::test]
+async fn problems_of_a_design_reach_the_caller_as_the_planner_has_sent_them() {
+    let pair = ScriptedPair::start().await;
+    let client = pair.client().await;
+    let design = Design::new().config_map("one", SHOP, &["nobody"]);
+    let plan = client::deploy(design.text(), &["east"]);
+    let invalid = DeployRequest { plan: Some(plan.clone()), ..Default::default() };
+
+    let of_plan = client.plan(plan).await.unwrap_err();
+    let of_deploy = client.deploy(invalid.clone()).await.unwrap_err();
+    assert_eq!(reason_and_message(&of_deploy), reason_and_message(&of_plan));
+    assert_eq!(of_deploy.details().len(), of_plan.details().len());
+
+    let as_parts = with_plan(&invalid, |plan| plan.problems_as_parts = true);
+    let mut responses = client.executor().deploy(as_parts).await.unwrap().into_inner();
+    let first = responses.message().await.unwrap().unwrap().part;
+    assert!(
+        matches!(first, Some(Response::Problem(problem)) if problem.code == "UNKNOWN_DEPENDENCY")
+    );
+    assert_refused(responses.message().await, "DESIGN_INVALID", "");
+}
+
+#[tokio::test]
+async fn stages_without_a_store_are_refused() {
+    let pair = ScriptedPair::start().await;
+
+    let refused = responses(&pair.client().await, with_stages(&request())).await;
+
+    assert_refused(refused, "ROLLOUT_REFUSED", "--store");
+    assert_eq!(pair.east.count(Seen::is_write), 0);
+}
+
+#[tokio::test]
+async fn stages_start_one_rollout_and_their_dry_run_is_a_run() {
+    let served = Served::prepare(scripted_cluster).await;
+    let (_server, client) = served.start().await;
+    let staged = DeployRequest { request_id: "staged".into(), ..with_stages(&request()) };
+    let path = format!("/api/v1/namespaces/{SHOP}/configmaps/settings");
+    let deployed = || served.clusters.each_ref().map(|proxy| proxy.scripted().get(&path).is_some());
+
+    let dry_run = with_plan(&with_stages(&request()), |plan| plan.dry_run = true);
+    let digest = client.deploy(dry_run).await.unwrap().summary.digest;
+    let held = DeployRequest { digest, ..staged.clone() };
+    assert_refused(responses(&client, held).await, "REQUEST_INVALID", "digest: a rollout");
+    assert_eq!(deployed(), [false, false]);
+
+    let first = responses(&client, staged.clone()).await.unwrap();
+    let [Response::Rollout(rollout)] = &first[..] else { panic!("{first:?}") };
+    eventually("the rollout to wait for its approval", async || {
+        let request = v1::GetRolloutRequest { rollout_id: rollout.rollout_id.clone() };
+        let found = client.rollouts().get_rollout(request).await.unwrap().into_inner();
+        found.rollout.unwrap().state() == v1::RolloutState::AwaitingApproval
+    })
+    .await;
+
+    assert_eq!(deployed(), [true, false]);
+    assert_eq!(responses(&client, staged).await.unwrap(), first);
+}
+
+#[tokio::test]
+async fn serve_has_both_services_and_keeps_its_runs_across_a_restart() {
+    let served = Served::prepare(scripted_cluster).await;
+    let (server, client) = served.start().await;
+
+    let relayed = client.run(request().plan.unwrap(), Vec::new()).await.unwrap();
+    assert_eq!(relayed.verdict(), Verdict::Succeeded);
+    let (status, log) = server.stop().await;
+    assert!(status.success(), "{log}");
+
+    let (_server, client) = served.start().await;
+    let runs = client.executor().list_runs(v1::ListRunsRequest::default()).await.unwrap();
+    assert_eq!(runs.into_inner().runs[0].run_id, relayed.summary.run_id);
+}
+
+#[tokio::test]
+async fn planner_and_run_are_below_the_span_of_deploy() {
+    let pair = Pair::traced().await;
+    let parent = TraceParent::random();
+    let client = pair.client().await.traced(parent.clone());
+    let design = Design::new().config_map("of-one-call", "default", &[]);
+    let plan = PlanRequest { dry_run: true, ..client::deploy(design.text(), &["east"]) };
+
+    let outcome = client.deploy(DeployRequest { plan: Some(plan), ..Default::default() }).await;
+
+    assert_eq!(outcome.unwrap().summary.trace_id, parent.trace_id());
+    let names =
+        ["switchyard.v1.ExecutorService/Deploy", "switchyard.v1.PlannerService/Plan", "run"];
+    let is_whole = |trace: &switchyard_tests::sandbox::Trace| {
+        let [Some(deploy), Some(plan), Some(run)] = names.map(|name| trace.named(name).next())
+        else {
+            return false;
+        };
+        trace.is_below(plan, deploy) && trace.is_below(run, deploy)
+    };
+    pair.world.collector().wait_for(parent.trace_id(), LIMIT, is_whole).await.unwrap();
+}
