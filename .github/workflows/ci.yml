@@ -26,6 +26,6 @@ jobs:
       - uses: actions/cache@v5
         with:
           path: ~/.cache/switchyard
-          key: programs-${{ runner.os }}-${{ hashFiles('.ci/run', 'tests/sandbox/**', 'tests/src/sandbox/**', 'tests/clients/**', 'k8s/helm/**') }}
+          key: programs-${{ runner.os }}-${{ hashFiles('.ci/run', 'tests/sandbox/**', 'tests/src/sandbox/**', 'tests/clients/**', 'clients/**', 'k8s/helm/**') }}
           restore-keys: programs-${{ runner.os }}-
       - run: bash .ci/run ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--all' || '' }}

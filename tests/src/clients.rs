@@ -1,8 +1,7 @@
-//! Builds the client programs in `tests/clients`: generates code with buf, installs dependencies
-//! and compiles.
+//! Builds the client programs in `tests/clients`: installs their dependencies and compiles them.
 //!
-//! This happens in copies in the user's cache, once for each state of their files and of the
-//! protos.
+//! This happens in copies in the user's cache, once for each state of their files and of what they
+//! are built from: the packages in `clients`, or the protos.
 
 use std::{
     env,
@@ -20,12 +19,15 @@ use crate::{
     sandbox::{Tool, Toolbox, cache::Entry, gobuild, progress, suite},
 };
 
+/// The variables with which the tests build Go programs. Others would miss Go's cache.
+pub const GO_ENVIRONMENT: [(&str, &str); 4] = gobuild::ENVIRONMENT;
+
 /// Language of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
-    /// With grpc-go.
+    /// With `clients/go`.
     Go,
-    /// With grpcio.
+    /// With `clients/python`.
     Python,
     /// With nice-grpc, on Node.
     TypeScript,
@@ -98,7 +100,15 @@ impl Language {
             .parent()
             .context("the crate is a folder of the repository")?;
         let source = root.join("tests/clients").join(self.name());
-        let protos = files(&root.join("proto/switchyard/v1"))?;
+        let folders: &[&str] = match self {
+            Self::Go => &["clients/go", "clients/go/v1", "clients/go/examples/meshery"],
+            Self::Python => {
+                &["clients/python", "clients/python/switchyard", "clients/python/switchyard/v1"]
+            }
+            Self::TypeScript | Self::Rust => &["proto/switchyard/v1"],
+        };
+        let built_from = folders.iter().map(|folder| files(&root.join(folder)));
+        let built_from = built_from.collect::<anyhow::Result<Vec<_>>>()?.concat();
         let files = files(&source)?;
         let mut settings = format!("{} {}", env::consts::OS, env::consts::ARCH);
         if self == Self::Python {
@@ -108,7 +118,7 @@ impl Language {
         }
         let entry = Entry::new(
             &format!("client-{}", self.name()),
-            &[&files[..], &protos].concat(),
+            &[&files[..], &built_from].concat(),
             &settings,
         )?;
         entry.fill(|copy| {
@@ -138,11 +148,7 @@ impl Language {
             command
         };
         match self {
-            Self::Python => {
-                let mut command = run("venv/bin/python", Some("client.py"));
-                command.env("PYTHONPATH", folder.join("gen"));
-                command
-            }
+            Self::Python => run("venv/bin/python", Some("client.py")),
             Self::TypeScript => {
                 let mut command = Command::new("node");
                 command.arg(folder.join("out/client.js"));
@@ -159,8 +165,7 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(context)? {
         let path = entry.with_context(context)?.path();
-        let made = path.file_name() == Some(OsStr::new("client"))
-            || path.extension() == Some(OsStr::new("binpb"));
+        let made = ["client", "meshery"].map(OsStr::new).map(Some).contains(&path.file_name());
         if path.is_file() && !made {
             files.push(path);
         }

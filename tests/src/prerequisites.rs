@@ -17,7 +17,7 @@ pub enum Prerequisite {
     Postgres,
     /// Prometheus, from conda-forge or installed.
     Prometheus,
-    /// A browser for the tests in `cli/tests/report.rs`, which look for it under the same names.
+    /// A browser. The tests in `cli/tests/report.rs` look for it under the same names.
     Chromium,
     /// Python with venv and pip.
     Python,
@@ -35,6 +35,17 @@ pub enum Prerequisite {
     Sops,
     /// helmfile, from conda-forge.
     Helmfile,
+}
+
+/// Returns the path of the browser, if there is one.
+pub fn chromium() -> Option<std::path::PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let on_path =
+        |name| env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+
+    let named = env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").map(Into::into);
+    named
+        .or_else(|| ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(on_path))
 }
 
 impl Prerequisite {
@@ -58,13 +69,7 @@ impl Prerequisite {
         match self {
             Self::Postgres => Postgres::programs().is_ok(),
             Self::Prometheus => Prometheus::program().is_ok(),
-            Self::Chromium => {
-                let path = env::var_os("PATH").unwrap_or_default();
-                let is_on_path =
-                    |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
-                env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").is_some()
-                    || ["chromium", "chromium-browser", "google-chrome"].into_iter().any(is_on_path)
-            }
+            Self::Chromium => chromium().is_some(),
             Self::Python => succeeds(
                 "python3",
                 &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"],

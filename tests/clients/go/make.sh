@@ -1,6 +1,6 @@
 #!/bin/sh
-# Generates the code from the protos, and builds `client` in this folder.
+# Builds `client` in this folder, and the example for Meshery as `meshery`.
 set -eu
-root=${ROOT:-../../..}
-"${BUF:-buf}" generate "$root" --path "$root/proto/switchyard"
+go mod edit -replace "switchyard.dev/switchyard=${ROOT:-../../..}/clients/go"
 go build -trimpath -buildvcs=false -o client .
+go build -trimpath -buildvcs=false -o meshery switchyard.dev/switchyard/examples/meshery

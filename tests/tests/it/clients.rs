@@ -1,4 +1,8 @@
-//! Tests of all features of the clients in `tests/clients`.
+//! Tests of the packages in `clients`, and of all features of the programs in `tests/clients`.
+
+mod browser;
+mod manual;
+mod meshery;
 
 use std::{
     process::{Command, ExitStatus},
@@ -51,7 +55,7 @@ async fn shows_all_of_it(language: Language) {
         Client::Ready(client) => client,
         Client::Missing(toolchain) => return toolchain.skip(),
     };
-    let stage = Stage::set(client).await;
+    let stage = Stage::set(language, client).await;
     let design = Design::new().config_map("first", SHOP, &[]);
     let design = design.config_map("last", SHOP, &["first"]);
     stage.tells_every_problem_with_its_place().await;
@@ -63,17 +67,37 @@ async fn shows_all_of_it(language: Language) {
 
 /// A client between a real planner and executor, which reach a scripted cluster.
 struct Stage {
+    language: Language,
     client: Command,
     pair: ScriptedPair,
     folder: Folder,
 }
 
 impl Stage {
-    async fn set(client: Command) -> Self {
+    async fn set(language: Language, client: Command) -> Self {
         let pair = ScriptedPair::start().await;
         let folder = Folder::new("client").unwrap();
         folder.write("kubeconfig.yaml", &pair.east.kubeconfig().to_string()).unwrap();
-        Self { client, pair, folder }
+        Self { language, client, pair, folder }
+    }
+
+    /// Returns the line for a component that has succeeded with a change such as `created`. The
+    /// packages have words for it, and the examples print the API's values.
+    fn line(&self, component: &str, change: &str) -> String {
+        match self.language {
+            Language::Go | Language::Python => format!("{component} on east: {change}"),
+            Language::TypeScript | Language::Rust => {
+                format!("{component} on east OUTCOME_SUCCEEDED CHANGE_{}", change.to_uppercase())
+            }
+        }
+    }
+
+    /// Returns the end of the output of a run with a verdict such as `succeeded`.
+    fn verdict(&self, verdict: &str) -> String {
+        match self.language {
+            Language::Go | Language::Python => format!("\n{verdict}\n"),
+            Language::TypeScript | Language::Rust => format!("VERDICT_{}", verdict.to_uppercase()),
+        }
     }
 
     /// Starts the client with an executor at this address, and returns its process.
@@ -134,7 +158,7 @@ impl Stage {
         relay.cut();
         says(&mut first, "retrying in").await;
         let mut second = self.start(&executor.to_string(), "deploy", design, "first");
-        says(&mut second, "first on east OUTCOME_SUCCEEDED CHANGE_CREATED").await;
+        says(&mut second, &self.line("first", "created")).await;
         assert_eq!(self.pair.east.applies("/configmaps/first"), 1, "both follow one run");
 
         gate.open();
@@ -142,18 +166,11 @@ impl Stage {
             let (status, said) = ended(process).await;
             assert!(status.success(), "{said}");
             assert_eq!(said.matches(&format!("run {run}\n")).count(), 1, "{said}");
-            assert_eq!(
-                said.matches("last on east OUTCOME_SUCCEEDED CHANGE_CREATED").count(),
-                1,
-                "{said}"
-            );
-            assert!(said.contains("VERDICT_SUCCEEDED"), "{said}");
+            assert_eq!(said.matches(&self.line("last", "created")).count(), 1, "{said}");
+            assert!(said.contains(&self.verdict("succeeded")), "{said}");
         }
         let (status, said) = ended(other).await;
-        assert!(
-            status.success() && said.contains("last on east OUTCOME_SUCCEEDED CHANGE_UNCHANGED"),
-            "{said}"
-        );
+        assert!(status.success() && said.contains(&self.line("last", "unchanged")), "{said}");
         // Unchanged objects need no write.
         for name in ["first", "last"] {
             assert!(
@@ -219,16 +236,16 @@ impl Stage {
         gate.open();
         let (status, said) = ended(client).await;
         assert_eq!(status.code(), Some(1), "{said}");
-        assert!(said.contains("never OUTCOME_CANCELLED") && said.contains("Ctrl-C"), "{said}");
-        assert!(said.contains("VERDICT_CANCELLED"), "{said}");
+        let is_cancelled = said.contains("never OUTCOME_CANCELLED") || said.contains("\nnever: ");
+        assert!(is_cancelled && said.contains("Ctrl-C"), "{said}");
+        assert!(said.contains(&self.verdict("cancelled")), "{said}");
         assert_eq!(self.pair.east.applies("/configmaps/never"), 0);
     }
 
     async fn takes_a_design_down(&self, design: &Design) {
         let (status, said) = self.run("undeploy", design).await;
         assert!(status.success(), "{said}");
-        let [first, last] = ["first", "last"]
-            .map(|name| said.find(&format!("{name} on east OUTCOME_SUCCEEDED CHANGE_REMOVED")));
+        let [first, last] = ["first", "last"].map(|name| said.find(&self.line(name, "removed")));
         assert!(last.unwrap() < first.unwrap(), "dependents first: {said}");
     }
 }
