@@ -1,9 +1,14 @@
-//! The manifests of `k8s/`, with our own programs in their pods.
+//! The chart and the manifests of `k8s/`, with our own programs in their pods.
 
-use std::net::SocketAddr;
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use serde_json::json;
+use switchyard_proto::v1::{DeployRequest, Verdict};
 use switchyard_tests::{
+    client::{self, Client},
     programs::Program,
     sandbox::{Image, Node, Postgres},
 };
@@ -19,11 +24,8 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let Some(node) = Node::shared().await else { return };
     // This test takes longest, so it asks for its places on the node before it does anything else.
     let (operator, team) = tokio::join!(Team::new(node, "switchyard"), Team::new(node, "apps"));
-    for program in [Program::Planner, Program::Executor] {
-        let name = format!("docker.io/library/{}:dev", program.name());
-        node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap())
-            .unwrap();
-    }
+    import_images(node).await;
+    chart_is_deployed_and_takes_a_call(node, &operator, &team).await;
 
     let services = install(node, &operator, "overlays/namespaced").await;
     team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m"))
@@ -74,18 +76,63 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     assert_eq!(operator.run(restarts).await.ends(0, &[]).out, "");
 }
 
+async fn import_images(node: &Node) {
+    for program in [Program::Planner, Program::Executor] {
+        let name = format!("docker.io/library/{}:dev", program.name());
+        node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap())
+            .unwrap();
+    }
+}
+
+/// Ends with an undeploy, so that the forms for kustomize find none of its objects.
+async fn chart_is_deployed_and_takes_a_call(node: &Node, operator: &Team, team: &Team) {
+    // The node has no DNS, so the planner's Service gets a fixed address, and the executor its name.
+    operator.write(
+        "no-dns.yaml",
+        "{kind: Service, metadata: {name: switchyard-planner}, spec: {clusterIP: 10.96.0.11}}\n---\n\
+         {kind: Deployment, metadata: {name: switchyard-executor}, spec: {template: {spec: \
+         {hostAliases: [{ip: 10.96.0.11, hostnames: [switchyard-planner]}]}}}}",
+    );
+    let install = format!("switchyard deploy services --chart {K8S}/chart --patch no-dns.yaml");
+    operator.run(&format!("{install} --wait --timeout 4m --yes")).await.ends(0, &["succeeded"]);
+
+    let url = format!("http://{}", forward(node, operator, "executor").await);
+    let manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: in-one-call}}";
+    let mut plan = client::deploy(manifest, &["in-cluster"]);
+    plan.name = "in-one-call".into();
+    plan.options.get_or_insert_default().default_namespace.clone_from(&team.namespace);
+    let request = DeployRequest { plan: Some(plan), ..Default::default() };
+    // kube-proxy needs a moment for the endpoints of pods that have just become ready.
+    let deadline = Instant::now() + Duration::from_secs(120);
+    let outcome = loop {
+        let call =
+            async { anyhow::Ok(Client::connect(&url, &url).await?.deploy(request.clone()).await?) };
+        match call.await {
+            Ok(outcome) => break outcome,
+            Err(error) => assert!(Instant::now() < deadline, "{error:#}"),
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+
+    assert_eq!(outcome.verdict(), Verdict::Succeeded);
+    team.run("switchyard undeploy in-one-call --yes").await.ends(0, &["1 deleted"]);
+    operator.run("switchyard undeploy services --yes").await.ends(0, &["succeeded"]);
+}
+
+/// Returns an address at which the test reaches the Service of the planner or of the executor.
+async fn forward(node: &Node, operator: &Team, service: &str) -> SocketAddr {
+    let path = "{.spec.clusterIP}:{.spec.ports[0].port}";
+    let line = format!("kubectl get service switchyard-{service} -o jsonpath='{path}'");
+    node.forward(operator.run(&line).await.ends(0, &[]).out.parse().unwrap()).unwrap()
+}
+
 /// Applies a folder of `k8s/`. Returns the flags with which the command uses its Services.
 async fn install(node: &Node, operator: &Team, form: &str) -> String {
     operator.run(&format!("kubectl apply -k {K8S}/{form}")).await.ends(0, &[]);
     rolled_out(operator).await;
     let mut flags = Vec::new();
     for service in ["executor", "planner"] {
-        let path = "{.spec.clusterIP}:{.spec.ports[0].port}";
-        let found = operator
-            .run(&format!("kubectl get service switchyard-{service} -o jsonpath='{path}'"))
-            .await;
-        let address: SocketAddr = found.ends(0, &[]).out.parse().unwrap();
-        flags.push(format!("--{service} http://{}", node.forward(address).unwrap()));
+        flags.push(format!("--{service} http://{}", forward(node, operator, service).await));
     }
     format!("{} --context in-cluster -n apps", flags.join(" "))
 }

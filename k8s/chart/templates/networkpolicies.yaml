@@ -1,0 +1,58 @@
+# Without callers.enabled, whoever reaches the executor can deploy. This policy covers every pod of the namespace.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "switchyard.metadata" (list "switchyard" .Release.Namespace) }}
+spec:
+  podSelector: {}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: {}
+{{- if .Values.callers.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "switchyard.metadata" (list "switchyard-callers" .Release.Namespace) }}
+spec:
+  podSelector: {}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector: {matchLabels: {switchyard.dev/caller: "true"}}
+      ports:
+        - port: grpc
+{{- end }}
+{{- if .Values.metrics.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "switchyard.metadata" (list "switchyard-metrics" .Release.Namespace) }}
+spec:
+  podSelector:
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [switchyard-planner, switchyard-executor]}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.metrics.namespace }}}}
+      ports:
+        - port: 9100
+{{- end }}
+{{- if .Values.registration.enabled }}
+---
+# Registration has no authentication, so only pods with this label reach its port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "switchyard.metadata" (list "switchyard-registration" .Release.Namespace) }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: switchyard-planner
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.registration.namespace }}}}
+          podSelector: {matchLabels: {switchyard.dev/adapter: "true"}}
+      ports:
+        - port: 9081
+{{- end }}

@@ -1,0 +1,67 @@
+# Build the images yourself, and name them here. docs/services/kubernetes.md explains the other values.
+planner:
+  image: switchyard-planner:dev
+  replicas: 1
+  # Memory for requests. It stays below the memory limit, which must also cover the program itself.
+  maxHeldBytes: 896MiB
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+    limits: {memory: 1Gi}
+  # Further variables, as in a container. Every flag has one, such as SWITCHYARD_LOG.
+  env: []
+
+executor:
+  image: switchyard-executor:dev
+  # More than one need a store.
+  replicas: 1
+  # The process takes up to twice as much. The rest of the memory limit is for helm, which takes about 100 MiB for each chart.
+  maxHeldBytes: 512MiB
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+    limits: {memory: 2Gi}
+  env: []
+  # A Secret with the key `kubeconfig`, whose contexts requests can name. Without one, they can name `in-cluster`.
+  kubeconfigSecretName: ""
+
+# Secrets for the registry of the images, as in a pod.
+imagePullSecrets: []
+
+store:
+  # A Secret with the `url` of a PostgreSQL database and the `key` that encrypts the runs. Without one, runs are kept in memory.
+  secretName: ""
+
+tls:
+  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, for switchyard-planner.NAMESPACE.svc and switchyard-executor.NAMESPACE.svc. Without
+  # one, the services speak plaintext.
+  secretName: ""
+
+callers:
+  # Whether callers need a token of this cluster. The executor then acts as its caller, and has no rights to objects itself. Needs TLS.
+  # Otherwise every pod of this namespace can deploy with the executor's rights.
+  enabled: false
+  audience: switchyard
+  maxRunsPerCaller: 4
+  # ServiceAccounts that may deploy to their own namespace, one for each namespace: [{namespace: team-a, serviceAccount: deployer}]
+  teams: []
+
+# What the executor may write, unless `callers` is enabled.
+rights:
+  # The only namespace. Without one, it may write Kubernetes' built-in kinds everywhere.
+  namespace: ""
+  # API groups of custom resources, such as [monitoring.coreos.com].
+  customResourceGroups: []
+
+metrics:
+  # Whether both services serve metrics on port 9100, to the pods of this namespace.
+  enabled: false
+  namespace: monitoring
+
+# The text of a model registry, which only Meshery designs need: --set-file registry=registry.yaml
+registry: ""
+
+registration:
+  # Whether Meshery's adapters in this namespace can register themselves.
+  enabled: false
+  namespace: meshery
+  # Of a volume with ReadWriteMany and file locks. Without one, that of the cluster's default.
+  storageClassName: ""
