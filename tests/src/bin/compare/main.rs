@@ -28,6 +28,7 @@ mod drift;
 mod entrant;
 mod lists;
 mod null;
+mod one_call;
 mod overrides;
 mod project_growth;
 mod projects;
@@ -100,6 +101,8 @@ pub(crate) enum Named {
     /// An unchanged deployment with and without `--wait`, and its undeploy, beside another build of
     /// the command.
     Waiting(waiting::Args),
+    /// Deploy beside Plan relayed into Execute and beside kubectl, and many callers beside one.
+    Deploy(one_call::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
     Callers(callers::Args),
     /// Pages of ListRuns in a short and a long history, for each kind of caller and filter.
@@ -213,6 +216,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(Named::Waiting(waiting)) = &args.named {
         println!("{}written to {}", waiting::measure(waiting, &out).await?, out.display());
         return Ok(());
+    }
+    if let Some(Named::Deploy(deploy)) = &args.named {
+        let text = one_call::measure(deploy).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("deploy.md"), text)?);
     }
     if let Some(Named::Lists(lists)) = &args.named {
         let text = lists::measure(lists).await?;
