@@ -12,10 +12,12 @@ use switchyard_planner::{
 use switchyard_tests::{
     programs::{Program, Running},
     sandbox::{Folder, Tool, Toolbox},
+    scripted::ScriptedCluster,
 };
 
 use crate::{
     command::{TestCluster, User},
+    one_call::Served,
     pair::Pair,
     world::World,
 };
@@ -86,12 +88,42 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
 }
 
 #[tokio::test]
-async fn grpcurl_pipe_of_the_readme_works_as_printed() {
-    let executor = ExecutorWithContexts::start().await;
-    let readme = read("README.md");
-    // Started as in the README.
+async fn call_of_the_readme_has_the_output_that_is_printed() {
+    let served = Served::prepare(ScriptedCluster::new).await;
     let registry = "tests/examples/registry.yaml";
-    assert!(readme.contains(&format!("switchyard-planner --registry {registry} &")), "{readme}");
+    let server =
+        served.server().arg("--registry").arg(root().join(registry)).start().await.unwrap();
+    let tools = [Tool::Grpcurl, Tool::Jq];
+    let found = Toolbox::get(&tools).await.unwrap();
+    let folders =
+        tools.map(|tool| found.path(tool).unwrap().parent().unwrap().display().to_string());
+    let path = format!("{}:{}", folders.join(":"), std::env::var("PATH").unwrap_or_default());
+
+    let scripts = examples("README.md", "sh");
+    let script = scripts.iter().find(|script| script.contains("/Deploy")).unwrap();
+    let printed = &examples("README.md", "text")[0];
+    let book = read("docs/README.md");
+    assert!(book.contains(script) && book.contains(printed), "the book begins with the same call");
+    assert!(read("README.md").contains(&format!("`switchyard serve --registry {registry}`")));
+    let call = script.replace("localhost:7002", &server.address().to_string());
+
+    let mut shell = tokio::process::Command::new("/bin/sh");
+    shell.args(["-ec", &call]).current_dir(root()).env("PATH", &path);
+    let output = shell.output().await.unwrap();
+
+    let said = String::from_utf8_lossy(&output.stdout);
+    for line in printed.lines().filter(|line| *line != "…") {
+        assert!(said.contains(line), "`{line}` is not in {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn grpcurl_pipe_of_the_manual_works_as_printed() {
+    let executor = ExecutorWithContexts::start().await;
+    let page = read("docs/services/calling.md");
+    // Started as in the manual.
+    let registry = "tests/examples/registry.yaml";
+    assert!(page.contains(&format!("switchyard-planner --registry {registry} &")), "{page}");
     let planner = Program::Planner
         .prepare()
         .arg("--registry")
@@ -99,7 +131,7 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
         .start()
         .await
         .unwrap();
-    let pipe = readme.split("```").find(|block| block.contains("PlannerService/Plan <")).unwrap();
+    let pipe = page.split("```").find(|block| block.contains("PlannerService/Plan <")).unwrap();
     let pipe = pipe.trim_start_matches("sh");
     assert_eq!(
         (pipe.matches("localhost:7001").count(), pipe.matches("localhost:7002").count()),
@@ -157,7 +189,7 @@ async fn second_day_of_the_manual_works_as_printed() {
         assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
         said
     };
-    let pages = read("README.md") + &read("docs/services/grpcurl.md");
+    let pages = read("docs/services/calling.md") + &read("docs/services/grpcurl.md");
     let block = |with: &str| {
         pages.split("```").find(|block| block.contains(with)).unwrap().trim_start_matches("sh")
     };
