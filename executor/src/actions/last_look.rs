@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     kubernetes::objects::{
-        listing::Kind,
+        listing::{Kind, ListError},
         look::{ObjectLocation, Unseen},
         object::{self, ReadResult},
         pods::{FRESH, ListedPod},
@@ -126,10 +126,17 @@ impl LastLook<'_> {
             let is_former = |pod: &ListedPod| {
                 pod.metadata.deletion_timestamp.is_some() && gone::is_pod_of(pod, deployment, "")
             };
-            while Instant::now() < until
-                && let Ok(pods) = self.cx.cluster(self.at).pods(deployment.namespace, until).await
-                && pods.iter().any(is_former)
-            {
+            while Instant::now() < until {
+                let may_have_former_pods =
+                    match self.cx.cluster(self.at).pods(deployment.namespace, until).await {
+                        Ok(pods) => pods.iter().any(is_former),
+                        Err(ListError::Failed(_)) => true,
+                        // Waiting would not bring the right, and only slow down every such run.
+                        Err(ListError::Forbidden(_)) => false,
+                    };
+                if !may_have_former_pods {
+                    break;
+                }
                 sleep(FRESH).await;
             }
         }

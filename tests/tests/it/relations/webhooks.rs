@@ -243,6 +243,7 @@ async fn kind_whose_conversion_fails_is_not_ready() {
 }
 
 /// The conversion breaks only when the former pod has ended, and heals some time after a rollback.
+/// Until that pod has ended, no list of pods succeeds.
 #[tokio::test(start_paused = true)]
 async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollback() {
     let stage = controlled_stage().await;
@@ -256,8 +257,10 @@ async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollba
     stage.east.scripted().create(&pod);
     stage.delete(&stage.east, &path(&pod)).await;
     let is_healed = Cell::new(false);
+    stage.east.add(Rule::get("/pods", Fault::Respond(Canned::status(500))));
     let cluster = async {
         sleep(Duration::from_secs(10)).await;
+        stage.east.clear();
         stage.east.add(Rule::get("/v1/widgets", refusal("conversion webhook for shop failed")));
         stage.east.scripted().edit(&path(&pod), |pod| pod["status"]["phase"] = "Succeeded".into());
 
