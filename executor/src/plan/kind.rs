@@ -42,6 +42,11 @@ pub(crate) fn is_secret(api_version: &str, kind: &str) -> bool {
     (api_version, kind) == ("v1", "Secret")
 }
 
+/// Returns the name that the CRD of a kind has, if the kind is a custom one.
+pub(crate) fn crd_name(api_version: &str, plural: &str) -> String {
+    format!("{plural}.{}", group(api_version))
+}
+
 /// Returns the group of an apiVersion; empty for the core group.
 pub(crate) fn group(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)

@@ -579,7 +579,7 @@ impl Live<'_> {
 
     /// Returns the name of the CRD, if the object is a custom resource.
     pub(crate) fn crd_name(&self) -> String {
-        format!("{}.{}", self.plural, kind::group(self.api_version))
+        kind::crd_name(self.api_version, self.plural)
     }
 
     pub(crate) fn has_contents(&self) -> bool {

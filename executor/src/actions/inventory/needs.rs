@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{ClusterListings, list::Labelled, order::waves};
 use crate::{
     actions::context::Context,
-    plan::{kind::group, relations::is_custom, removal::OwnRights, target::ClusterIx},
+    plan::{relations::is_custom, removal::OwnRights, target::ClusterIx},
     policy::{
         deletion::{DeletionDecision, ExistingObject, Live},
         ownership::tracking::Tracking,
@@ -122,9 +122,7 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
         .filter(|head| head.is_namespace() || head.is_crd())
         .map(|head| &head.metadata.name)
         .collect();
-    let has_crd = |object: Live<'_>| {
-        containers.contains(&format!("{}.{}", object.plural, group(object.api_version)))
-    };
+    let has_crd = |object: Live<'_>| containers.contains(&object.crd_name());
     let goes_with_another = |object: Live<'_>| {
         // A finalizer may wait for the object's operator, which would be gone by then.
         let may_have_operator =

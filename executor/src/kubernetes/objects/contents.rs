@@ -271,7 +271,7 @@ async fn look_into_namespace(
         .await;
 
         // The kind may have gone since discovery, and its objects with it.
-        let crd = format!("{}.{}", kind.resource.plural, kind.group());
+        let crd = kind.crd_name();
         if listed.is_err()
             && (rules.deletes_crd)(&crd)
             && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None))

@@ -178,7 +178,7 @@ impl CustomResources {
     ) -> Result<HashSet<String>, String> {
         let mut converted = HashSet::new();
         for (kind, _) in self.0.iter().filter(|(_, objects)| !objects.is_empty()) {
-            let name = crd_name(kind);
+            let name = kind.crd_name();
             let crd = contents::fetch_crd(cluster, &name, deadline).await?;
             if crd.is_some_and(|crd| crd.spec.conversion.has_webhook()) {
                 converted.insert(name);
@@ -215,7 +215,7 @@ async fn kinds_of(
         }
     }
 
-    kinds.retain(|kind| crds.contains(&*crd_name(kind)));
+    kinds.retain(|kind| crds.contains(&*kind.crd_name()));
     Ok(kinds)
 }
 
@@ -236,17 +236,13 @@ async fn visible_objects(
     };
 
     // The CRD may have been deleted since the kind was discovered.
-    let crd = crd_name(kind);
+    let crd = kind.crd_name();
     if is_custom(&kind.api_version)
         && kinds_of(cluster, &[&*crd].into(), deadline).await?.is_empty()
     {
         return Ok(Vec::new());
     }
     Err(why)
-}
-
-fn crd_name(kind: &Kind) -> String {
-    format!("{}.{}", kind.resource.plural, kind.group())
 }
 
 /// Drops what is large. Labels and annotations matter only if they ask to keep the object.

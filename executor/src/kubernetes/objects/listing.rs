@@ -52,6 +52,10 @@ impl Kind {
     pub(super) fn group(&self) -> &str {
         kind::group(&self.api_version)
     }
+
+    pub(super) fn crd_name(&self) -> String {
+        kind::crd_name(&self.api_version, &self.resource.plural)
+    }
 }
 
 /// Result of a list.

@@ -488,7 +488,7 @@ fn label(plural: &str, namespace: &str, name: &str) -> String {
 fn containers(api_version: &str, plural: &str, namespace: &str) -> [DeletionKey; 2] {
     [
         DeletionKey::Namespace(namespace.to_owned()),
-        DeletionKey::Crd(format!("{plural}.{}", group(api_version))),
+        DeletionKey::Crd(kind::crd_name(api_version, plural)),
     ]
 }
 
