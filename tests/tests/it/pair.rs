@@ -111,7 +111,7 @@ impl ScriptedPair {
         Self { planner, executor, east, west, prepared, _folder: folder }
     }
 
-    /// Prepares a further executor with the same contexts. It has no planner, and allows no adapter.
+    /// Prepares a further executor with the same contexts. It has no planner and allows no adapter.
     pub(crate) fn another_executor(&self) -> Preparation {
         self.prepared.clone()
     }

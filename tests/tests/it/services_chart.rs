@@ -11,7 +11,7 @@ use crate::readme::{examples, read, root};
 type Objects = BTreeMap<String, Value>;
 
 /// Returns the objects of a rendering without what may differ: Namespaces and the accounts of
-/// callers, which a chart must not own, the example's auditor, a label, and the order of some lists.
+/// callers, which a chart must not own, the example's auditor, a label, and the order of lists.
 fn comparable(output: Output) -> Objects {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).unwrap();

@@ -86,7 +86,7 @@ async fn import_images(node: &Node) {
 
 /// Ends with an undeploy, so that the forms for kustomize find none of its objects.
 async fn chart_is_deployed_and_takes_a_call(node: &Node, operator: &Team, team: &Team) {
-    // The node has no DNS, so the planner's Service gets a fixed address, and the executor its name.
+    // The node has no DNS, so the executor is told the fixed address of the planner's Service.
     operator.write(
         "no-dns.yaml",
         "{kind: Service, metadata: {name: switchyard-planner}, spec: {clusterIP: 10.96.0.11}}\n---\n\

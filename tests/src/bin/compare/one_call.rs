@@ -77,7 +77,7 @@ async fn unchanged(
     plan.name = "application".into();
     // The default of Deploy, so that the relayed plan does the same work.
     plan.options.get_or_insert_default().history_max = DEFAULT_HISTORY;
-    let tools = Toolbox::pinned(&[Tool::Kubectl]).await?;
+    let tools = Toolbox::get(&[Tool::Kubectl]).await?;
     let mut kubectl = tools.command(Tool::Kubectl)?;
     kubectl.args(["apply", "--server-side", "-n", &cluster.namespace_for("kubectl").await?, "-f"]);
     kubectl.arg(&args.application).env("HOME", bench.home.path()).stdout(Stdio::null());
