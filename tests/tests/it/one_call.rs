@@ -208,5 +208,8 @@ async fn planner_and_run_are_below_the_span_of_deploy() {
         };
         trace.is_below(plan, deploy) && trace.is_below(run, deploy)
     };
-    pair.world.collector().wait_for(parent.trace_id(), LIMIT, is_whole).await.unwrap();
+    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, is_whole).await.unwrap();
+    let of_executor =
+        |name| trace.of("switchyard-executor").find(|span| span.name == name).unwrap();
+    assert!(of_executor("plan").end <= of_executor("run").start, "{}", trace.tree());
 }

@@ -194,6 +194,16 @@ impl PlanCall {
                 return Err(self.recorded(refuse::planner_unusable(&why)));
             }
 
+            // The stream is not read to its end before the run has started, and the span must not
+            // count that time as planning.
+            if response
+                .encoded
+                .as_ref()
+                .is_some_and(|part| part.kind() == v1::PlanPartKind::Trailer)
+            {
+                self.span = Span::none();
+            }
+
             let strategy = response.strategy.map(PlannerMessage::Strategy);
             if let Some(message) = strategy.or(response.encoded.map(PlannerMessage::Part)) {
                 return Ok(Some(message));
