@@ -132,6 +132,11 @@ async fn named_by(executor: &Executor, request: &PlanRequest) -> Vec<ListDeploym
     list(executor, filter).await.unwrap_or_default()
 }
 
+/// Returns the id of a deployment whose input has no id of its own.
+pub(crate) fn id_of(name: &str, instance: &str) -> String {
+    derived::instance_id(&derived::id(name, ""), instance)
+}
+
 /// Points a request without files at the deployment that its name or id means, if a server without
 /// the feature `by_name` takes part.
 pub(crate) async fn resolve_for_older_servers(
@@ -147,7 +152,6 @@ pub(crate) async fn resolve_for_older_servers(
     let mut found: Vec<_> = listed.into_iter().filter_map(|response| response.deployment).collect();
     found.sort_by(|one, other| one.design_id.cmp(&other.design_id));
     found.dedup_by(|one, other| one.design_id == other.design_id);
-    let id_of = |name: &str, instance: &str| derived::instance_id(&derived::id(name, ""), instance);
     match &found[..] {
         _ if found
             .iter()

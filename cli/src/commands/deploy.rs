@@ -268,6 +268,14 @@ impl Subcommand {
         }
         let mut request = input.request(clusters, namespace);
         request.set_operation(self.operation());
+        // An API server takes long to list CRDs, and has nothing to do while the planner works.
+        if self.operation() == Operation::Deploy
+            && !request.name.is_empty()
+            && source.mentions_crds()
+        {
+            executor
+                .list_crds(&records::id_of(&request.name, &request.instance), &request.clusters);
+        }
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
         if matches!(source, DeploymentSource::Name) {
             // A takeover that has failed leaves objects that both the release and the deployment

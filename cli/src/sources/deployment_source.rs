@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use memchr::memmem;
 use switchyard_proto::v1;
 use tokio::sync::OnceCell;
 
@@ -52,6 +53,14 @@ pub(crate) enum DeploymentSource {
     Chart(Box<ChartSource>),
     /// The clusters know the objects, for an undeploy or a test.
     Name,
+}
+
+impl DeploymentSource {
+    /// Reports whether the source is files that probably have a CRD.
+    pub(crate) fn mentions_crds(&self) -> bool {
+        let Self::Files { files, .. } = self else { return false };
+        files.iter().any(|file| memmem::find(&file.content, b"CustomResourceDefinition").is_some())
+    }
 }
 
 /// A chart, which is fetched when it is first needed.

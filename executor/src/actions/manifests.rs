@@ -43,29 +43,40 @@ impl Manifests {
             let (kind, name) = fields::scale_target(&manifest)?;
             Some((plan.namespace_of(object).to_owned(), kind.to_owned(), name.to_owned()))
         };
+        let stamps: Steps<Box<[OnceLock<Option<Stamp>>]>> = plan
+            .steps
+            .iter()
+            .map(|step| step.works().iter().map(|_| OnceLock::new()).collect())
+            .collect();
+
         let mut crds = BTreeMap::new();
         for step in BTreeSet::from_iter(plan.objects().filter_map(|object| object.kind_by)) {
             for crd in plan.steps[step].objects() {
-                let digest = Stamp::new(&crd.manifest)
-                    .map(|stamp| format!("definition {}", stamp.put("").digest));
-                crds.extend(digest.map(|digest| ((step, crd.variant), digest)));
+                let Some(stamp) = Stamp::new(&crd.manifest) else { continue };
+                crds.insert((step, crd.variant), format!("definition {}", stamp.put("").digest));
+                // The CRD's own step would otherwise hash the whole schema once more.
+                if !mentions_records(&crd.manifest) {
+                    let stamp = stamp.after(&depends_on(&plan, step, crd));
+                    stamps[step][usize::from(crd.variant)].get_or_init(|| Some(stamp));
+                }
             }
         }
+
         let mut scaled = HashMap::<_, HashSet<_>>::new();
         for autoscaler in plan.objects().filter(|object| fields::is_autoscaler(&object.head)) {
             if let Some(workload) = target(autoscaler) {
                 scaled.entry(workload).or_default().extend(&autoscaler.clusters);
             }
         }
-        Self {
-            stamps: plan
-                .steps
-                .iter()
-                .map(|step| step.works().iter().map(|_| OnceLock::new()).collect())
-                .collect(),
-            crds,
-            scaled,
-            plan,
+        Self { plan, stamps, crds, scaled }
+    }
+
+    /// Prepares the CRDs for the annotation now, instead of when each is first needed.
+    pub(super) fn stamp_crds(&self) {
+        for (ix, step) in self.plan.steps.iter_enumerated() {
+            for crd in step.objects().filter(|object| object.head.is_crd()) {
+                self.stamp(ix, crd);
+            }
         }
     }
 
@@ -142,7 +153,7 @@ pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {
 
 /// Removes the records that a manifest has because it was exported from a cluster.
 pub(super) fn without_records(manifest: &Bytes) -> Bytes {
-    let suspect = Some(manifest).filter(|json| mentions(json, TRACKING) || mentions(json, USERS));
+    let suspect = Some(manifest).filter(|json| mentions_records(json));
     let Some(mut object) = suspect.and_then(|json| serde_json::from_slice::<Value>(json).ok())
     else {
         return manifest.clone();
@@ -153,6 +164,10 @@ pub(super) fn without_records(manifest: &Bytes) -> Bytes {
         }
     }
     object.to_string().into()
+}
+
+fn mentions_records(manifest: &[u8]) -> bool {
+    mentions(manifest, TRACKING) || mentions(manifest, USERS)
 }
 
 fn mentions(manifest: &[u8], key: &str) -> bool {

@@ -161,7 +161,7 @@ impl StartingRun {
         let (run, controls) = self.admit(&checked, trace_id, stored)?;
         let claim = match history {
             Some(history) => Some(
-                self.store(history, &run, checkpoints)
+                self.store(history, &run, checkpoints, &direct)
                     .await
                     .inspect_err(|_| self.engine.runs.forget(&run))?,
             ),
@@ -455,6 +455,7 @@ impl StartingRun {
         history: Arc<History>,
         run: &Run,
         checkpoints: Vec<Bytes>,
+        direct: &DirectActions,
     ) -> Result<Arc<HeldClaim>, Error> {
         let Parts { head, steps, mut secrets } =
             self.accepted.parts.take().ok_or(Error::Internal)?;
@@ -478,11 +479,13 @@ impl StartingRun {
             checkpoints,
             parent,
         };
-        // Nothing is applied until the run is stored, so the revision is compressed meanwhile.
-        // Later, that work would compete with the run for the processor.
-        let (claim, ()) = tokio::join!(
+        // Nothing is applied until the run is stored, so the revision and the CRDs are prepared
+        // meanwhile. Later, that work would compete with the run for the processor.
+        let (claim, (), ()) = tokio::join!(
+            biased;
             HeldClaim::of_new_run(&history, &new),
-            self.recording.prepare(&self.accepted.plan, &self.locks)
+            self.recording.prepare(&self.accepted.plan, &self.locks),
+            async { direct.prepare_crds() },
         );
         // The commit may have happened despite the error. Without a cancel, a takeover would carry
         // out a run that its caller has seen refused. The run of a rollout needs no cancel: its

@@ -464,6 +464,17 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     crd["spec"]["names"]["shortNames"] = json!([case.id]);
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
     case.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
+
+    // The CRDs of manifests are listed while they are planned. With a wrong id, the list would be
+    // of no use, and another Lease would be read.
+    case.run("deploy -y -f chart/crds").await.ends(0, &[]);
+    let before = proxy.seen().len();
+    case.run("deploy -y -f chart/crds").await.ends(0, &["1 unchanged"]);
+    let seen = proxy.seen().split_off(before);
+    assert_eq!(seen.iter().filter(|seen| is_list(seen)).count(), 1);
+    for lease in seen.iter().filter(|seen| seen.is_about_a_lock()) {
+        assert!(seen.iter().any(|seen| seen.is_write() && seen.path == lease.path), "{lease:?}");
+    }
 }
 
 #[tokio::test]
