@@ -341,6 +341,7 @@ async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
     let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("kubeconfigs").unwrap();

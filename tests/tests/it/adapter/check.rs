@@ -49,6 +49,7 @@ async fn ok_with_nothing_done_is_indeterminate() {
 
 /// The adapter returns UNKNOWN without a message, after half of the clusters were written.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failure_without_a_word_says_what_each_cluster_holds() {
     let namespace = namespace("fail-empty").await;
     let adapter = adapter(&["--fail-empty"]).await;
@@ -77,6 +78,7 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
 
 /// The deadline passes, the adapter writes anyway, and the result is neither success nor failure.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let pair = ScriptedPair::start().await;
     let adapter = adapter(&[&format!("--write-late={}s", RUNS_OUT + 2)]).await;
@@ -260,6 +262,7 @@ async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
 
 /// Adapters of ProcessOAM create objects from the spec only.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn configuration_that_did_not_travel_is_indeterminate() {
     let namespace = namespace("beside-spec").await;
     let adapter = adapter(&["--only-process-oam"]).await;
@@ -274,6 +277,7 @@ async fn configuration_that_did_not_travel_is_indeterminate() {
 
 /// A different notation in the API server's storage is not a difference.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared() {
     let namespace = namespace("spelt").await;
     let adapter = adapter(&[]).await;
@@ -489,6 +493,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
 
 /// The check also forgets a kind that is no longer served.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     let pair = Pair::shared().await;
     let namespace = namespace("gone-kind").await;
@@ -521,6 +526,7 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
 
 /// An object is the same in all versions of its kind, so one that exists in another version exists.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn removal_that_left_an_object_of_another_version_failed() {
     let pair = Pair::shared().await;
     let namespace = namespace("other-version").await;

@@ -140,6 +140,7 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_continues_only_the_runs_that_are_still_allowed() {
     let stage = Stage::set().await;
     let key = KeyFile::random().unwrap();

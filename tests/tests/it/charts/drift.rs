@@ -32,6 +32,7 @@ async fn deployed(test: &str) -> Case {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn drift_is_found_and_repaired_without_files_and_without_hooks() {
     let case = deployed("drift").await;
     case.given("rm -r chart; kubectl delete job once").await;

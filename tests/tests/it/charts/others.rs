@@ -9,6 +9,7 @@ use crate::{command::config_map, deletion::with};
 const DEPLOY: &str = "deploy -y --chart chart";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_of_another_release_is_refused_unless_it_is_taken_over() {
     let case = Case::new("other-release", Tool::Helm).await;
     case.user.chart(&[

@@ -99,6 +99,7 @@ async fn chart_sees_what_it_sees_without_a_server(helm: Tool) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_what_it_sees_without_a_server_with_helm_4() {
     chart_sees_what_it_sees_without_a_server(Tool::Helm).await;
 }

@@ -55,6 +55,7 @@ async fn diff_preview_and_deploy_show_the_same_change() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
     let (user, _) = User::of(World::shared().await.cluster(), "diffs-rotation").await;
     let secret = |own: &str| {

@@ -120,6 +120,7 @@ async fn two_runs_that_need_one_chart_install_it_once() {
 
 /// A chart is upgraded only on request, and only to a newer version.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_upgrade").await;

@@ -63,6 +63,7 @@ async fn crds_are_no_proof_of_a_chart() {
 /// Existing CRDs of a chart stay unchanged, missing ones are added, and an upgrade continues from
 /// there.
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_defined").await;

@@ -58,6 +58,7 @@ async fn deployments_of_kubectl_lose_old_variables_while_their_controller_writes
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_former_tool_keeps_is_named_and_goes_when_it_is_taken_over() {
     for manager in ["helm", "kubectl-edit", "velero-server"] {
         let place = Place::new("former-tool").await;

@@ -66,6 +66,7 @@ async fn release_of_helm_is_moved_as_the_page_says() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_of_kubectl_are_moved_as_the_page_says() {
     for apply in ["true", "false"] {
         follow(

@@ -87,6 +87,7 @@ async fn exit_codes_and_json_are_as_they_were() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn history_has_every_run_and_event_and_its_plans_deploy() {
     let api = Api::of(World::shared().await.cluster()).await;
     for release in since(FIRST) {

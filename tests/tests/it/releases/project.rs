@@ -21,6 +21,7 @@ async fn user_with_project(release: &str, contexts: &[(&str, &Cluster)]) -> User
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn files_give_the_same_plans_and_objects() {
     for release in since(FIRST) {
         let user = user_with_project(release, &[]).await;

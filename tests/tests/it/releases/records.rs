@@ -10,6 +10,7 @@ use super::{
 };
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployments_read_as_they_did_and_go_on_as_they_would_have() {
     let cluster = Sandbox::shared().await.unwrap().east();
     for release in since("406ff50") {

@@ -344,6 +344,7 @@ async fn shared_object_passes_to_its_user_and_goes_with_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revisions_and_recorded_hooks_are_read_used_and_removed() {
     let cluster = Sandbox::shared().await.unwrap().east();
     let api = Api::of(cluster).await;

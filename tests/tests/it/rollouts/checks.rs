@@ -260,6 +260,7 @@ async fn mistake_that_waiting_does_not_mend_stops_the_rollout_before_any_write()
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cluster_skips_its_soak_only_if_it_has_soaked() {
     let site = Site::scripted("soaked").await;
     let empty = json!({"status": "success", "data": {"resultType": "vector", "result": []}});

@@ -12,6 +12,7 @@ use crate::{command::config_map, readme::examples};
 const APPROVAL: &str = "approval: true";
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage() {
     let site = Site::new("crashes").await;
     site.roll_out(&web("1"), &fleet(["soak: 1s", "", ""], "")).await.ends(0, &["succeeded"]);

@@ -116,6 +116,7 @@ async fn context_that_was_removed_is_left_behind_after_the_timeout() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
     let site = Site::new("claim").await;
     site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);

@@ -63,6 +63,7 @@ async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() {
     let Some(mut stage) = Stage::scripted(Store::Postgres, 1, Some(TERM)).await else { return };
     let app = stage.app();
@@ -115,6 +116,7 @@ async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn full_database_is_reported_and_outlasted() {
     let Some(stage) = Stage::scripted_with(Store::Postgres, 1, None, METRICS).await else { return };
     let app = stage.app();

@@ -115,6 +115,7 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_call_that_left_no_trace_is_indeterminate() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -179,6 +180,7 @@ async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn prune_reports_what_the_predecessor_has_deleted() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;

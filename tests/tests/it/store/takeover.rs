@@ -47,6 +47,7 @@ async fn restarted_executor_continues_its_run_with_default_settings() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_deleted() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
