@@ -15,9 +15,10 @@ pub(crate) fn to_objects(
 ) -> Result<Vec<(Path, At)>, Spent> {
     // A component for an adapter needs no apiVersion.
     let is_of_istio = api_version.is_empty() || group(api_version).ends_with(".istio.io");
-    let Some(spec) = configuration.get_mut("spec").filter(|_| is_of_istio) else {
+    if !is_of_istio {
         return Ok(Vec::new());
-    };
+    }
+    let Some(spec) = configuration.get_mut("spec") else { return Ok(Vec::new()) };
 
     let mut fields = Vec::new();
     if kind == "WasmPlugin" {

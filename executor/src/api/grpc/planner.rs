@@ -110,7 +110,9 @@ impl PlannerClient {
         if let PlannerPlace::Remote(remote) = &self.place {
             call.planner = format!("the planner at {}", remote.url);
             call.has_withheld_token = authorization.is_some() && !remote.may_get_tokens;
-            if let Some(mut token) = authorization.filter(|_| remote.may_get_tokens) {
+            if remote.may_get_tokens
+                && let Some(mut token) = authorization
+            {
                 token.set_sensitive(true);
                 headers.insert(AUTHORIZATION, token);
             }
