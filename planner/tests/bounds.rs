@@ -79,6 +79,13 @@ impl Program {
         line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
     }
 
+    /// Returns by how many bytes the peak memory exceeds `earlier_peak`.
+    fn growth_since(&self, earlier_peak: u64) -> u64 {
+        // Linux records the peak from an approximate count when memory is unmapped, so a process
+        // that has not grown can report a lower peak than before.
+        self.peak().saturating_sub(earlier_peak)
+    }
+
     /// Returns how often the log contains `what`.
     fn logged(&self, what: &str) -> usize {
         fs::read_to_string(self.folder.path().join("log")).unwrap().matches(what).count()
@@ -179,7 +186,7 @@ async fn try_requests_from(first: usize) {
         };
         let (response, (next, next_took)) = tokio::join!(sent, meanwhile);
         let took = processor_time(program.child.id()) - start;
-        let used = program.peak() - before;
+        let used = program.growth_since(before);
         let outcome = match &response {
             Ok(parts) => format!("{parts} parts"),
             Err(status) => format!("{:?} {}", status.code(), status.message()),
@@ -305,7 +312,8 @@ async fn requests_that_never_end_leave_room_for_others() {
         Ok(())
     );
     assert!(processor_time(program.child.id()) - start < Duration::from_secs(1) * SLOW);
-    assert!(program.peak() - before < 200_000_000, "{}", program.peak() - before);
+    let used = program.growth_since(before);
+    assert!(used < 200_000_000, "{used}");
     for task in stalled {
         match task.is_finished() {
             true => assert_eq!(task.await.unwrap().code(), Code::ResourceExhausted),

@@ -81,7 +81,9 @@ impl Victim {
     /// Checks that the process has taken no more memory than allowed for `sent` bytes.
     #[track_caller]
     pub(super) fn took_little(&mut self, sent: usize, what: &str) {
-        let took = self.peak() - self.before;
+        // Linux records the peak from an approximate count when memory is unmapped, so a process
+        // that has not grown can report a lower peak than before.
+        let took = self.peak().saturating_sub(self.before);
         let may = AT_LEAST + TIMES * sent;
         eprintln!("{what}: {took} bytes for {sent}");
         assert!(
