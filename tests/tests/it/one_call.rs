@@ -11,15 +11,15 @@ use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client, TraceParent},
     fault::{Proxy, Seen},
-    programs::{self, Running},
-    sandbox::Folder,
+    programs::{self, Program, Running},
+    sandbox::{Collector, Folder},
     scripted::ScriptedCluster,
 };
 use tonic::Status;
 
 use crate::{
     design::Design,
-    pair::{Pair, SHOP, ScriptedPair},
+    pair::{SHOP, ScriptedPair},
     stage::scripted_cluster,
     world::{LIMIT, eventually},
 };
@@ -190,13 +190,15 @@ async fn serve_has_both_services_and_keeps_its_runs_across_a_restart() {
 
 #[tokio::test]
 async fn planner_and_run_are_below_the_span_of_deploy() {
-    let pair = Pair::traced().await;
+    let collector = Collector::start().await.unwrap();
+    let planner = Program::Planner.prepare().traced(&collector.otlp_url()).start().await.unwrap();
+    let pair = ScriptedPair::start().await;
+    let executor = pair.another_executor().arg("--planner").arg(planner.url());
+    let executor = executor.traced(&collector.otlp_url()).start().await.unwrap();
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
-    let design = Design::new().config_map("of-one-call", "default", &[]);
-    let plan = PlanRequest { dry_run: true, ..client::deploy(design.text(), &["east"]) };
+    let client = pair.client_of(&executor).await.traced(parent.clone());
 
-    let outcome = client.deploy(DeployRequest { plan: Some(plan), ..Default::default() }).await;
+    let outcome = client.deploy(request()).await;
 
     assert_eq!(outcome.unwrap().summary.trace_id, parent.trace_id());
     let names =
@@ -208,7 +210,7 @@ async fn planner_and_run_are_below_the_span_of_deploy() {
         };
         trace.is_below(plan, deploy) && trace.is_below(run, deploy)
     };
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, is_whole).await.unwrap();
+    let trace = collector.wait_for(parent.trace_id(), LIMIT, is_whole).await.unwrap();
     let of_executor =
         |name| trace.of("switchyard-executor").find(|span| span.name == name).unwrap();
     assert!(of_executor("plan").end <= of_executor("run").start, "{}", trace.tree());
