@@ -169,6 +169,21 @@ async fn token_of_the_caller_reaches_the_planner_and_nobody_else() {
 }
 
 #[tokio::test]
+async fn token_of_the_caller_is_not_sent_in_plaintext_beyond_loopback() {
+    let pair = ScriptedPair::start().await;
+    let (planner, address, _serving) = StandIn::start(&pair).await;
+    // Linux connects this address to the same machine, although it is no loopback address.
+    let not_loopback = address.replace("127.0.0.1", "http://0.0.0.0");
+    let executor = pair.another_executor().arg("--planner").arg(not_loopback);
+    let executor = executor.start().await.unwrap();
+
+    let client = pair.client_of(&executor).await.with_token("token-of-the-caller");
+    assert_eq!(client.deploy(request()).await.unwrap().verdict(), Verdict::Succeeded);
+
+    assert!(planner.tokens.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn planner_with_mutual_tls_is_reached_once_the_files_are_right() {
     let pair = ScriptedPair::start().await;
     let authority = Authority::new("planner").unwrap();
