@@ -124,10 +124,20 @@ async fn chart_renders_each_form() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_that_would_lose_runs_or_expose_tokens_are_refused() {
     let team = json!({"namespace": "a", "serviceAccount": "b"});
+    let tls = json!({"secretName": "tls"});
+    let beside_the_services = json!({"namespace": "switchyard", "serviceAccount": "b"});
     for (values, words) in [
         (json!({"executor": {"replicas": 2}}), "set store.secretName"),
         (json!({"callers": {"enabled": true}}), "set tls.secretName"),
         (json!({"callers": {"teams": [team]}}), "set callers.enabled"),
+        (
+            json!({"tls": tls, "callers": {"enabled": true, "teams": [beside_the_services]}}),
+            "could read their Secrets",
+        ),
+        (
+            json!({"tls": tls, "callers": {"enabled": true}, "rights": {"namespace": "a"}}),
+            "remove `rights`",
+        ),
         (json!({"calers": {"enabled": true}}), "calers"),
     ] {
         let output = helm_template(&[values]).await;
