@@ -4,9 +4,7 @@
 //! are built from: the packages in `clients`, or the protos.
 
 use std::{
-    env,
-    ffi::OsStr,
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
 };
@@ -165,8 +163,8 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(context)? {
         let path = entry.with_context(context)?.path();
-        let made = ["client", "meshery"].map(OsStr::new).map(Some).contains(&path.file_name());
-        if path.is_file() && !made {
+        let is_built = path.ends_with("client") || path.ends_with("meshery");
+        if path.is_file() && !is_built {
             files.push(path);
         }
     }

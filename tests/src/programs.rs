@@ -190,7 +190,9 @@ impl Preparation {
             Some(program) => program.path().await?,
             None => command().await?,
         });
-        command.args(program.is_none().then_some("serve"));
+        if program.is_none() {
+            command.arg("serve");
+        }
         for (key, _) in env::vars_os() {
             let text = key.to_string_lossy();
             if text.starts_with("SWITCHYARD_") || text.starts_with("OTEL_") || text == "KUBECONFIG"

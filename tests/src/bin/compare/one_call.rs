@@ -99,7 +99,9 @@ async fn unchanged(
                 }
                 Way::Kubectl => ensure!(kubectl.status()?.success(), "kubectl has failed"),
             }
-            times[who].extend((round > 0).then(|| start.elapsed().as_secs_f64() * 1e3));
+            if round > 0 {
+                times[who].push(start.elapsed().as_secs_f64() * 1e3);
+            }
         }
     }
 

@@ -76,7 +76,9 @@ async fn page_shows_a_refusal_and_deploys() {
     browser.args(["--disable-component-update", "--ignore-certificate-errors"]);
     browser.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1");
     // Chromium does not start as root with its sandbox.
-    browser.args((folder.path().metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
+    if folder.path().metadata().unwrap().uid() == 0 {
+        browser.arg("--no-sandbox");
+    }
     browser.arg(format!("--user-data-dir={}/profile", folder.path().display())).arg(origin);
     let _browser = Process::start("chromium", &browser, &folder.path().join("log")).unwrap();
 
