@@ -97,6 +97,13 @@ impl Context {
         }
     }
 
+    /// Does the work on the manifests of CRDs that needs no cluster. They can have megabytes.
+    pub(crate) fn prepare_crds(&self) {
+        if !self.plan.undeploys() {
+            self.manifests.stamp_crds();
+        }
+    }
+
     pub(super) fn cluster(&self, at: ClusterIx) -> &Cluster {
         &self.sites[at].cluster
     }

@@ -76,13 +76,6 @@ impl DirectActions {
         }
     }
 
-    /// Does the work on the manifests of CRDs that needs no cluster. They can have megabytes.
-    pub(crate) fn prepare_crds(&self) {
-        if !self.cx.plan.undeploys() {
-            self.cx.manifests.stamp_crds();
-        }
-    }
-
     /// Continues from what earlier owners of the run have recorded, and records what a successor
     /// needs.
     pub(crate) fn resume(&mut self, earlier: Arc<ResumeState>, recorder: Recorder) {

@@ -299,17 +299,21 @@ impl Inventory {
             to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
             match query.cluster.ahead.take(&cx.plan.design.id, &kind, query.deadline).await {
-                Some(early) => Ok(list::whole(
-                    early.items.iter().filter_map(|text| items.read(text)).collect(),
-                )),
+                Some(early) => {
+                    let_requests_leave().await;
+                    let kept = early.items.iter().filter_map(|crd| items.read_prefetched(crd));
+                    Ok(list::whole(kept.collect()))
+                }
                 None => {
                     query.objects(&kind, is_metadata_enough, |text: &str| items.read(text)).await
                 }
             }
         };
         // The manifests are prepared for the comparison while the first page is under way.
-        let preparing =
-            async { to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash)) };
+        let preparing = async {
+            let_requests_leave().await;
+            to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash));
+        };
         let listed = tokio::join!(biased; listing, preparing).0?;
         Ok((listed, items.origins))
     }
@@ -354,6 +358,12 @@ impl ClusterListings {
         }
         listed.of_all_namespaces
     }
+}
+
+/// All kinds are listed by one task. Without this pause before its work on one kind, the requests
+/// for the others would not be sent meanwhile, and the API server would be idle.
+async fn let_requests_leave() {
+    tokio::task::yield_now().await;
 }
 
 /// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use memchr::memmem;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -171,5 +172,5 @@ fn mentions_records(manifest: &[u8]) -> bool {
 }
 
 fn mentions(manifest: &[u8], key: &str) -> bool {
-    str::from_utf8(manifest).is_ok_and(|text| text.contains(key))
+    memmem::find(manifest, key.as_bytes()).is_some()
 }

@@ -8,6 +8,7 @@ use switchyard_proto::v1;
 use switchyard_service::telemetry;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
+    task::JoinHandle,
     time::Instant,
 };
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -148,12 +149,13 @@ impl StartingRun {
 
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref())?;
         let checked = self.check_with_rollouts(history.as_deref()).await?;
+        let context = self.begin_context(&checked);
         self.lock(&checked, if history.is_some() { 1 } else { 0 }).await?;
         let (checkpoints, earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
         if is_gone() && !self.accepted.plan.options.continues_without_client {
             return Err(Error::CallerGone);
         }
-        let direct = self.hold_to_expectations(&checked).await?;
+        let direct = self.hold_to_expectations(context).await?;
         let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
         let stored = history
             .is_some()
@@ -161,7 +163,7 @@ impl StartingRun {
         let (run, controls) = self.admit(&checked, trace_id, stored)?;
         let claim = match history {
             Some(history) => Some(
-                self.store(history, &run, checkpoints, &direct)
+                self.store(history, &run, checkpoints)
                     .await
                     .inspect_err(|_| self.engine.runs.forget(&run))?,
             ),
@@ -179,9 +181,10 @@ impl StartingRun {
         let plan = self.accepted.plan.clone();
         self.preflight.may_give_up = plan.rolls_back() && plan.clusters.len() > 1;
         let checked = self.check().await?;
+        let context = self.begin_context(&checked);
         self.lock(&checked, claim.stored.epoch).await?;
         let cancel = self.catch_up(&checked, &claim.history, cancel).await?;
-        let direct = self.hold_to_expectations(&checked).await?;
+        let direct = self.hold_to_expectations(context).await?;
         let (run, controls) = self.admit(&checked, trace_id, Some(stored))?;
         if let Some(reason) = cancel {
             run.cancel(v1::CancelledBy::Caller, reason).await;
@@ -322,6 +325,21 @@ impl StartingRun {
         Ok((child.inherited.clone(), earlier.map_err(unread)?))
     }
 
+    /// Begins to make the context of the run's actions on another thread. That hashes the plan's
+    /// CRDs, for which the run would otherwise wait after it has waited for its locks.
+    fn begin_context(&self, checked: &PreflightResult) -> JoinHandle<Context> {
+        let plan = self.accepted.plan.clone();
+        let sites = checked.sites.clone();
+        let secrets = checked.secrets.clone();
+        let default_objects = self.engine.default_objects.clone();
+
+        tokio::task::spawn_blocking(move || {
+            let context = Context::new(plan, sites, secrets, default_objects);
+            context.prepare_crds();
+            context
+        })
+    }
+
     /// Locks the clusters. `epoch` is the number of the run's owner; 0 if it is not stored.
     async fn lock(
         &mut self,
@@ -386,18 +404,12 @@ impl StartingRun {
     /// Returns the run's direct path, unless something is no longer as in the caller's preview.
     async fn hold_to_expectations(
         &self,
-        PreflightResult { sites, secrets, .. }: &PreflightResult,
+        context: JoinHandle<Context>,
     ) -> Result<DirectActions, Error> {
         let engine = &self.engine;
-        let Accepted { plan, expected, approval, .. } = &self.accepted;
-        let cx = Context::new(
-            plan.clone(),
-            sites.clone(),
-            secrets.clone(),
-            engine.default_objects.clone(),
-        );
+        let Accepted { expected, approval, .. } = &self.accepted;
         let mut direct = DirectActions::new(
-            cx,
+            context.await.map_err(|_| Error::Internal)?,
             self.locks.design_history.clone().into(),
             engine.budget.clone(),
             !expected.is_empty() || approval.is_some(),
@@ -455,7 +467,6 @@ impl StartingRun {
         history: Arc<History>,
         run: &Run,
         checkpoints: Vec<Bytes>,
-        direct: &DirectActions,
     ) -> Result<Arc<HeldClaim>, Error> {
         let Parts { head, steps, mut secrets } =
             self.accepted.parts.take().ok_or(Error::Internal)?;
@@ -479,13 +490,12 @@ impl StartingRun {
             checkpoints,
             parent,
         };
-        // Nothing is applied until the run is stored, so the revision and the CRDs are prepared
-        // meanwhile. Later, that work would compete with the run for the processor.
-        let (claim, (), ()) = tokio::join!(
+        // Nothing is applied until the run is stored, so the revision is prepared meanwhile. Later,
+        // that work would compete with the run for the processor.
+        let (claim, ()) = tokio::join!(
             biased;
             HeldClaim::of_new_run(&history, &new),
             self.recording.prepare(&self.accepted.plan, &self.locks),
-            async { direct.prepare_crds() },
         );
         // The commit may have happened despite the error. Without a cancel, a takeover would carry
         // out a run that its caller has seen refused. The run of a rollout needs no cancel: its

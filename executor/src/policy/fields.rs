@@ -10,6 +10,7 @@ pub(crate) mod refused;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
+use memchr::memmem;
 use serde_json::Value;
 
 use crate::{
@@ -55,12 +56,13 @@ impl Policy {
     pub(crate) fn of(manifest: &[u8]) -> Self {
         // Few manifests ask for anything, and the others need not be parsed.
         let signs = ["switchyard.dev/", "fluxcd.io/ssa", "k8s.io/mutation", "aggregationRule"];
-        let text = str::from_utf8(manifest)
-            .ok()
-            .filter(|text| signs.iter().any(|sign| text.contains(sign)));
-        let Some(manifest) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else {
+        if !signs.iter().any(|sign| memmem::find(manifest, sign.as_bytes()).is_some()) {
+            return Self::default();
+        }
+        let Ok(manifest) = serde_json::from_slice::<Value>(manifest) else {
             return Self::default();
         };
+
         let metadata = &manifest["metadata"];
         let has = |(key, wanted): (&str, &str)| {
             ["annotations", "labels"].iter().any(|map| is(metadata[map][key].as_str(), wanted))

@@ -34,7 +34,7 @@ pub(super) struct Keys {
 struct EncryptionKey {
     id: Vec<u8>,
     cipher: LessSafeKey,
-    digests: hmac::Key,
+    digests: [u8; blake3::KEY_LEN],
 }
 
 /// Where a value is stored.
@@ -61,7 +61,7 @@ impl EncryptionKey {
         Self {
             id: derive("id").as_ref()[..ID_LEN].to_vec(),
             cipher: LessSafeKey::new(cipher),
-            digests: hmac::Key::new(hmac::HMAC_SHA256, derive("digests").as_ref()),
+            digests: derive("blake3").as_ref().try_into().expect("SHA-256 gives 256 bits"),
         }
     }
 }
@@ -125,7 +125,7 @@ impl Keys {
     /// Returns a digest that depends on the first key, so that it does not help to guess a secret
     /// in `bytes`.
     pub(super) fn digest(&self, bytes: &[u8]) -> Vec<u8> {
-        hmac::sign(&self.keys[0].digests, bytes).as_ref().to_vec()
+        blake3::keyed_hash(&self.keys[0].digests, bytes).as_bytes().to_vec()
     }
 
     pub(super) fn encrypt(&self, place: ValueLocation<'_>, plain: &[u8]) -> Vec<u8> {

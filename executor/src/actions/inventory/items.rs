@@ -15,7 +15,7 @@ use super::{
     wants_others,
 };
 use crate::{
-    kubernetes::objects::listing::Kind,
+    kubernetes::objects::{ahead::ListedCrd, listing::Kind},
     plan::{
         self,
         kind::{self, group},
@@ -81,10 +81,23 @@ impl<'a> InventoryItemReader<'a> {
         Self { prover, kind, at, planned, memory, origins: BTreeSet::new() }
     }
 
-    /// Reads an item. A CRD is first tried with hashes in place of its schemas, which is much
-    /// faster and enough if it is unchanged.
     pub(super) fn read(&mut self, text: &str) -> Option<InventoryItem> {
-        let hashed = (!self.prover.hashed.is_empty()).then(|| schemas::hashed(text)).flatten();
+        let hashed = if self.may_hash() { schemas::hashed(text) } else { None };
+        self.read_with(text, hashed.as_deref())
+    }
+
+    pub(super) fn read_prefetched(&mut self, crd: &ListedCrd) -> Option<InventoryItem> {
+        let hashed = if self.may_hash() { crd.hashed.as_deref() } else { None };
+        self.read_with(&crd.json, hashed)
+    }
+
+    fn may_hash(&self) -> bool {
+        !self.prover.hashed.is_empty()
+    }
+
+    /// A CRD is first tried as `hashed`, with hashes in place of its schemas, which is much faster
+    /// and enough if it is unchanged.
+    fn read_with(&mut self, text: &str, hashed: Option<&str>) -> Option<InventoryItem> {
         let is_proven = |item: &InventoryItem| {
             matches!(
                 item,
@@ -92,7 +105,7 @@ impl<'a> InventoryItemReader<'a> {
             )
         };
         let item = hashed
-            .and_then(|hashed| self.sort(&hashed, true))
+            .and_then(|hashed| self.sort(hashed, true))
             .filter(is_proven)
             .or_else(|| self.sort(text, false));
         // Other objects may still repeat the values of a Secret that the run changes or no longer

@@ -11,7 +11,10 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Cluster, holdings, lease::LastRun, listing::Kind};
-use crate::{kubernetes::client::discovery::Resource, policy::proof::DESIGN_LABEL};
+use crate::{
+    kubernetes::client::discovery::Resource,
+    policy::proof::{DESIGN_LABEL, schemas},
+};
 
 const API_VERSION: &str = "apiextensions.k8s.io/v1";
 const KIND: &str = "CustomResourceDefinition";
@@ -29,9 +32,15 @@ pub(crate) struct CrdList {
     design_id: String,
     /// The run that had the lock last when the list was requested.
     after: LastRun,
-    /// Each CRD as JSON.
-    pub(crate) items: Vec<Box<str>>,
+    pub(crate) items: Vec<ListedCrd>,
     _memory: Share,
+}
+
+pub(crate) struct ListedCrd {
+    pub(crate) json: Box<str>,
+    /// The same with [hashes](schemas::hashed) in place of its schemas. They are computed with the
+    /// list, so that the run does not wait for them.
+    pub(crate) hashed: Option<String>,
 }
 
 /// Lists the CRDs of a design; `None` if the list fails. `after` is the last run that had the lock,
@@ -58,7 +67,9 @@ pub(crate) async fn list(
 
     let mut memory = room.share(usize::MAX);
     let listed = holdings::objects(cluster, &wanted, room, deadline, |text| {
-        Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)))
+        let hashed = schemas::hashed(text);
+        let taken = memory.take(text.len() + hashed.as_ref().map_or(0, String::len));
+        Some(taken.ok().map(|()| ListedCrd { json: text.into(), hashed }))
     })
     .await
     .ok()?;
