@@ -988,6 +988,7 @@ impl Input {
             patches: Vec::new(),
             images: Vec::new(),
             refuse_unknown_fields: false,
+            refuse_ciphertext: false,
         }
     }
 }

@@ -83,12 +83,12 @@ impl Deployment<'_> {
         let PlannerRequest { message: mut request, sources, .. } =
             self.inputs().await?.rendered_offline(planner, offline).await?;
 
-        let mut planned = plan::plan(planner, request.clone()).await;
+        let mut planned = plan::plan_input(planner, &request).await;
         if let Err(Refusal::Problems(problems)) = &planned
             && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
         {
             request.name = PLACEHOLDER.into();
-            planned = plan::plan(planner, request.clone()).await;
+            planned = plan::plan_input(planner, &request).await;
         }
 
         Ok(Plan { sources, ..problems::show_findings(planned, &request, is_json, screen)? })

@@ -9,15 +9,11 @@ use switchyard_proto::v1::{
     self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
     plan_response::Part, plan_step::Route,
 };
+use switchyard_service::ciphertext::has_ciphertext;
 use switchyard_service::wording::{Client, Wording};
 use tonic::Status;
 
-use crate::{
-    connect::Planner,
-    error::Error,
-    mask,
-    sources::sops::in_output::{carries_ciphertext, has_ciphertext},
-};
+use crate::{connect::Planner, error::Error, mask, sources::sops::in_output::carries_ciphertext};
 
 /// A plan, for the executor and for people.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +29,7 @@ pub(crate) struct Plan {
     /// The number of variants of the steps that have some, by their ids.
     pub(crate) variants: HashMap<String, usize>,
     /// Ids of the steps whose objects have ciphertext of SOPS that they are not meant to carry.
+    /// Such steps come from a planner that is too old to know `refuse_ciphertext`.
     pub(crate) with_ciphertext: Vec<String>,
     /// Whether an object is meant to have the mask, which its chart's values may then have too.
     pub(crate) allows_mask: bool,
@@ -109,6 +106,12 @@ pub(crate) fn only_report_left_overs(options: &mut v1::RunOptions) {
     options.set_prune(v1::Prune::Report);
     options.prune_at_most = 0;
     options.allow_prune_all = false;
+}
+
+/// Plans what a user has given. Other requests may have ciphertext, such as that for the objects
+/// which a Helm release has in the cluster already.
+pub(crate) async fn plan_input(planner: &Planner, request: &PlanRequest) -> Result<Plan, Refusal> {
+    plan(planner, PlanRequest { refuse_ciphertext: true, ..request.clone() }).await
 }
 
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {

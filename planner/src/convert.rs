@@ -74,6 +74,7 @@ pub struct Intake {
     name: String,
     strict: bool,
     check_schemas: bool,
+    refuse_ciphertext: bool,
     /// The overrides of its clusters, which the service sets.
     pub(crate) variant: Option<Variant>,
     /// The files that positions refer to, once the request is planned.
@@ -148,6 +149,7 @@ impl Intake {
             patches,
             images,
             refuse_unknown_fields: _,
+            refuse_ciphertext,
         } = request;
         let mut mistakes = Mistakes::default();
         if !patches.is_empty() || !images.is_empty() {
@@ -245,6 +247,7 @@ impl Intake {
                 name,
                 strict,
                 check_schemas,
+                refuse_ciphertext,
                 variant: None,
                 origins: Origins::default(),
                 operation,
@@ -289,6 +292,7 @@ impl Intake {
             name: self.name.clone(),
             strict: self.strict,
             check_schemas: self.check_schemas,
+            refuse_ciphertext: self.refuse_ciphertext,
             tests: self.tests,
             variant: self.variant.take(),
             files,

@@ -2,6 +2,7 @@
 //!
 //! Pure: no I/O, no clock, no randomness. The same request always gives the same plan.
 
+mod ciphertext;
 mod draft;
 mod hooks;
 mod input;
@@ -11,6 +12,7 @@ mod order;
 mod part;
 mod phases;
 mod schemas;
+mod search;
 mod steps;
 mod uses;
 mod warnings;
@@ -324,6 +326,8 @@ pub(crate) struct Extras {
     pub(crate) strict: bool,
     /// Whether objects are checked against their schemas.
     pub(crate) check_schemas: bool,
+    /// Whether a value that SOPS has encrypted is a problem, and not only a warning.
+    pub(crate) refuse_ciphertext: bool,
     /// Whether the plan has only the test hooks.
     pub(crate) tests: bool,
     pub(crate) variant: Option<Variant>,
@@ -350,12 +354,22 @@ pub(crate) fn plan_with(
         default_namespace,
         limits,
     } = request;
-    let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
+    let Extras {
+        instance,
+        name,
+        strict,
+        check_schemas,
+        refuse_ciphertext,
+        tests,
+        variant,
+        mut files,
+    } = extras;
     let mut options = PlanOptions {
         instance,
         name,
         strict,
         check_schemas,
+        refuse_ciphertext,
         tests,
         is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
         variant,
@@ -403,6 +417,7 @@ struct PlanOptions {
     name: String,
     strict: bool,
     check_schemas: bool,
+    refuse_ciphertext: bool,
     tests: bool,
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
@@ -552,6 +567,15 @@ fn planned(
         && part.is_some_and(|part| {
             part.take(&mut drafts, &mut edges, options.operation, &mut warnings)
         });
+
+    // After the selection, so that a caller without the key can deploy the other objects.
+    if options.operation == Operation::Deploy && !options.tests {
+        if options.refuse_ciphertext {
+            ciphertext::refuse(&drafts.semantic, &mut problems);
+        } else {
+            ciphertext::warn(&drafts.semantic, &mut warnings);
+        }
+    }
 
     let addresses = drafts.bad_addresses();
     if !problems.is_empty() {

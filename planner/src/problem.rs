@@ -269,6 +269,8 @@ pub(crate) enum Subcode {
     ModelChosen,
     /// An object has the mask of a secret value.
     ValueMasked,
+    /// An object has a value that SOPS has encrypted.
+    ValueEncrypted,
 }
 
 impl Subcode {
@@ -278,6 +280,7 @@ impl Subcode {
             Self::ModelChosen => "the registry lists ",
             Self::InvalidAnnotation => "invalid annotation ",
             Self::ValueMasked => "the mask ",
+            Self::ValueEncrypted => "a value that SOPS has encrypted ",
             Self::NameMissing => {
                 "Kubernetes manifests need a name, by which their objects are found again; "
             }
@@ -295,6 +298,7 @@ impl Subcode {
             Self::NameMissing,
             Self::ModelChosen,
             Self::ValueMasked,
+            Self::ValueEncrypted,
         ]
         .into_iter()
         .find(|subcode| message.starts_with(subcode.opening()))
@@ -345,6 +349,14 @@ impl Problem {
                 by_client(
                     "Put in the real value. GetRevision returns it with `show_secrets`.",
                     "Put in the real value. `get` and `render` print it with --show-secrets.",
+                ),
+            ),
+            (Kind::WrongType, Some(Subcode::ValueEncrypted)) => (
+                "VALUE_ENCRYPTED",
+                by_client(
+                    "Decrypt the file with `sops --decrypt`, and send the plain text.",
+                    "Give the encrypted file itself to -f or --values, with its `sops` section, \
+                     so that it is decrypted.",
                 ),
             ),
             // The usual hint is about `dependsOn`, and the message has the one for manifests.

@@ -89,6 +89,7 @@ impl Planner {
                 "by_name",
                 "follow_up",
                 "refuse_unknown_fields",
+                "refuse_ciphertext",
             ]
             .map(String::from)
             .into(),

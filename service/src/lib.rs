@@ -13,6 +13,8 @@ pub mod budget;
 #[doc(hidden)]
 pub mod checks;
 #[doc(hidden)]
+pub mod ciphertext;
+#[doc(hidden)]
 pub mod cluster;
 pub mod config;
 mod connection;

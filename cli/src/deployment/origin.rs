@@ -106,7 +106,7 @@ impl Origin<'_> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.dry_run = dry_run;
-                let planned = plan::plan(request.planner, request.message.clone()).await;
+                let planned = plan::plan_input(request.planner, &request.message).await;
                 let plan = show_findings(planned, &request.message, is_json, screen)?;
                 if let Some(setting) = request.namespace_setting {
                     check_namespace(&plan, setting, plan::default_namespace(&request.message))?;

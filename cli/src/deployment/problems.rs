@@ -1,6 +1,7 @@
 //! Shows the problems and warnings of the planner, with the lines of the files that they are about.
 
 use switchyard_proto::v1::{self, PlanRequest};
+use switchyard_service::ciphertext::ALLOW_CIPHERTEXT;
 
 use crate::{
     args,
@@ -10,7 +11,6 @@ use crate::{
         self, Screen,
         problems::{masked, originals, show_problems},
     },
-    sources::sops::in_output::ALLOWED,
 };
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
@@ -44,8 +44,8 @@ pub(super) fn show_findings(
         return Err(Error::Usage(format!(
             "{id} would reach the cluster with a value that SOPS has encrypted; give the \
              encrypted file itself to -f or --values, with its `sops` section, so that it is \
-             decrypted. If the application decrypts it, annotate the object with `{ALLOWED}: \
-             \"true\"`"
+             decrypted. If the application decrypts it, annotate the object with \
+             `{ALLOW_CIPHERTEXT}: \"true\"`"
         )));
     }
 

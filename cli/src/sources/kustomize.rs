@@ -9,13 +9,14 @@ use std::{
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::{presentable, userinfo, v1::File};
+use switchyard_service::ciphertext::has_ciphertext;
 use tokio::process::Command;
 
 use crate::sources::{
     download,
     error::ReadError,
     program::{self, Pipes, ProgramFailure},
-    sops::{Sops, in_output::has_ciphertext},
+    sops::Sops,
     yaml,
 };
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use serde_json::Value;
+use switchyard_service::ciphertext::CIPHERTEXT;
 use tokio::process::Command;
 
 use self::format::SopsFormat;
@@ -15,9 +16,6 @@ use crate::sources::{
     listener::{Listener, Notice},
     program::{self, Pipes, ProgramFailure},
 };
-
-/// The beginning of every value that SOPS has encrypted.
-const CIPHERTEXT: &str = "ENC[AES256_GCM,data:";
 
 /// The exit code of `sops` if none of its keys opens a file.
 const NO_KEY: i32 = 128;

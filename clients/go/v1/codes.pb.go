@@ -697,6 +697,8 @@ const (
 	ProblemCode_PROBLEM_CODE_PATCH_INVALID ProblemCode = 26
 	// An object has `[redacted]` in place of a value, as masked output does, and would overwrite the real one.
 	ProblemCode_PROBLEM_CODE_VALUE_MASKED ProblemCode = 27
+	// An object has a value that SOPS has encrypted, which would overwrite the real one. Only with `PlanRequest.refuse_ciphertext`.
+	ProblemCode_PROBLEM_CODE_VALUE_ENCRYPTED ProblemCode = 28
 )
 
 // Enum value maps for ProblemCode.
@@ -730,6 +732,7 @@ var (
 		25: "PROBLEM_CODE_FLEET_INVALID",
 		26: "PROBLEM_CODE_PATCH_INVALID",
 		27: "PROBLEM_CODE_VALUE_MASKED",
+		28: "PROBLEM_CODE_VALUE_ENCRYPTED",
 	}
 	ProblemCode_value = map[string]int32{
 		"PROBLEM_CODE_UNSPECIFIED":                0,
@@ -760,6 +763,7 @@ var (
 		"PROBLEM_CODE_FLEET_INVALID":              25,
 		"PROBLEM_CODE_PATCH_INVALID":              26,
 		"PROBLEM_CODE_VALUE_MASKED":               27,
+		"PROBLEM_CODE_VALUE_ENCRYPTED":            28,
 	}
 )
 
@@ -1023,7 +1027,7 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x1cERROR_REASON_PLAN_HAS_STAGES\x10\x1f\x12$\n" +
 	" ERROR_REASON_PLANNER_UNAVAILABLE\x10 \x12!\n" +
 	"\x1dERROR_REASON_PLANNER_UNUSABLE\x10!\x12 \n" +
-	"\x1cERROR_REASON_REQUEST_TOO_NEW\x10\"*\xbd\a\n" +
+	"\x1cERROR_REASON_REQUEST_TOO_NEW\x10\"*\xdf\a\n" +
 	"\vProblemCode\x12\x1c\n" +
 	"\x18PROBLEM_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PROBLEM_CODE_SYNTAX\x10\x01\x12\x1e\n" +
@@ -1053,7 +1057,8 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x1fPROBLEM_CODE_ANNOTATION_INVALID\x10\x18\x12\x1e\n" +
 	"\x1aPROBLEM_CODE_FLEET_INVALID\x10\x19\x12\x1e\n" +
 	"\x1aPROBLEM_CODE_PATCH_INVALID\x10\x1a\x12\x1d\n" +
-	"\x19PROBLEM_CODE_VALUE_MASKED\x10\x1b*\x8f\x05\n" +
+	"\x19PROBLEM_CODE_VALUE_MASKED\x10\x1b\x12 \n" +
+	"\x1cPROBLEM_CODE_VALUE_ENCRYPTED\x10\x1c*\x8f\x05\n" +
 	"\vWarningCode\x12\x1c\n" +
 	"\x18WARNING_CODE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18WARNING_CODE_NAME_CHOSEN\x10\x01\x12\x1f\n" +

@@ -615,8 +615,8 @@ func (CancelledBy) EnumDescriptor() ([]byte, []int) {
 // Request to plan a design and carry the plan out.
 type DeployRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to deploy, undeploy or test, and where. Required. `encoded` and `one_plan` are always set. Two options have other defaults
-	// than in a Plan call: `history_max` is 10, and with a `request_id`, `on_disconnect` is ON_DISCONNECT_CONTINUE.
+	// What to deploy, undeploy or test, and where. Required. `encoded`, `one_plan` and `refuse_ciphertext` are always set. Two options
+	// have other defaults than in a Plan call: `history_max` is 10, and with a `request_id`, `on_disconnect` is ON_DISCONNECT_CONTINUE.
 	Plan *PlanRequest `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
 	// Access to some of the plan's clusters. Empty: each is a context of the executor's own kubeconfig, or `in-cluster`. At most one entry
 	// for each cluster.

@@ -91,8 +91,11 @@ type PlanRequest struct {
 	// Whether the planner refuses a request with a field that it does not know (`REQUEST_TOO_NEW`), and begins a plan with
 	// `all_fields_known`. A plan that lacks this comes from a planner which is too old to check. False: unknown fields are ignored.
 	RefuseUnknownFields bool `protobuf:"varint,23,opt,name=refuse_unknown_fields,json=refuseUnknownFields,proto3" json:"refuse_unknown_fields,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Whether a value that SOPS has encrypted is a problem (`VALUE_ENCRYPTED`), also within base64. A SopsSecret may have such values, and
+	// so may an object with the annotation `switchyard.dev/allow-ciphertext: "true"`. False: it is a warning (`VALUE_SUSPICIOUS`).
+	RefuseCiphertext bool `protobuf:"varint,24,opt,name=refuse_ciphertext,json=refuseCiphertext,proto3" json:"refuse_ciphertext,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PlanRequest) Reset() {
@@ -282,6 +285,13 @@ func (x *PlanRequest) GetImages() []*Image {
 func (x *PlanRequest) GetRefuseUnknownFields() bool {
 	if x != nil {
 		return x.RefuseUnknownFields
+	}
+	return false
+}
+
+func (x *PlanRequest) GetRefuseCiphertext() bool {
+	if x != nil {
+		return x.RefuseCiphertext
 	}
 	return false
 }
@@ -1431,7 +1441,7 @@ var File_switchyard_v1_planner_service_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\n" +
-	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\x92\a\n" +
+	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xbf\a\n" +
 	"\vPlanRequest\x12-\n" +
 	"\x06design\x18\x01 \x01(\v2\x15.switchyard.v1.DesignR\x06design\x126\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x18.switchyard.v1.OperationR\toperation\x12\x17\n" +
@@ -1458,7 +1468,8 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\bone_plan\x18\x14 \x01(\bR\aonePlan\x12-\n" +
 	"\apatches\x18\x15 \x03(\v2\x13.switchyard.v1.FileR\apatches\x12,\n" +
 	"\x06images\x18\x16 \x03(\v2\x14.switchyard.v1.ImageR\x06images\x122\n" +
-	"\x15refuse_unknown_fields\x18\x17 \x01(\bR\x13refuseUnknownFields\"\xa0\x01\n" +
+	"\x15refuse_unknown_fields\x18\x17 \x01(\bR\x13refuseUnknownFields\x12+\n" +
+	"\x11refuse_ciphertext\x18\x18 \x01(\bR\x10refuseCiphertext\"\xa0\x01\n" +
 	"\n" +
 	"FleetInput\x12)\n" +
 	"\x04file\x18\x01 \x01(\v2\x13.switchyard.v1.FileH\x00R\x04file\x126\n" +

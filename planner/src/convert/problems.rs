@@ -123,6 +123,7 @@ mod tests {
                 ProblemCode::FleetInvalid,
                 ProblemCode::PatchInvalid,
                 ProblemCode::ValueMasked,
+                ProblemCode::ValueEncrypted,
             ]
             .map(name),
         );

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::common;
 use crate::common::server::{Server, of_text};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, PlanRequest, plan_response::Part};
 use tonic::Code;
@@ -734,6 +735,48 @@ async fn mask_in_place_of_a_value_cannot_be_deployed() {
     let allowed =
         object("v1", "ConfigMap", "a", "annotations: {switchyard.dev/allow-mask: 'true'}");
     assert_are(&problems(&mut server, named(&(allowed + "data: {a: '[redacted]'}"))).await, &[]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn ciphertext_is_refused_on_request_and_else_a_warning() {
+    const ENCRYPTED: &str = "ENC[AES256_GCM,data:YQ==,iv:Yg==,tag:Yw==,type:str]";
+    let mut server = Server::start(&[]).await;
+    let refusing = |text: &str| PlanRequest { refuse_ciphertext: true, ..named(text) };
+
+    let mut values = vec![ENCRYPTED.to_owned()];
+    values
+        .extend(["", "a=", "a: ", "pw: "].map(|key| STANDARD.encode(format!("{key}{ENCRYPTED}"))));
+    for value in values {
+        let secret = object("v1", "Secret", "a", "") + &format!("data: {{login: '{value}'}}");
+
+        let request = PlanRequest { problems_as_parts: true, ..refusing(&secret) };
+        let mut responses = server.client.plan(request).await.unwrap().into_inner();
+        let part = responses.message().await.unwrap().unwrap().part;
+        let Some(Part::Problem(problem)) = part else { panic!("{value} is planned") };
+        assert_eq!((problem.code.as_str(), problem.at[0].line), ("VALUE_ENCRYPTED", 5));
+        assert_eq!(problem.field, "data.login");
+
+        let (header, _) = server.planned(named(&secret)).await;
+        let mut warnings = header.warnings.iter();
+        let warning = warnings.find(|warning| warning.message.starts_with(&problem.message));
+        let warning = warning.unwrap_or_else(|| panic!("{:?}", header.warnings));
+        assert_eq!((warning.code.as_str(), &warning.at), ("VALUE_SUSPICIOUS", &problem.at));
+    }
+
+    let data = format!("data: {{login: '{ENCRYPTED}'}}\n");
+    let config_map = object("v1", "ConfigMap", "a", "") + &data;
+    let annotation = "annotations: {switchyard.dev/allow-ciphertext: 'true'}";
+    let with_other = config_map.clone() + &object("v1", "ConfigMap", "b", "");
+    for harmless in [
+        refusing(&(object("v1", "ConfigMap", "a", annotation) + &data)),
+        refusing(&(object("isindir.github.com/v1alpha3", "SopsSecret", "a", "") + &data)),
+        PlanRequest { operation: v1::Operation::Undeploy.into(), ..refusing(&config_map) },
+        PlanRequest { only: vec!["b".into()], ..refusing(&with_other) },
+    ] {
+        let (header, _) = server.planned(harmless).await;
+        assert_eq!(header.warnings, []);
+    }
     server.stop().await;
 }
 

@@ -137,6 +137,20 @@ async fn problems_of_a_design_reach_the_caller_as_the_planner_has_sent_them() {
 }
 
 #[tokio::test]
+async fn ciphertext_is_refused_before_any_write() {
+    let pair = ScriptedPair::start().await;
+    let client = pair.client().await;
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: \
+                  'ENC[AES256_GCM,data:YQ==,iv:Yg==,tag:Yw==,type:str]'}}";
+    let plan = PlanRequest { name: "login".into(), ..client::deploy(secret.to_owned(), &["east"]) };
+
+    let response = client.deploy(DeployRequest { plan: Some(plan), ..Default::default() }).await;
+
+    assert_refused(response, "DESIGN_INVALID", "SOPS has encrypted");
+    assert_eq!(pair.east.count(|seen| seen.is_write()), 0);
+}
+
+#[tokio::test]
 async fn stages_without_a_store_are_refused() {
     let pair = ScriptedPair::start().await;
 

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Number, Value, json};
+use switchyard_service::ciphertext::CIPHERTEXT;
 
-use super::{CIPHERTEXT, DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
+use super::{DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
 use crate::sources::yaml;
 
 /// The fields that name an object. They are shown wherever the object is, so masking them elsewhere

@@ -1,39 +1,20 @@
-//! Ciphertext in objects: it is replaced in what kustomize has built, and refused in a plan.
+//! Replaces ciphertext in the objects that kustomize has built.
 
-use std::{collections::HashMap, path::Path, sync::LazyLock};
+use std::{collections::HashMap, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use memchr::memmem;
 use serde_json::Value;
+use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 
-use super::{CIPHERTEXT, Sops, is_comment};
+use super::{Sops, is_comment};
 use crate::sources::{error::ReadError, yaml};
 
-/// Annotation of an object that is meant to carry ciphertext, since the application decrypts it.
-pub(crate) const ALLOWED: &str = "switchyard.dev/allow-ciphertext";
-
-/// The beginning of a ciphertext as it is, and in base64 at each of its three offsets.
-static SPELLINGS: LazyLock<[String; 4]> = LazyLock::new(|| {
-    let encoded = |offset: usize| {
-        let text = STANDARD.encode(format!("{}{CIPHERTEXT}", " ".repeat(offset)));
-        // The first and the last group depend on what stands beside it.
-        text[4..text.len() - 4].to_owned()
-    };
-    [CIPHERTEXT.to_owned(), encoded(0), encoded(1), encoded(2)]
-});
-
-pub(crate) fn has_ciphertext(text: &[u8]) -> bool {
-    SPELLINGS.iter().any(|spelling| memmem::find(text, spelling.as_bytes()).is_some())
-}
-
-/// Reports whether an object is meant to reach its cluster encrypted. The schema in a CRD may have
-/// an example.
+/// Reports whether an object is meant to reach its cluster encrypted.
 pub(crate) fn carries_ciphertext(object: &Value) -> bool {
-    let is_plain_crd = object["kind"] == "CustomResourceDefinition" && object["sops"].is_null();
-    is_plain_crd
-        || object["kind"] == "SopsSecret"
-        || object["metadata"]["annotations"][ALLOWED] == "true"
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let annotation = object["metadata"]["annotations"][ALLOW_CIPHERTEXT].as_str();
+    ciphertext::is_intended(kind, !object["sops"].is_null(), annotation)
 }
 
 /// What stands for ciphertext in the output of kustomize.

@@ -147,6 +147,7 @@ class ProblemCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_CODE_FLEET_INVALID: _ClassVar[ProblemCode]
     PROBLEM_CODE_PATCH_INVALID: _ClassVar[ProblemCode]
     PROBLEM_CODE_VALUE_MASKED: _ClassVar[ProblemCode]
+    PROBLEM_CODE_VALUE_ENCRYPTED: _ClassVar[ProblemCode]
 
 class WarningCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -301,6 +302,7 @@ PROBLEM_CODE_ANNOTATION_INVALID: ProblemCode
 PROBLEM_CODE_FLEET_INVALID: ProblemCode
 PROBLEM_CODE_PATCH_INVALID: ProblemCode
 PROBLEM_CODE_VALUE_MASKED: ProblemCode
+PROBLEM_CODE_VALUE_ENCRYPTED: ProblemCode
 WARNING_CODE_UNSPECIFIED: WarningCode
 WARNING_CODE_NAME_CHOSEN: WarningCode
 WARNING_CODE_NAME_NOT_VALID: WarningCode

@@ -160,10 +160,11 @@ async fn ciphertext_is_never_deployed_and_validate_needs_no_key() {
          wrapped.yaml",
     )
     .await;
-    case.run("deploy -y -f wrapped.yaml")
-        .await
-        .ends(2, &[])
-        .notes(&["switchyard.dev/allow-ciphertext"]);
+    case.run("deploy -y -f wrapped.yaml").await.ends(2, &[]).notes(&[
+        "VALUE_ENCRYPTED",
+        "wrapped.yaml:3",
+        "switchyard.dev/allow-ciphertext",
+    ]);
 
     for (loss, cause) in
         [("rm key", "sops cannot decrypt login.yaml"), ("rm bin/sops", "sops is not on PATH")]

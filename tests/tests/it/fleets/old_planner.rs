@@ -30,6 +30,7 @@ impl PlannerService for OldPlanner {
             one_plan: false,
             patches: Vec::new(),
             images: Vec::new(),
+            refuse_ciphertext: false,
             ..request.into_inner()
         };
         Ok(Response::new(self.0.clone().plan(known).await?.into_inner()))
@@ -74,5 +75,8 @@ async fn what_it_would_get_wrong_is_refused_and_equal_clusters_are_planned() {
         .ends(2, &[])
         .notes(&["would ignore --patch and --image"]);
     user.run(&format!("{validate} --fleet fleet.yaml --context east")).await.ends(0, &[]);
+
+    user.write("app.yaml", &config_map("one", "ENC[AES256_GCM,data:YQ==,type:str]"));
+    user.run(&validate).await.ends(2, &[]).notes(&["give the encrypted file itself to -f"]);
     serving.abort();
 }

@@ -105,6 +105,7 @@ fn defaults(
         encoded: true,
         one_plan: true,
         refuse_unknown_fields: true,
+        refuse_ciphertext: true,
         options: Some(options),
         ..v1::PlanRequest::default()
     }
@@ -148,8 +149,13 @@ mod tests {
 
             let request = checked(&request.encode_to_vec()).unwrap();
 
-            let mut expected =
-                v1::PlanRequest { encoded: true, one_plan: true, refuse_unknown_fields: true, ..plan };
+            let mut expected = v1::PlanRequest {
+                encoded: true,
+                one_plan: true,
+                refuse_unknown_fields: true,
+                refuse_ciphertext: true,
+                ..plan
+            };
             let options = expected.options.as_mut().unwrap();
             if operation <= 1 && history_max == 0 && !without_revisions {
                 options.history_max = 10;

@@ -1,0 +1,59 @@
+//! Finds objects with a value that SOPS has encrypted, which would overwrite the real value in the
+//! cluster.
+
+use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
+
+use super::draft::Draft;
+use super::search::{self, TextPlace};
+use super::{Code, Warning, Warnings};
+use crate::design::Component;
+use crate::document::Node;
+use crate::problem::{Kind, Problem, Problems, Subcode};
+
+/// Reports the first ciphertext of each object as a problem.
+pub(super) fn refuse(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
+    for Draft { component, .. } in drafts {
+        let Some(place) = in_object(component) else { continue };
+
+        problems.add(|| {
+            Problem::new(Kind::WrongType, place.field(component), place.at(component), message())
+                .of(component.subject())
+        });
+    }
+}
+
+/// Reports the first ciphertext of each object as a warning.
+pub(super) fn warn(drafts: &[Draft<'_, '_>], warnings: &mut Warnings) {
+    for Draft { component, .. } in drafts {
+        let Some(place) = in_object(component) else { continue };
+
+        warnings.add(|| Warning {
+            at: place.at(component),
+            place: None,
+            component: component.id.to_string(),
+            field: place.field(component).to_string(),
+            code: Code::ValueSuspicious,
+            message: message(),
+        });
+    }
+}
+
+fn message() -> String {
+    Subcode::ValueEncrypted.message(format_args!(
+        "would reach the cluster as it is; if the application decrypts it, add the annotation \
+         `{ALLOW_CIPHERTEXT}: \"true\"`"
+    ))
+}
+
+fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
+    let object = &component.configuration;
+    let metadata = object.get("metadata");
+    let annotation = metadata.and_then(|metadata| metadata.get(&["annotations", ALLOW_CIPHERTEXT]));
+    let has_sops_section = object.get("sops").is_some();
+    if ciphertext::is_intended(&component.kind, has_sops_section, annotation.and_then(Node::as_str))
+    {
+        return None;
+    }
+
+    search::in_map(object, |text| has_ciphertext(text.as_bytes()))
+}
