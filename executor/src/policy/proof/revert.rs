@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 pub(crate) use self::{others::with_changes_of_others, target::target};
 use crate::policy::managed_fields::{
     BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
+    member, path,
     set::{common, part, sole, unite},
 };
 
@@ -85,7 +86,10 @@ pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Op
     let repaired = entries(now).find(is_repair).and_then(ManagedFieldsEntry::fields);
     fields_of(written, manager).into_iter().chain(repaired).for_each(|more| unite(&mut ours, more));
     for entry in others(before, manager) {
-        let taken = common(entry.fields()?, &ours);
+        let theirs = entry.fields()?;
+        let mut taken = common(theirs, &ours);
+        unite(&mut taken, &brought_back(theirs, before, Some(written), now));
+
         if !taken.is_empty() {
             owners.give(entry, taken)?;
         }
@@ -93,6 +97,37 @@ pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Op
     owners
         .restore_apply(manager, applied_by(before, manager).filter(|then| then.fields().is_some()));
     (!owners.are_those_of(now)).then(|| owners.into_json())
+}
+
+/// Returns those of `fields` that were missing in `written`, and have their former value `now`.
+///
+/// A run that removes an item of a list also removes the fields of others in it. If such a field
+/// had its default value, it returns with the item, and no entry of ours shows that it was taken.
+fn brought_back(fields: &Fields, before: &Value, written: Option<&Value>, now: &Value) -> Fields {
+    let mut returned = Fields::new();
+    if written == Some(now) {
+        return returned;
+    }
+
+    for (name, below) in member::all(fields) {
+        let Some(below) = below.as_object() else { continue };
+        let Some(before) = path::child(before, name) else { continue };
+        let Some(now) = path::child(now, name) else { continue };
+        let written = written.and_then(|written| path::child(written, name));
+
+        if member::is_leaf(below) {
+            if written.is_none() && before == now {
+                returned.insert(name.clone(), below.clone().into());
+            }
+            continue;
+        }
+
+        let returned_below = brought_back(below, before, written, now);
+        if !returned_below.is_empty() {
+            returned.insert(name.clone(), returned_below.into());
+        }
+    }
+    returned
 }
 
 fn fields_of<'a>(object: &'a Value, manager: &str) -> Option<&'a Fields> {
@@ -219,6 +254,32 @@ mod tests {
         let owners = owners(&before, &now, &applied, US).unwrap();
         let wanted = [entry(US, "Apply", ours_then), scaler(json!({"f:spec": {"f:replicas": {}}}))];
         assert_eq!(owners, json!(wanted));
+    }
+
+    /// The run has changed the protocol of a port, which replaces the item. Somebody else had set
+    /// its `targetPort` to the default.
+    #[test]
+    fn default_in_an_item_that_the_run_removed_gets_its_owner_back() {
+        let in_port = |protocol: &str, fields: Value| {
+            let key = format!(r#"k:{{"port":82,"protocol":"{protocol}"}}"#);
+            json!({"f:spec": {"f:ports": {key: fields}}})
+        };
+        let ours = |protocol| entry(US, "Apply", in_port(protocol, json!({".": {}, "f:port": {}})));
+        let theirs = entry("kubectl-edit", "Update", in_port("UDP", json!({"f:targetPort": {}})));
+        let spec = |protocol: &str, target: u16| json!({"ports": [{"port": 82, "protocol": protocol, "targetPort": target}]});
+        let before = object(spec("UDP", 82), &[theirs.clone(), ours("UDP")]);
+        let written = object(spec("TCP", 82), &[ours("TCP")]);
+        let applied = object(spec("UDP", 82), &[ours("UDP")]);
+
+        assert_eq!(owners(&before, &written, &applied, US), Some(json!([ours("UDP"), theirs])));
+
+        // The item has stayed, so it was not the run that took the field from its manager.
+        let released = object(spec("UDP", 9), &[ours("UDP")]);
+        assert_eq!(owners(&before, &released, &applied, US), None);
+
+        // The manager has never set this value.
+        let with_other_value = object(spec("UDP", 9), &[ours("UDP")]);
+        assert_eq!(owners(&before, &written, &with_other_value, US), None);
     }
 
     #[test]
