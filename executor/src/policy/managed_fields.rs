@@ -12,7 +12,7 @@ pub(crate) mod member;
 pub(crate) mod path;
 pub(crate) mod set;
 
-use std::ops::Deref;
+use std::{borrow::Cow, ops::Deref};
 
 use serde_json::{Map, Value, json};
 
@@ -51,6 +51,21 @@ pub(crate) fn entries(object: &Value) -> impl Iterator<Item = ManagedFieldsEntry
 /// Returns the entry of the manager's server-side apply.
 pub(crate) fn applied_by<'a>(object: &'a Value, manager: &str) -> Option<ManagedFieldsEntry<'a>> {
     entries(object).find(|entry| entry.is_applied_by(manager))
+}
+
+/// Returns the fields of a manager under the names that the object has for them. Who applies the
+/// `stringData` of a Secret owns that, and nobody owns the keys of `data` that the API server makes
+/// of it.
+pub(crate) fn as_stored<'a>(fields: &'a Fields, object: &Value) -> Cow<'a, Fields> {
+    let Some(keys) = fields.get("f:stringData") else { return Cow::Borrowed(fields) };
+    if object["kind"] != "Secret" {
+        return Cow::Borrowed(fields);
+    }
+
+    let mut stored = fields.clone();
+    stored.remove("f:stringData");
+    set::unite(&mut stored, &Fields::from_iter([("f:data".to_owned(), keys.clone())]));
+    Cow::Owned(stored)
 }
 
 /// Returns the object with other managed fields.

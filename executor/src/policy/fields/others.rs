@@ -4,7 +4,7 @@
 //! The design's manager can take them over, as kubectl does when it changes to server-side apply
 //! (client-go's `csaupgrade`). The next apply then removes those that the design does not have.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use serde_json::Value;
 use switchyard_service::wording::phrases::{INPUT, SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS};
@@ -15,7 +15,7 @@ use crate::{
     policy::{
         managed_fields::{
             BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
-            entries, member, path, set,
+            as_stored, entries, member, path, set,
         },
         ownership::{is_of_a_design, meshery},
     },
@@ -152,20 +152,6 @@ impl<'a> TakeoverManagers<'a> {
         }
         (go, stay)
     }
-}
-
-/// Returns the fields of a manager under the names that the object has for them. Who applies the
-/// `stringData` of a Secret owns that, and nobody owns the keys of `data` that the API server makes
-/// of it.
-fn as_stored<'a>(fields: &'a Fields, object: &Value) -> Cow<'a, Fields> {
-    let Some(keys) = fields.get("f:stringData") else { return Cow::Borrowed(fields) };
-    if object["kind"] != "Secret" {
-        return Cow::Borrowed(fields);
-    }
-    let mut stored = fields.clone();
-    stored.remove("f:stringData");
-    set::unite(&mut stored, &Fields::from_iter([("f:data".to_owned(), keys.clone())]));
-    Cow::Owned(stored)
 }
 
 /// Collects the fields of another manager that are not ours. A list item counts as one field.

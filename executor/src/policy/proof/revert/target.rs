@@ -5,11 +5,13 @@
 //! caused, such as `rollingUpdate` or `serviceAccount`, and the API server allocates new node ports
 //! and addresses.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 
 use crate::plan::relations::is_custom;
 use crate::policy::managed_fields::{
-    self, Fields, ManagedFieldsEntry, entries, member,
+    self, Fields, as_stored, entries, member,
     set::{ListMembers, below},
 };
 
@@ -38,6 +40,37 @@ struct FieldStates<'a> {
     is_custom: bool,
 }
 
+/// The fields of each manager of one state of an object.
+struct Owned<'a> {
+    ours: Vec<Cow<'a, Fields>>,
+    others: Vec<Cow<'a, Fields>>,
+}
+
+impl<'a> Owned<'a> {
+    fn of(object: &'a Value, is_ours: &dyn Fn(&str) -> bool) -> Self {
+        let mut owned = Self { ours: Vec::new(), others: Vec::new() };
+
+        for entry in entries(object) {
+            let Some(fields) = entry.fields() else { continue };
+            let side = if is_ours(entry.manager) { &mut owned.ours } else { &mut owned.others };
+            side.push(as_stored(fields, object));
+        }
+        owned
+    }
+
+    fn ours(&self) -> impl Iterator<Item = &Fields> {
+        self.ours.iter().map(Cow::as_ref)
+    }
+
+    fn others(&self) -> impl Iterator<Item = &Fields> {
+        self.others.iter().map(Cow::as_ref)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Fields> {
+        self.ours().chain(self.others())
+    }
+}
+
 /// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three
 /// are in one version. `is_ours` tells the managers whose fields the run may have changed.
 pub(crate) fn target(
@@ -46,23 +79,16 @@ pub(crate) fn target(
     now: &Value,
     is_ours: &dyn Fn(&str) -> bool,
 ) -> Value {
-    let of = |object, ours: bool| {
-        entries(object)
-            .filter(move |entry| ours || !is_ours(entry.manager))
-            .filter_map(ManagedFieldsEntry::fields)
-    };
+    let [of_before, of_found, of_now] =
+        [before, found, now].map(|object| Owned::of(object, is_ours));
     let root = FieldStates {
         before: Some(before),
         found: Some(found),
         now: Some(now),
-        others_before: of(before, false).collect(),
-        others_now: of(now, false).collect(),
-        ours: entries(before)
-            .chain(entries(found))
-            .filter(|entry| is_ours(entry.manager))
-            .filter_map(ManagedFieldsEntry::fields)
-            .collect(),
-        all: [before, found, now].into_iter().flat_map(|object| of(object, true)).collect(),
+        others_before: of_before.others().collect(),
+        others_now: of_now.others().collect(),
+        ours: of_before.ours().chain(of_found.ours()).collect(),
+        all: [&of_before, &of_found, &of_now].into_iter().flat_map(Owned::all).collect(),
         is_custom: is_custom(now["apiVersion"].as_str().unwrap_or_default()),
     };
     let mut target = root.map(&mut Vec::new());
@@ -89,7 +115,11 @@ impl<'a> FieldStates<'a> {
 
     /// `has_parent` is whether the rollback found the map or list that this field is in.
     fn value(&self, has_parent: bool, path: &mut Vec<&'a str>) -> Option<Value> {
-        let is_theirs_whole = self.others_now.iter().any(|fields| member::is_leaf(fields));
+        // Whoever applies an empty map has the same entry as the owner of an atomic one. Only the
+        // entries of other managers show that its fields have owners of their own.
+        let is_theirs_whole =
+            !self.others_now.is_empty() && self.all.iter().all(|fields| member::is_leaf(fields));
+
         match (self.before, self.now) {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
             (_, Some(now)) if now.is_i64() && self.may_be_scaled(path) => Some(now.clone()),
@@ -261,6 +291,41 @@ mod tests {
             "ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}],
         });
         assert_eq!(spec(&before, &found, &now), expected);
+    }
+
+    #[test]
+    fn default_goes_back_in_a_map_that_others_have_applied_as_an_empty_one() {
+        let ours = json!({"f:strategy": {"f:type": {}}});
+        let theirs = json!({"f:strategy": {}});
+        let state = |surge: u8, ours: &Value| {
+            object(json!({"strategy": {"type": "a", "surge": surge}}), ours.clone(), theirs.clone())
+        };
+
+        let now = state(2, &ours);
+        assert_eq!(spec(&state(1, &ours), &now, &now)["strategy"]["surge"], 1);
+
+        // Nobody owns a field in it, so it may be an atomic map that they have changed.
+        let now = state(2, &Value::Null);
+        assert_eq!(spec(&state(1, &Value::Null), &now, &now)["strategy"]["surge"], 2);
+    }
+
+    #[test]
+    fn key_of_a_secret_belongs_to_whoever_has_applied_it_as_string_data() {
+        let secret = |value: &str| {
+            let entries = [("us", "f:user"), ("them", "f:token")].map(
+                |(manager, key)| json!({"manager": manager, "fieldsV1": {"f:stringData": {key: {}}}}),
+            );
+            json!({
+                "kind": "Secret",
+                "metadata": {"managedFields": entries},
+                "data": {"user": value, "token": value},
+            })
+        };
+
+        let now = secret("new");
+        let restored = target(&secret("old"), &now, &now, &|manager| manager == "us");
+
+        assert_eq!(restored["data"], json!({"user": "old", "token": "new"}));
     }
 
     /// Returns an object whose `env` has a variable for each letter. Capitals are those of others.
