@@ -20,7 +20,7 @@ pub(crate) use self::{others::with_changes_of_others, target::target};
 use crate::policy::managed_fields::{
     BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
     member, path,
-    set::{common, part, sole, unite},
+    set::{below, common, part, sole, unite},
 };
 
 /// Returns the version in which the manager has applied the object; `None` if it has not.
@@ -56,6 +56,10 @@ pub(crate) fn manifest_with(
     for name in taken_over.filter(|name| of(now, name).next().is_none()) {
         of(before, name).for_each(|taken| unite(&mut ours, &sole(taken, &known)));
     }
+
+    let others_now: Vec<_> = others(now, manager).filter_map(ManagedFieldsEntry::fields).collect();
+    leave_out_emptied(&mut ours, &others_now, now);
+
     let others: Vec<_> = others(before, manager).filter_map(ManagedFieldsEntry::fields).collect();
     // At the root, an empty set means that nothing is ours.
     let manifest = if ours.is_empty() { None } else { part(&ours, &others, before) };
@@ -69,6 +73,28 @@ pub(crate) fn manifest_with(
         }
     }
     manifest
+}
+
+/// Removes from `ours` the maps and lists that are missing `now`, and that others have applied as
+/// empty ones.
+///
+/// The API server does not store an empty map, but keeps its manager. An apply that adds the first
+/// key then conflicts with that manager, although it has set no value. [`target`] brings such keys
+/// back instead.
+fn leave_out_emptied(ours: &mut Fields, others: &[&Fields], now: &Value) {
+    ours.retain(|name, fields| {
+        let theirs = below(others, name);
+        let Some(fields) = fields.as_object_mut() else { return true };
+        if theirs.is_empty() || member::is_leaf(fields) {
+            return true;
+        }
+
+        let Some(now) = path::child(now, name) else { return false };
+        leave_out_emptied(fields, &theirs, now);
+
+        // An empty set would stand for the whole value.
+        !fields.is_empty()
+    });
 }
 
 /// Returns the managed fields that the object should have after the manifest was applied: ours as
@@ -280,6 +306,24 @@ mod tests {
         // The manager has never set this value.
         let with_other_value = object(spec("UDP", 9), &[ours("UDP")]);
         assert_eq!(owners(&before, &written, &with_other_value, US), None);
+    }
+
+    #[test]
+    fn map_that_the_run_emptied_is_not_applied_if_others_have_applied_it_as_an_empty_one() {
+        let ours = json!({"f:spec": {"f:image": {}, "f:pod": {"f:labels": {"f:a": {}}}}});
+        let theirs = entry("other", "Apply", json!({"f:spec": {"f:pod": {"f:labels": {}}}}));
+        let before = object(
+            json!({"image": "1", "pod": {"labels": {"a": "1"}, "name": "theirs"}}),
+            &[theirs.clone(), entry(US, "Apply", ours)],
+        );
+        let ours_now = entry(US, "Apply", json!({"f:spec": {"f:image": {}}}));
+        let spec_now = json!({"image": "2", "pod": {"name": "theirs"}});
+
+        let now = object(spec_now.clone(), &[theirs, ours_now.clone()]);
+        assert_eq!(manifest(&before, &now, US)["spec"], json!({"image": "1"}));
+
+        let released = object(spec_now, &[ours_now]);
+        assert_eq!(manifest(&before, &released, US)["spec"]["pod"], json!({"labels": {"a": "1"}}));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::plan::relations::is_custom;
 use crate::policy::managed_fields::{
@@ -31,6 +31,7 @@ struct FieldStates<'a> {
     found: Option<&'a Value>,
     now: Option<&'a Value>,
     others_before: Vec<&'a Fields>,
+    others_found: Vec<&'a Fields>,
     others_now: Vec<&'a Fields>,
     /// The fields of the design, before the run and after it.
     ours: Vec<&'a Fields>,
@@ -86,6 +87,7 @@ pub(crate) fn target(
         found: Some(found),
         now: Some(now),
         others_before: of_before.others().collect(),
+        others_found: of_found.others().collect(),
         others_now: of_now.others().collect(),
         ours: of_before.ours().chain(of_found.ours()).collect(),
         all: [&of_before, &of_found, &of_now].into_iter().flat_map(Owned::all).collect(),
@@ -106,6 +108,7 @@ impl<'a> FieldStates<'a> {
             found,
             now,
             others_before: below(&self.others_before, member),
+            others_found: below(&self.others_found, member),
             others_now: below(&self.others_now, member),
             ours: below(&self.ours, member),
             all: below(&self.all, member),
@@ -123,6 +126,12 @@ impl<'a> FieldStates<'a> {
         match (self.before, self.now) {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
             (_, Some(now)) if now.is_i64() && self.may_be_scaled(path) => Some(now.clone()),
+            (Some(Value::Object(_)), None) if self.was_found_empty() => {
+                Some(self.map(path)).filter(|map| *map != json!({}))
+            }
+            (Some(Value::Array(before)), None) if self.was_found_empty() => {
+                Some(self.list(before, &[], path)).filter(|list| *list != json!([]))
+            }
             // The run removes a field of others only together with what it is in.
             (Some(_), None)
                 if has_parent && self.found.is_none() && !self.others_before.is_empty() =>
@@ -138,6 +147,18 @@ impl<'a> FieldStates<'a> {
             (_, Some(now)) if !self.others_now.is_empty() => Some(now.clone()),
             (before, _) => before.cloned(),
         }
+    }
+
+    /// Reports whether this is a map or list with fields of the design, which the rollback found
+    /// missing although others had applied it. The API server does not store an empty one.
+    fn was_found_empty(&self) -> bool {
+        self.found.is_none()
+            && !self.others_found.is_empty()
+            && self.ours.iter().any(|fields| !member::is_leaf(fields))
+    }
+
+    fn was_found(&self) -> bool {
+        self.found.is_some() || self.was_found_empty()
     }
 
     /// Reports whether somebody may have set the field by scaling, which records no manager for a
@@ -159,9 +180,8 @@ impl<'a> FieldStates<'a> {
             if !target.contains_key(key) {
                 path.push(key);
                 let field = self.below(&member::of_key(key), states.map(|state| state?.get(key)));
-                target.extend(
-                    field.value(self.found.is_some(), path).map(|value| (key.clone(), value)),
-                );
+                target
+                    .extend(field.value(self.was_found(), path).map(|value| (key.clone(), value)));
                 path.pop();
             }
         }
@@ -211,7 +231,7 @@ impl<'a> FieldStates<'a> {
             let states = keyed.each_ref().map(|items| {
                 items.iter().find(|keyed_item| keyed_item.0 == *key).map(|keyed_item| keyed_item.1)
             });
-            self.below(member, states).value(self.found.is_some(), path)
+            self.below(member, states).value(self.was_found(), path)
         });
         let items = items.collect();
         path.pop();
@@ -251,7 +271,6 @@ fn in_order_of<'k, 'a>(
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use serde_json::json;
 
     use super::*;
 
@@ -307,6 +326,24 @@ mod tests {
         // Nobody owns a field in it, so it may be an atomic map that they have changed.
         let now = state(2, &Value::Null);
         assert_eq!(spec(&state(1, &Value::Null), &now, &now)["strategy"]["surge"], 2);
+    }
+
+    #[test]
+    fn our_keys_come_back_into_a_map_that_others_have_applied_as_an_empty_one() {
+        let before = object(
+            json!({"labels": {"ours": "1", "theirs": "2"}, "args": ["a"]}),
+            json!({"f:labels": {"f:ours": {}}, "f:args": {}}),
+            json!({"f:labels": {"f:theirs": {}}, "f:args": {}}),
+        );
+        let found = object(json!({}), Value::Null, json!({"f:labels": {}, "f:args": {}}));
+
+        // Others have removed their key, and emptied the atomic list.
+        let expected = json!({"labels": {"ours": "1"}});
+        assert_eq!(spec(&before, &found, &found), expected);
+
+        // The write that adds the key takes the map from its manager.
+        let repaired = object(expected.clone(), json!({"f:labels": {"f:ours": {}}}), Value::Null);
+        assert_eq!(spec(&before, &found, &repaired), expected);
     }
 
     #[test]
