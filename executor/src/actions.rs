@@ -319,7 +319,7 @@ pub(crate) struct UnitSuccess {
     pub(crate) readiness: Option<Ready>,
     /// Design that the object belongs to, if the object was left as it is.
     pub(crate) shared_with: Option<Box<str>>,
-    /// Whether the object is unchanged but for the record of who uses it.
+    /// Whether the object is unchanged but for the record of who uses it or owns its fields.
     pub(crate) recorded_use: bool,
     /// Whether the object was deleted and created again, or would be.
     pub(crate) recreated: bool,

@@ -168,7 +168,9 @@ impl Deploy {
             outcome.result.as_ref().map_or_else(|_| unit.change(), |applied| Some(applied.change));
         let result = match outcome.result {
             Ok(applied) => {
-                let recorded_use = applied.only_records;
+                let recorded_use = applied.only_records
+                    || (shared_with.is_none()
+                        && self.formers.has_only_other_owners(task, &applied));
                 let altered = altered(task, &applied, &mut outcome.warnings);
                 let (diff, diff_left_out) =
                     diff::written(task, &applied, &mut outcome.warnings).await;

@@ -37,7 +37,7 @@ use crate::{
     kubernetes::{
         client::discovery::Absence,
         objects::{
-            Cluster,
+            Change, Cluster,
             apply::AppliedObject,
             look::ObjectLocation,
             metadata::MetadataPatcher,
@@ -53,6 +53,7 @@ use crate::{
     policy::{
         deletion::{KeepDecision, Live},
         fields,
+        managed_fields::{ManagedFieldsEntry, applied_by},
         ownership::tracking::SharingDesign,
         proof::revert,
         responses::{
@@ -174,6 +175,31 @@ impl Formers {
     /// Reports whether the run has set out to write an object that did not exist.
     pub(super) fn was_absent(&self, at: (StepIx, ClusterIx)) -> bool {
         self.of(at).is_some_and(|before| before.object.is_none())
+    }
+
+    /// Reports whether an apply has changed no value, but which fields the design owns. A rollback
+    /// has to revert that too, or a later deploy could remove a field that somebody else has set.
+    pub(super) fn has_only_other_owners(
+        &self,
+        task: &ObjectTask<'_>,
+        applied: &AppliedObject,
+    ) -> bool {
+        if applied.change != Change::Unchanged {
+            return false;
+        }
+        let Some(former) = self.of(task.unit()).and_then(|before| before.object.clone()) else {
+            return false;
+        };
+
+        let [Ok(former), Ok(now)] =
+            [&former, &applied.body].map(|json| serde_json::from_slice::<Value>(json))
+        else {
+            return false;
+        };
+
+        let [fields_then, fields_now] = [&former, &now]
+            .map(|object| applied_by(object, &task.cx.manager).map(ManagedFieldsEntry::tree));
+        fields_then != fields_now
     }
 
     /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled

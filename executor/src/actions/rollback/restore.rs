@@ -135,8 +135,11 @@ async fn prepare<'a>(
 }
 
 fn with_changes_of_others(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
-    let planned = serde_json::from_slice(&task.object.manifest).unwrap_or_default();
-    revert::with_changes_of_others(former, &planned, found, &task.cx.manager)
+    revert::with_changes_of_others(former, &planned(task), found, &task.cx.manager)
+}
+
+fn planned(task: &ObjectTask<'_>) -> Value {
+    serde_json::from_slice(&task.object.manifest).unwrap_or_default()
 }
 
 fn gone(subject: &Subject<'_>) -> Verdict {
@@ -252,9 +255,13 @@ async fn repair(
     mut now: Value,
 ) -> Result<(Value, bool), Verdict> {
     let records = MetadataPatcher { subject, ..task.records() };
+    let planned = planned(task);
     let mut is_repaired = false;
     for _ in 0..TRIES {
-        let target = revert::target(former, found, &now, &is_of_a_design);
+        let mut target = revert::target(former, found, &now, &is_of_a_design);
+        for key in revert::overwritten_keys(former, &planned, &now) {
+            target["data"][key] = former["data"][key].clone();
+        }
         if target == now {
             return Ok((now, is_repaired));
         }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::Fields;
 
 const FIELD: &str = "f:";
-pub(super) const ITSELF: &str = ".";
+pub(crate) const ITSELF: &str = ".";
 
 /// The item that a member of a list's fields stands for.
 #[derive(Clone, Debug, PartialEq)]

@@ -12,11 +12,14 @@
 //!   value.
 
 mod others;
+mod string_data;
 mod target;
 
 use serde_json::{Value, json};
 
-pub(crate) use self::{others::with_changes_of_others, target::target};
+pub(crate) use self::{
+    others::with_changes_of_others, string_data::overwritten_keys, target::target,
+};
 use crate::policy::managed_fields::{
     BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
     member, path,
@@ -148,7 +151,10 @@ fn brought_back(fields: &Fields, before: &Value, written: Option<&Value>, now: &
             continue;
         }
 
-        let returned_below = brought_back(below, before, written, now);
+        let mut returned_below = brought_back(below, before, written, now);
+        if written.is_none() && member::has_itself(below) {
+            returned_below.insert(member::ITSELF.to_owned(), json!({}));
+        }
         if !returned_below.is_empty() {
             returned.insert(name.clone(), returned_below.into());
         }
@@ -306,6 +312,18 @@ mod tests {
         // The manager has never set this value.
         let with_other_value = object(spec("UDP", 9), &[ours("UDP")]);
         assert_eq!(owners(&before, &written, &with_other_value, US), None);
+    }
+
+    #[test]
+    fn map_that_the_run_removed_gets_its_owner_back() {
+        let theirs = entry("editor", "Update", json!({"f:spec": {"f:env": {".": {}, "f:a": {}}}}));
+        let ours = entry(US, "Apply", json!({"f:spec": {"f:image": {}}}));
+        let spec = json!({"image": "1", "env": {"a": "1"}});
+        let before = object(spec.clone(), &[theirs.clone(), ours.clone()]);
+        let written = object(json!({"image": "2"}), std::slice::from_ref(&ours));
+        let applied = object(spec, std::slice::from_ref(&ours));
+
+        assert_eq!(owners(&before, &written, &applied, US), Some(json!([ours, theirs])));
     }
 
     #[test]

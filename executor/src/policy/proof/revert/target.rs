@@ -144,6 +144,11 @@ impl<'a> FieldStates<'a> {
             (Some(Value::Array(before)), Some(Value::Array(now))) if !is_theirs_whole => {
                 Some(self.list(before, now, path))
             }
+            // The API server drops node ports with the type of a Service, but keeps their manager.
+            // The inverse apply then makes it allocate others.
+            (Some(before), Some(_)) if self.found.is_none() && !self.others_found.is_empty() => {
+                Some(before.clone())
+            }
             (_, Some(now)) if !self.others_now.is_empty() => Some(now.clone()),
             (before, _) => before.cloned(),
         }
@@ -310,6 +315,19 @@ mod tests {
             "ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}],
         });
         assert_eq!(spec(&before, &found, &now), expected);
+    }
+
+    #[test]
+    fn value_of_others_that_the_api_server_dropped_and_allocated_again_goes_back() {
+        let state = |spec| object(spec, json!({"f:type": {}}), json!({"f:nodePort": {}}));
+        let before = state(json!({"type": "NodePort", "nodePort": 1}));
+        let now = state(json!({"type": "NodePort", "nodePort": 2}));
+
+        let dropped = state(json!({"type": "ClusterIP"}));
+        assert_eq!(spec(&before, &dropped, &now)["nodePort"], 1);
+
+        let changed_by_others = state(json!({"type": "LoadBalancer", "nodePort": 2}));
+        assert_eq!(spec(&before, &changed_by_others, &now)["nodePort"], 2);
     }
 
     #[test]
