@@ -1,14 +1,14 @@
 //! What a rollback reports about the objects that it has restored.
 
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Readiness, SummaryRow, Verdict};
-use switchyard_tests::client;
+use switchyard_tests::{client, plan::Draft};
 
 use crate::{
     deletion::{Api, Request, design, object, with},
-    world::{LIMIT, RUNS_OUT, World},
+    world::{LIMIT, RUNS_OUT, World, within},
 };
 
 /// Returns a request for these objects that requires readiness and rolls back.
@@ -160,4 +160,102 @@ async fn fields_that_were_taken_over_and_removed_go_back_to_their_manager() {
         )
     };
     assert_eq!(state(maps.get("c").await.unwrap()), state(before));
+}
+
+/// The planner converts `stringData` to `data`, so this test builds its own plans.
+#[tokio::test]
+async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_editor_back() {
+    let world = World::shared().await;
+    let id = world.cluster().namespace_for("restored-string-data").await.unwrap();
+    let plan = |token: &str| {
+        let secret = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "s", "namespace": id},
+            "stringData": {"token": token},
+        });
+        Draft::on(&["main"]).design(&id).apply("s", &[], &secret)
+    };
+    let run = async |plan: Draft| {
+        let run = world.client().await.execute(plan.seal(), world.access()).await.unwrap();
+        within(run.finish()).await.unwrap()
+    };
+    assert_eq!(run(plan("first")).await.verdict(), Verdict::Succeeded);
+
+    let secrets = kube::Api::<Secret>::namespaced(world.cluster().client().await.unwrap(), &id);
+    let edit = Patch::Merge(json!({"stringData": {"token": "edited"}}));
+    let before = secrets.patch("s", &PatchParams::default(), &edit).await.unwrap();
+
+    let refused = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "refused", "namespace": id},
+        "data": {"no such key!": "x"},
+    });
+    let failing = plan("second")
+        .apply("refused", &["s"], &refused)
+        .options(|options| options.set_on_failure(OnFailure::RollBack));
+    let outcome = run(failing).await;
+
+    assert_eq!(row(&outcome, "s").outcome(), Outcome::RolledBack, "{}", row(&outcome, "s").because);
+    assert_eq!(secrets.get("s").await.unwrap().data, before.data);
+}
+
+#[tokio::test]
+async fn last_key_of_a_map_comes_back_although_somebody_has_applied_the_map_as_empty() {
+    let cluster = World::shared().await.cluster();
+    let id = cluster.namespace_for("restored-empty").await.unwrap();
+    let empty = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "c", "namespace": id},
+        "data": {},
+    });
+    Request::of(&design(&id, &[&with(&empty, "data a", "1")])).run(Verdict::Succeeded).await;
+
+    let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &id);
+    let before =
+        maps.patch("c", &PatchParams::apply("other"), &Patch::Apply(&empty)).await.unwrap();
+
+    let next = with(&empty, "data", Value::Null);
+    let outcome = atomic(&id, &[&next, &broken(&next)], LIMIT.as_secs()).run(Verdict::Failed).await;
+
+    assert_eq!(row(&outcome, "c").outcome(), Outcome::RolledBack, "{}", row(&outcome, "c").because);
+    assert_eq!(maps.get("c").await.unwrap().data, before.data);
+}
+
+#[tokio::test]
+async fn field_that_the_run_has_only_come_to_share_belongs_to_its_editor_alone_again() {
+    let cluster = World::shared().await.cluster();
+    let id = cluster.namespace_for("restored-shared").await.unwrap();
+    let ours = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "c", "namespace": id},
+        "data": {"a": "1"},
+    });
+    Request::of(&design(&id, &[&ours])).run(Verdict::Succeeded).await;
+
+    let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &id);
+    let edit = Patch::Merge(json!({"data": {"a": "2"}}));
+    let edited = maps.patch("c", &PatchParams::default(), &edit).await.unwrap();
+
+    // With an entry of this very second, the executor would take its apply for a change of values.
+    let mut backdated = json!(edited.metadata.managed_fields);
+    for entry in backdated.as_array_mut().unwrap() {
+        entry["time"] = json!("2020-01-01T00:00:00Z");
+    }
+    let undo = Patch::Merge(json!({"data": {"a": "1"}, "metadata": {"managedFields": backdated}}));
+    maps.patch("c", &PatchParams::default(), &undo).await.unwrap();
+
+    let owners = async || {
+        let entries = maps.get("c").await.unwrap().metadata.managed_fields.unwrap();
+        entries.into_iter().map(|entry| (entry.manager, entry.fields_v1)).collect::<Vec<_>>()
+    };
+    let before = owners().await;
+
+    atomic(&id, &[&ours, &broken(&ours)], LIMIT.as_secs()).run(Verdict::Failed).await;
+
+    let after = owners().await;
+    assert!(before.iter().all(|owner| after.contains(owner)), "{before:#?} became {after:#?}");
 }
