@@ -170,7 +170,7 @@ impl Deploy {
             Ok(applied) => {
                 let recorded_use = applied.only_records
                     || (shared_with.is_none()
-                        && self.formers.has_only_other_owners(task, &applied));
+                        && self.formers.has_changed_only_ownership(task, &applied));
                 let altered = altered(task, &applied, &mut outcome.warnings);
                 let (diff, diff_left_out) =
                     diff::written(task, &applied, &mut outcome.warnings).await;

@@ -179,7 +179,7 @@ impl Formers {
 
     /// Reports whether an apply has changed no value, but which fields the design owns. A rollback
     /// has to revert that too, or a later deploy could remove a field that somebody else has set.
-    pub(super) fn has_only_other_owners(
+    pub(super) fn has_changed_only_ownership(
         &self,
         task: &ObjectTask<'_>,
         applied: &AppliedObject,
@@ -190,6 +190,13 @@ impl Formers {
         let Some(former) = self.of(task.unit()).and_then(|before| before.object.clone()) else {
             return false;
         };
+
+        // Most such applies write nothing, and parsing both objects whole would slow them down.
+        let is_same_version = serde_json::from_slice::<Bare>(&former)
+            .is_ok_and(|former| former.metadata.resource_version == applied.resource_version);
+        if is_same_version {
+            return false;
+        }
 
         let [Ok(former), Ok(now)] =
             [&former, &applied.body].map(|json| serde_json::from_slice::<Value>(json))
