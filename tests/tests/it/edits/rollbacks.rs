@@ -26,6 +26,15 @@ fn broken(after: &Value) -> Value {
     with(&broken, "dependsOn", json!([after["metadata"]["name"]]))
 }
 
+fn config_map(name: &str, namespace: &str, data: Value) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": namespace},
+        "data": data,
+    })
+}
+
 fn row<'a>(outcome: &'a client::Outcome, name: &str) -> &'a SummaryRow {
     outcome.summary.rows.iter().find(|row| row.component == name).unwrap()
 }
@@ -186,12 +195,7 @@ async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_
     let edit = Patch::Merge(json!({"stringData": {"token": "edited"}}));
     let before = secrets.patch("s", &PatchParams::default(), &edit).await.unwrap();
 
-    let refused = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "refused", "namespace": id},
-        "data": {"no such key!": "x"},
-    });
+    let refused = config_map("refused", &id, json!({"no such key!": "x"}));
     let failing = plan("second")
         .apply("refused", &["s"], &refused)
         .options(|options| options.set_on_failure(OnFailure::RollBack));
@@ -205,12 +209,7 @@ async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_
 async fn last_key_of_a_map_comes_back_although_somebody_has_applied_the_map_as_empty() {
     let cluster = World::shared().await.cluster();
     let id = cluster.namespace_for("restored-empty").await.unwrap();
-    let empty = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "c", "namespace": id},
-        "data": {},
-    });
+    let empty = config_map("c", &id, json!({}));
     Request::of(&design(&id, &[&with(&empty, "data a", "1")])).run(Verdict::Succeeded).await;
 
     let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &id);
@@ -228,12 +227,7 @@ async fn last_key_of_a_map_comes_back_although_somebody_has_applied_the_map_as_e
 async fn field_that_the_run_has_only_come_to_share_belongs_to_its_editor_alone_again() {
     let cluster = World::shared().await.cluster();
     let id = cluster.namespace_for("restored-shared").await.unwrap();
-    let ours = json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": "c", "namespace": id},
-        "data": {"a": "1"},
-    });
+    let ours = config_map("c", &id, json!({"a": "1"}));
     Request::of(&design(&id, &[&ours])).run(Verdict::Succeeded).await;
 
     let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &id);
