@@ -1,6 +1,7 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+mod console;
 mod current;
 mod deployments;
 mod examples;
@@ -27,7 +28,8 @@ use switchyard_service::config::duration;
 
 pub(crate) use self::{
     chart::{ChartArgs, Offline},
-    current::Drift,
+    console::{ConsoleArgs, ConsoleFlags},
+    current::{Drift, for_current_revision},
     deployments::{Clusters, DeploymentArgs, List},
     name::Name,
     named::NamedDeployment,
@@ -161,6 +163,10 @@ pub(crate) enum Command {
     /// Print the manifests, the values or the notes of a revision
     #[command(after_help = examples::GET)]
     Get(Get),
+    /// Show deployments, runs and rollouts in a browser; the pages are live, and only read unless
+    /// --allow-actions is given
+    #[command(after_help = examples::CONSOLE)]
+    Console(ConsoleArgs),
     /// Go back to an earlier revision; shows what would change, and asks. It can also deploy the
     /// plan of an earlier run again
     #[command(after_help = examples::ROLLBACK)]
@@ -905,6 +911,7 @@ impl Command {
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
             Self::Report { .. }
+            | Self::Console(_)
             | Self::Registry(Registry::Import(_))
             | Self::Serve { .. }
             | Self::Completion { .. } => false,

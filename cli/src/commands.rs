@@ -1,5 +1,6 @@
 //! The subcommands.
 
+mod console;
 mod deploy;
 mod drift;
 mod get;
@@ -81,6 +82,7 @@ pub(crate) async fn run(
         Command::History { named, .. } => {
             records::run(records::RecordsQuery::History(named), screen, stop).await
         }
+        Command::Console(flags) => Box::pin(console::run(&flags, screen, stop)).await,
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {

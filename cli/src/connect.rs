@@ -16,7 +16,9 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
-use switchyard_service::{dial, program, status::ExtendedReason, telemetry, wording};
+use switchyard_service::{
+    dial, program, serve::InProcess, status::ExtendedReason, telemetry, wording,
+};
 use tokio::sync::OnceCell;
 use tonic::{
     body::Body,
@@ -37,6 +39,9 @@ use crate::{
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
+/// Maximum number of contexts that GetCapabilities returns.
+pub(crate) const MOST_LISTED: usize = 1_000;
+
 const NAMESPACE_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
 pub(crate) enum Planner {
@@ -51,6 +56,7 @@ pub(crate) struct Executor {
     /// What a later command needs to go on with an open rollout; `None` for a server, and without a
     /// store.
     pub(crate) what_to_keep: Option<String>,
+    transport: Transport,
     embedded: Option<Embedded>,
     /// The clients that the command has made, by their contexts.
     clients: Mutex<HashMap<String, Arc<OnceCell<kube::Client>>>>,
@@ -98,6 +104,31 @@ impl Planner {
 impl Executor {
     async fn server(url: &str, credentials: &args::Credentials) -> Result<Self, Error> {
         Ok(Self::new(dial(url, credentials).await?, None))
+    }
+
+    /// Returns a server that will get tokens through [`with_token`](Self::with_token).
+    pub(crate) async fn for_tokens_of_others(
+        address: &str,
+        credentials: &args::Credentials,
+    ) -> Result<Self, Error> {
+        Ok(Self::new(connect(address, credentials, Some("the users' tokens are")).await?, None))
+    }
+
+    /// Returns the server that this process is.
+    pub(crate) fn of_own_server(services: InProcess) -> Self {
+        Self::new(transport(services), None)
+    }
+
+    /// Returns further clients of the same executor. `authorization` is the header of their calls,
+    /// if they are made for somebody else.
+    pub(crate) fn with_token(&self, authorization: Option<http::HeaderValue>) -> Self {
+        let with_header = move |mut request: http::Request<Body>| {
+            if let Some(authorization) = &authorization {
+                request.headers_mut().insert(http::header::AUTHORIZATION, authorization.clone());
+            }
+            request
+        };
+        Self::new(BoxCloneSyncService::new(self.transport.clone().map_request(with_header)), None)
     }
 
     /// Returns an executor for reading and cancelling runs. It reads no kubeconfig.
@@ -208,9 +239,11 @@ impl Executor {
         Self {
             rollouts: RolloutServiceClient::new(transport.clone())
                 .max_decoding_message_size(MAX_BYTES),
-            client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES),
+            client: ExecutorServiceClient::new(transport.clone())
+                .max_decoding_message_size(MAX_BYTES),
             deployments,
             what_to_keep: None,
+            transport,
             embedded,
             clients: Mutex::default(),
             own: OnceCell::new(),
@@ -234,7 +267,6 @@ impl Executor {
 
     /// Returns the contexts that the user may use.
     pub(crate) async fn all_contexts(&self) -> Result<Vec<String>, Error> {
-        const MOST_LISTED: usize = 1_000;
         if let Some(embedded) = &self.embedded {
             return Ok(embedded.contexts());
         }
@@ -430,10 +462,22 @@ where
 }
 
 async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
+    let tokens = credentials.token_file.as_ref().map(|_| "the token of --token-file is");
+    connect(address, credentials, tokens).await
+}
+
+/// `tokens` names the tokens that will be sent, if any, as the subject of a sentence.
+async fn connect(
+    address: &str,
+    credentials: &args::Credentials,
+    tokens: Option<&str>,
+) -> Result<Transport, Error> {
     let url = url(address, credentials.ca.is_some() || credentials.cert.is_some())?;
     let token_file = credentials.token_file.clone();
-    let (target, fallback) =
-        if token_file.is_some() { targets_for_token(&url)? } else { (url.clone(), None) };
+    let (target, fallback) = match tokens {
+        Some(tokens) => targets_for_token(&url, tokens)?,
+        None => (url.clone(), None),
+    };
     if let Some(file) = token_file.clone() {
         // A pipe blocks until its writer is done, and an interrupt must still work.
         tokio::task::spawn_blocking(move || file.header())
@@ -484,11 +528,14 @@ fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint,
     endpoint.tls_config(config).map_err(unusable)
 }
 
-fn targets_for_token(url: &http::Uri) -> Result<(http::Uri, Option<http::Uri>), Error> {
+fn targets_for_token(
+    url: &http::Uri,
+    tokens: &str,
+) -> Result<(http::Uri, Option<http::Uri>), Error> {
     dial::targets_for_token(url).ok_or_else(|| {
         Error::Usage(format!(
-            "{url} is plaintext and not loopback, so the token of --token-file is not sent; use \
-             https://, or a tunnel to localhost such as `kubectl port-forward`"
+            "{url} is plaintext and not loopback, so {tokens} not sent; use https://, or a \
+             tunnel to localhost such as `kubectl port-forward`"
         ))
     })
 }
@@ -515,7 +562,7 @@ mod tests {
     #[test]
     fn token_travels_over_tls_or_to_a_loopback_address() {
         let targets = |address: &str| {
-            let (target, fallback) = targets_for_token(&url(address, false).unwrap())?;
+            let (target, fallback) = targets_for_token(&url(address, false).unwrap(), "it is")?;
             Ok::<_, Error>(
                 [target]
                     .iter()

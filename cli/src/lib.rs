@@ -5,6 +5,7 @@ mod approval;
 mod args;
 mod commands;
 mod connect;
+mod console;
 mod deployment;
 mod digest;
 mod error;

@@ -4,11 +4,13 @@
 pub(crate) mod changes;
 pub(crate) mod checks;
 pub(crate) mod contents;
+pub(crate) mod deployment;
 pub(crate) mod drift;
 pub(crate) mod fields;
 pub(crate) mod flags;
 pub(crate) mod lines;
 pub(crate) mod names;
+pub(crate) mod overview;
 pub(crate) mod phases;
 pub(crate) mod project;
 pub(crate) mod reversal;

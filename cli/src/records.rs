@@ -27,12 +27,20 @@ pub(crate) async fn list(
     executor: &Executor,
     filter: DeploymentFilter,
 ) -> Result<Vec<ListDeploymentsResponse>, Error> {
+    responses(executor, filter).await.map_err(refused)
+}
+
+/// Does the same as [`list`], and leaves a refusal as it is.
+pub(crate) async fn responses(
+    executor: &Executor,
+    filter: DeploymentFilter,
+) -> Result<Vec<ListDeploymentsResponse>, Status> {
     let responses = executor
         .deployments
         .clone()
         .list_deployments(ListDeploymentsRequest { filter: Some(filter), ..Default::default() })
         .await;
-    responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)
+    responses?.into_inner().try_collect().await
 }
 
 /// Returns the first message of a revision, and the further ones.

@@ -1,10 +1,16 @@
 //! `switchyard serve`: planner and executor as one server. It has the flags of both, and differs
 //! from them only in its defaults.
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::{self, Write as _},
+    net::SocketAddr,
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use clap::{
-    ArgMatches, Command, CommandFactory, FromArgMatches, Id,
+    ArgMatches, Args, Command, CommandFactory, FromArgMatches, Id,
     builder::{OsStr, Resettable},
 };
 use switchyard_executor::Flags as ExecutorFlags;
@@ -13,11 +19,17 @@ use switchyard_service::{
     Shutdown,
     config::ServeArgs,
     program::{self, Program},
-    serve::Drained,
+    serve::{Drained, InProcess},
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::oneshot};
 
-use crate::{sources::home::find_kubeconfig, store};
+use crate::{
+    args::ConsoleFlags,
+    connect::Executor,
+    console::{self, Console, Login},
+    sources::home::find_kubeconfig,
+    store,
+};
 
 /// It has the executor's port, so that a client of the executor needs no other address.
 const PROGRAM: Program = Program {
@@ -43,7 +55,7 @@ pub(crate) fn main(flags: Vec<OsString>) -> ExitCode {
 }
 
 async fn serve(
-    ServeFlags { mut executor, planner }: ServeFlags,
+    ServeFlags { mut executor, planner, console }: ServeFlags,
     listener: TcpListener,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
@@ -63,8 +75,67 @@ async fn serve(
 
     let planner = Services::prepare(planner).await?;
     let add_planner = planner.adder();
-    let serving = switchyard_executor::run_with_planner(executor, listener, shutdown, add_planner);
-    planner.beside(serving).await
+    let (share, services) = oneshot::channel();
+    let login = if executor.auth.auth_cluster.is_some() { Login::Token } else { Login::Code };
+    let add =
+        move |server: switchyard_service::serve::Server| add_planner(server.in_process(share));
+    let serving = switchyard_executor::run_with_planner(executor, listener, shutdown, add);
+
+    tokio::select! {
+        // The console comes first, so that a mistake in its flags ends the start.
+        biased;
+        Err(error) = console.serve(login, services) => Err(error),
+        drained = planner.beside(serving) => drained,
+    }
+}
+
+/// The flags of the console.
+#[derive(clap::Args)]
+#[command(next_help_heading = "Console")]
+#[command(mut_args = |flag| match flag.get_id().as_str() {
+    "allow_actions" | "jaeger" | "proxy_url" | "console_listen" => flag.requires("console"),
+    _ => flag,
+})]
+struct ConsoleOfServer {
+    /// Serve the console too, and print its URL on standard output. With --auth-cluster, each of
+    /// its requests needs a bearer token
+    #[arg(long)]
+    console: bool,
+    /// Address of the console. Default: 127.0.0.1:7003, or any port if that is in use
+    #[arg(long, value_name = "ADDRESS")]
+    console_listen: Option<SocketAddr>,
+    #[command(flatten)]
+    flags: ConsoleFlags,
+}
+
+impl ConsoleOfServer {
+    /// Serves the console, if it is asked for, once the server has sent its `services`.
+    async fn serve(
+        self,
+        login: Login,
+        services: oneshot::Receiver<InProcess>,
+    ) -> Result<(), program::Error> {
+        let Self { console: true, console_listen, flags } = self else { return Ok(()) };
+        if flags.proxy_url.is_some() && login != Login::Token {
+            return Err(program::Error::usage(
+                "--proxy-url: the server would let every user do everything; give --auth-cluster",
+            ));
+        }
+
+        let listener = console::listen(console_listen, "--console-listen", &flags).await;
+        let listener = listener.map_err(program::Error::usage)?;
+        let address = listener.local_addr().map_err(program::Error::failed)?;
+        // Without its services, the server has not started, and says why.
+        let Ok(services) = services.await else { return Ok(()) };
+
+        // The code is a secret, and so is not in the log, which is on standard error.
+        let print = |url: &str| _ = writeln!(io::stdout(), "{url}");
+        let settings =
+            console::Settings { flags, login, contexts: Vec::new(), namespace: String::new() };
+        let console = Console::new(&Executor::of_own_server(services), settings, address, print);
+        print(&console.url());
+        match console.serve(listener).await {}
+    }
 }
 
 /// Returns the kubeconfig that kubectl would use, if one of its files exists. Without one, requests
@@ -78,6 +149,7 @@ fn kubeconfig_of_user() -> Option<PathBuf> {
 struct ServeFlags {
     executor: ExecutorFlags,
     planner: PlannerFlags,
+    console: ConsoleOfServer,
 }
 
 impl AsRef<ServeArgs> for ServeFlags {
@@ -103,7 +175,7 @@ impl CommandFactory for ServeFlags {
             command = command.mut_arg(id, |flag| flag.requires(Resettable::<Id>::Reset));
         }
 
-        command
+        ConsoleOfServer::augment_args(command)
             .about("Serves the gRPC API of planner and executor on one port.")
             .long_about(None)
             .mut_arg("kubeconfig", |flag| {
@@ -131,11 +203,13 @@ impl FromArgMatches for ServeFlags {
         Ok(Self {
             executor: ExecutorFlags::from_arg_matches(matches)?,
             planner: PlannerFlags::from_arg_matches(matches)?,
+            console: ConsoleOfServer::from_arg_matches(matches)?,
         })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         self.executor.update_from_arg_matches(matches)?;
+        self.console.update_from_arg_matches(matches)?;
         self.planner.update_from_arg_matches(matches)
     }
 }

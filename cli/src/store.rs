@@ -24,6 +24,8 @@ pub(crate) enum Need {
     Record,
     /// To read earlier runs.
     History,
+    /// To read earlier runs, and it has other uses without them.
+    HistoryIfAny,
 }
 
 /// Sets the store that the flags ask for.
@@ -51,13 +53,22 @@ pub(crate) fn configure(
     };
     let url = match (named, need) {
         (_, Need::Nothing) => return Ok(()),
-        (Some(url), Need::Record) if url == NONE => return Ok(()),
+        (Some(url), Need::Record | Need::HistoryIfAny) if url == NONE => return Ok(()),
         (Some(url), Need::History) if url == NONE => return Err(no_history("the store is `none`")),
-        (Some(url), Need::History) if is_missing(&url) => {
+        (Some(url), Need::History | Need::HistoryIfAny) if is_missing(&url) => {
             return Err(no_history(&format!("{url} does not exist")));
         }
         (Some(url), _) => url,
         (None, Need::History) => default_url(FILE).map_err(|why| no_history(&why))?,
+        (None, Need::HistoryIfAny) => match default_url(FILE) {
+            Ok(url) => url,
+            Err(why) => {
+                let text =
+                    format!("runs and rollouts are not shown: {why}. Name a store with --store");
+                screen.note(&crate::render::caution(&text));
+                return Ok(());
+            }
+        },
         (None, Need::Record) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {

@@ -6,7 +6,7 @@ const read = (element) => ({
   text: element.textContent.toLowerCase(),
   components: element.dataset.c?.split(" ").map(Number) ?? [],
 });
-const [rows, items, nodes] = ["#components .item", ".item", ".node"].map((selector) => all(selector).map(read));
+const [rows, items, nodes] = ["#components .item", ".item", ".node[data-c]"].map((selector) => all(selector).map(read));
 
 // The components of the box that was selected in the graph, and what the filter has unfolded.
 let selected = null;
@@ -41,11 +41,12 @@ function select(components) {
   update();
 }
 
-filter.addEventListener("input", () => {
+// Only the page of a run has a filter.
+filter?.addEventListener("input", () => {
   selected = null;
   update();
 });
-clear.addEventListener("click", () => select(null));
+clear?.addEventListener("click", () => select(null));
 nodes.forEach(({ element, components }, ix) => {
   const highlight = (isOn) => () => {
     for (const arrow of all(`[data-from="${ix}"], [data-to="${ix}"]`)) arrow.classList.toggle("near", isOn);

@@ -30,10 +30,23 @@ pub async fn serve<F>(
 where
     F: Future<Output = Response> + Send + 'static,
 {
+    serve_up_to(listener, CONNECTIONS, respond).await
+}
+
+/// Like [`serve`], with another maximum number of open connections.
+#[doc(hidden)]
+pub async fn serve_up_to<F>(
+    listener: TcpListener,
+    most_connections: usize,
+    respond: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
+) -> Infallible
+where
+    F: Future<Output = Response> + Send + 'static,
+{
     let mut acceptor = Acceptor::new(listener);
     let mut connections = JoinSet::new();
     loop {
-        while connections.len() >= CONNECTIONS {
+        while connections.len() >= most_connections {
             connections.join_next().await;
         }
         let (stream, peer) = tokio::select! {

@@ -13,7 +13,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use http::{Request, Response};
-use tokio::{net::TcpListener, time::Instant};
+use tokio::{net::TcpListener, sync::oneshot, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
     body::Body,
@@ -21,7 +21,7 @@ use tonic::{
     service::{Routes, RoutesBuilder},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
-use tower::{Service, ServiceBuilder};
+use tower::{Service, ServiceBuilder, util::BoxCloneSyncService};
 
 #[doc(hidden)]
 pub use crate::accept::Listener;
@@ -46,6 +46,11 @@ const CLOSING: Duration = Duration::from_secs(1);
 /// earlier than `LONGEST_LAST_CALL` before its end.
 const LAST_CALL_SHARE: u32 = 4;
 const LONGEST_LAST_CALL: Duration = Duration::from_secs(5);
+
+/// The services of a server for calls from its own process. Such a call is authenticated and limited
+/// like any other.
+#[doc(hidden)]
+pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Result of a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +102,7 @@ pub struct Server {
     ruled: Vec<&'static str>,
     routes: RoutesBuilder,
     budget: Budget,
+    in_process: Option<oneshot::Sender<InProcess>>,
 }
 
 impl Server {
@@ -114,6 +120,7 @@ impl Server {
             ruled: Vec::new(),
             routes: Routes::builder(),
             budget: Budget::new(args.max_held_bytes.bytes()),
+            in_process: None,
         }
     }
 
@@ -179,6 +186,13 @@ impl Server {
         self
     }
 
+    /// Has the server send its services to `receiver` once it serves.
+    #[doc(hidden)]
+    pub fn in_process(mut self, receiver: oneshot::Sender<InProcess>) -> Self {
+        self.in_process = Some(receiver);
+        self
+    }
+
     /// Makes the drain wait for these tasks too. The tracker is closed when the drain starts, but
     /// still accepts tasks.
     pub fn tasks(mut self, tasks: TaskTracker) -> Self {
@@ -210,6 +224,7 @@ impl Server {
             ruled,
             mut routes,
             budget,
+            in_process,
         } = self;
         let address = listener.address().map_err(Error::Listener)?;
         args.check_address(address)?;
@@ -253,6 +268,9 @@ impl Server {
             .layer(GuardLayer(Arc::clone(&watch)))
             .layer(WordingLayer)
             .service(routes.routes().prepare());
+        if let Some(receiver) = in_process {
+            receiver.send(BoxCloneSyncService::new(service.clone())).ok();
+        }
 
         crate::metrics::set_serving(true);
         tracing::info!(%address, tls = tls.is_some(), "listening");

@@ -108,7 +108,14 @@ Examples:
   switchyard rollout approve shop
   switchyard rollout resume 3f2a91c0 --retry";
 
+pub(super) const CONSOLE: &str = "\
+Examples:
+  switchyard console --all-contexts
+  switchyard console --fleet fleet.yaml --allow-actions
+  switchyard console --executor https://executor.example:7002 --token-file token";
+
 pub(super) const SERVE: &str = "\
 Examples:
   switchyard serve
+  switchyard serve --console
   switchyard serve --registry registry.yaml --adapter-allow localhost:10000";

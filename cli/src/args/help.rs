@@ -71,7 +71,7 @@ const USUAL: &str = "filename kustomize chart values set environment namespace c
 /// The subcommands of each group.
 pub(crate) const SUBCOMMANDS: [(&str, &str); 5] = [
     ("Deploy", "diff deploy rollout rollback test undeploy"),
-    ("Look at clusters", "list status history get"),
+    ("Look at clusters", "list status history get console"),
     ("Look at files", "validate plan render"),
     ("Look at runs", "runs watch report cancel"),
     ("Other", "serve registry completion"),

@@ -93,6 +93,27 @@ pub(super) async fn run(
     executor.finish(ended).await
 }
 
+/// Pauses a rollout that has work, and waits until its runs in progress have ended. `stop` is
+/// cancelled already.
+pub(super) async fn bring_to_rest(
+    executor: &Executor,
+    id: &str,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let view = rollout::get(executor, id, screen).await?;
+    if view.is_at_rest() {
+        return Ok(());
+    }
+
+    let format = Format::Text;
+    let mut follower =
+        RolloutFollower { executor, screen, stop, format, view, is_of_deploy: false };
+    follower.pause_after_interrupt().await?;
+    follower.conclude().await;
+    Ok(())
+}
+
 /// Only the subcommands that let the rollout go on need a kubeconfig.
 async fn executor_for(command: &RolloutSubcommand, screen: &Screen) -> Result<Executor, Error> {
     match command {

@@ -19,7 +19,7 @@ use crate::error::Exit;
 
 /// What would happen to an object. The variants are in the order of display: deletions come last,
 /// right above the request for approval.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Action {
     Unchanged,
     Create,

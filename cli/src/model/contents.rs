@@ -70,7 +70,7 @@ impl ContentRoom {
     }
 }
 
-fn shortened(line: &str) -> String {
+pub(crate) fn shortened(line: &str) -> String {
     let Some((end, _)) = line.char_indices().nth(LONGEST_LINE) else { return line.to_owned() };
     format!("{}[… {} characters not shown …]", &line[..end], line[end..].chars().count())
 }

@@ -48,7 +48,8 @@ pub(crate) fn of(diff: &FieldDiff) -> Vec<(Sign, String)> {
     lines
 }
 
-fn parse_line(line: &str) -> (Sign, String) {
+/// Reads a line of a unified diff.
+pub(crate) fn parse_line(line: &str) -> (Sign, String) {
     match line.split_at_checked(1) {
         Some((" ", text)) => (Sign::Same, text.to_owned()),
         Some(("-", text)) => (Sign::Removed, text.to_owned()),

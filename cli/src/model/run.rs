@@ -8,6 +8,7 @@ use std::{
 use switchyard_proto::v1::{
     self, CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState,
     RunStarted, RunSummary, StepResult, SummaryRow, TargetResult, Verdict, execute_response::Event,
+    step_progress::Target as Waiting,
 };
 
 use super::{
@@ -44,6 +45,10 @@ pub(crate) struct Run<'a> {
     /// The last result of each step. A rollback gives a step a second result.
     pub(crate) steps: Vec<&'a StepResult>,
     pub(crate) left_overs: Vec<&'a LeftOver>,
+    /// What hooks and Jobs have logged, in the order of the events.
+    pub(crate) outputs: Vec<&'a v1::ContainerOutput>,
+    /// Whether further events will come. If not, a run without a summary was interrupted.
+    pub(crate) is_in_progress: bool,
     /// The rows of all messages of the summary.
     pub(crate) rows: Vec<&'a SummaryRow>,
     /// The last message of the summary, which has the verdict.
@@ -65,6 +70,16 @@ pub(crate) struct Component<'a> {
     pub(crate) because: &'a str,
     /// The step on each target, by the name of the target.
     pub(crate) units: BTreeMap<&'a str, StepOnTarget<'a>>,
+    /// What the step has last been reported to wait for, on each target that has had no result
+    /// since.
+    pub(crate) waits: BTreeMap<&'a str, Wait<'a>>,
+    has_started: bool,
+}
+
+pub(crate) struct Wait<'a> {
+    pub(crate) waiting_for: &'a str,
+    /// Time from the first event to the report, if that is known.
+    pub(crate) at: Option<Duration>,
 }
 
 /// A step on one target.
@@ -86,7 +101,15 @@ impl<'a> StepOnTarget<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) fn read(plan: &'a [PlanStep], events: &'a [ExecuteResponse]) -> Self {
-        let began = events.iter().find_map(|event| since_1970(event.time));
+        Self::read_each(plan, events.iter())
+    }
+
+    /// Does the same as [`read`](Self::read) for events that are not in one slice.
+    pub(crate) fn read_each(
+        plan: &'a [PlanStep],
+        events: impl Iterator<Item = &'a ExecuteResponse> + Clone,
+    ) -> Self {
+        let began = events.clone().find_map(|event| since_1970(event.time));
         let mut run = Self { plan, labels: Labels::new(plan), began, ..Self::default() };
         for step in plan {
             run.add(&step.id, Label::of_step(step));
@@ -111,6 +134,21 @@ impl<'a> Run<'a> {
         run
     }
 
+    /// Takes the run for one whose further events are yet to come, unless it has its summary.
+    pub(crate) fn expect_more(&mut self) {
+        self.is_in_progress = self.summary.is_none();
+        if !self.is_in_progress {
+            return;
+        }
+
+        for component in &mut self.components {
+            if component.state == StateLabel::NO_RESULT {
+                let has_begun = component.has_started || !component.waits.is_empty();
+                component.state = if has_begun { StateLabel::RUNNING } else { StateLabel::PENDING };
+            }
+        }
+    }
+
     fn record(&mut self, event: &'a Event, at: Option<Duration>) {
         match event {
             Event::RunStarted(started) => {
@@ -120,13 +158,21 @@ impl<'a> Run<'a> {
                 self.warnings.extend(&started.warnings);
             }
             Event::StepStarted(started) => {
-                self.component(&started.step_id, &started.component);
+                self.component(&started.step_id, &started.component).has_started = true;
             }
             Event::RunResumed(resumed) => {
                 self.resumptions.push(at);
                 self.warnings.extend(&resumed.warnings);
             }
-            Event::StepProgress(_) | Event::ContainerOutput(_) => {}
+            Event::StepProgress(progress) => {
+                let target = match &progress.target {
+                    Some(Waiting::Cluster(name) | Waiting::AdapterAddress(name)) => name,
+                    None => "",
+                };
+                let wait = Wait { waiting_for: &progress.waiting_for, at };
+                self.component(&progress.step_id, "").waits.insert(target, wait);
+            }
+            Event::ContainerOutput(output) => self.outputs.push(output),
             Event::TargetResult(result) => {
                 self.targets.push(result);
                 self.add_unit(result, at);
@@ -151,6 +197,7 @@ impl<'a> Run<'a> {
                 self.is_of_design |= is_of_design(result);
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
+                component.waits.clear();
                 component.state = StateLabel::of(result.outcome());
 
                 // The targets' own events take precedence, since the copies in a step's result may
@@ -184,9 +231,10 @@ impl<'a> Run<'a> {
     }
 
     fn add_unit(&mut self, result: &'a TargetResult, ended: Option<Duration>) {
-        self.component(&result.step_id, "")
-            .units
-            .insert(target_name(result), StepOnTarget { result, ended, lost_readiness: None });
+        let target = target_name(result);
+        let component = self.component(&result.step_id, "");
+        component.units.insert(target, StepOnTarget { result, ended, lost_readiness: None });
+        component.waits.remove(target);
     }
 
     fn add(&mut self, id: &'a str, label: Label) -> usize {
@@ -201,6 +249,8 @@ impl<'a> Run<'a> {
             result: None,
             because: "",
             units,
+            waits: BTreeMap::new(),
+            has_started: false,
         });
         self.positions.insert(id, ix);
         ix
@@ -307,6 +357,14 @@ impl<'a> Run<'a> {
             targets.entry(item).or_default().push(target);
         }
         targets.into_iter().map(|(item, names)| (item, self.named(names))).collect()
+    }
+
+    /// Reports whether the objects are in more than one namespace, so that a short label needs
+    /// theirs.
+    pub(crate) fn has_several_namespaces(&self) -> bool {
+        let all = self.components.iter().map(|component| &component.label.namespace);
+        let mut namespaces = all.filter(|namespace| !namespace.is_empty());
+        namespaces.next().is_some_and(|first| namespaces.any(|other| other != first))
     }
 
     /// Returns the names of some targets, or a few words for all of many clusters.

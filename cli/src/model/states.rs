@@ -9,7 +9,9 @@ use switchyard_proto::v1::{
     DeploymentState, KeptObject, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary,
     Standing, TargetResult, Verdict,
 };
-use switchyard_service::rollout::{PURPOSE_LABEL, purpose_name};
+use switchyard_service::rollout::{PURPOSE_LABEL, ROLLOUT_LABEL, purpose_name};
+
+use crate::labels::{REVISION, ROLLBACK_TO};
 
 const STILL_DOWN: &str = "rolled back but not ready";
 
@@ -35,6 +37,8 @@ impl StateLabel {
     pub(crate) const DIFFERS: Self = Self::new("differs", Tone::Warn);
     pub(crate) const NOT_READY: Self = Self::new("not ready", Tone::Warn);
     pub(crate) const NO_RESULT: Self = Self::new("no result", Tone::Idle);
+    pub(crate) const RUNNING: Self = Self::new("in progress", Tone::Info);
+    pub(crate) const PENDING: Self = Self::new("not started", Tone::Idle);
 
     pub(crate) const fn new(text: &'static str, tone: Tone) -> Self {
         Self { tone, text }
@@ -127,6 +131,26 @@ pub(crate) fn purpose_in(labels: &HashMap<String, String>) -> RolloutClusterStat
             labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose))
         })
         .unwrap_or_default()
+}
+
+/// Says what a run has done.
+pub(crate) fn operation(run: &RunInfo) -> String {
+    if run.comparison {
+        return "diff".to_owned();
+    }
+
+    let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get(ROLLOUT_LABEL)) {
+        (Some(revision), _) if revision.starts_with(REVISION) => format!("rollback to {revision}"),
+        (Some(run_id), _) => format!("rollback to {run_id:.8}"),
+        (None, Some(rollout_id)) => match run.labels.get(PURPOSE_LABEL) {
+            Some(purpose) => return format!("rollout {rollout_id:.8} ({purpose})"),
+            None => format!("rollout {rollout_id:.8}"),
+        },
+        (None, None) => {
+            run.operation().as_str_name().trim_start_matches("OPERATION_").to_lowercase()
+        }
+    };
+    if run.dry_run { operation + " (dry run)" } else { operation }
 }
 
 /// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the

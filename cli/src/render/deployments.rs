@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use anstyle::Style;
 use switchyard_proto::PROJECT_LABEL;
 use switchyard_proto::v1::{
-    Deployment, DeploymentState, ForeignChange, GetStatusResponse, Health, ListDeploymentsResponse,
-    ObjectStatus, Readiness,
+    Deployment, ForeignChange, GetStatusResponse, Health, ListDeploymentsResponse, ObjectStatus,
 };
 
 use super::{
@@ -15,7 +14,11 @@ use super::{
     tables::table,
     text::{BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph},
 };
-use crate::model::names::{object_label, recorded_name, time};
+use crate::model::{
+    deployment::{self, foreign_change, label_of, note_on_revision, object_state, own_labels},
+    names::{object_label, recorded_name, time},
+    states::Tone,
+};
 
 /// Returns a row for each deployment, and for each cluster that cannot be read.
 pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
@@ -78,35 +81,13 @@ fn revisions(deployment: &Deployment) -> String {
         [
             revision.number.to_string(),
             or_dash(revision.version.clone()),
-            words(revision.state()).to_owned(),
+            label_of(revision.state()).text.to_owned(),
             or_dash(time(revision.time)),
             or_dash(revision.caller.clone()),
             note_on_revision(deployment, ix),
         ]
     });
     table(["revision", "version", "state", "updated", "by", "note"], rows)
-}
-
-fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
-    let revision = &deployment.revisions[ix];
-    let mut notes = Vec::new();
-    if revision.number == deployment.revision {
-        notes.push("current".to_owned());
-    }
-    match deployment.revisions[..ix].iter().rfind(|earlier| earlier.digest == revision.digest) {
-        Some(same) if revision.is_rollback => notes.push(format!("rollback to {}", same.number)),
-        Some(same) => notes.push(format!("same as {}", same.number)),
-        None if revision.is_rollback => notes.push("rollback".to_owned()),
-        None => {}
-    }
-
-    if revision.unverified {
-        notes.push("has not passed its soak or tests".to_owned());
-    }
-    if revision.number == deployment.last_good_revision {
-        notes.push("default of rollback".to_owned());
-    }
-    notes.join(", ")
 }
 
 /// Returns the status of a deployment on each cluster. `asked` is the name that the user has given.
@@ -178,11 +159,8 @@ fn facts(deployment: &Deployment) -> String {
     if let Some(project) = deployment.labels.get(PROJECT_LABEL) {
         facts.push(format!("project {project}"));
     }
-    let sorted: BTreeMap<_, _> =
-        deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL)).collect();
-    if !sorted.is_empty() {
-        let labels: Vec<_> =
-            sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let labels = own_labels(deployment);
+    if !labels.is_empty() {
         facts.push(format!("labels {}", labels.join(",")));
     }
     facts.join(", ")
@@ -227,11 +205,12 @@ fn objects_and_health(
         counts.push(format!("{} more not shown", status.objects_left_out));
     }
 
-    let health = match status.health() {
-        Health::Healthy => paint(GOOD, "healthy"),
-        Health::Unhealthy => paint(BAD, "unhealthy"),
-        Health::Unknown | Health::Unspecified => paint(WARY, "health unknown"),
+    let style = match status.health() {
+        Health::Healthy => GOOD,
+        Health::Unhealthy => BAD,
+        Health::Unknown | Health::Unspecified => WARY,
     };
+    let health = paint(style, deployment::health(status.health()).text);
     lines.push(format!(
         "{health}: {}",
         if counts.is_empty() { "no objects".into() } else { counts.join(", ") }
@@ -241,29 +220,19 @@ fn objects_and_health(
 
 /// Returns the place of an object in the list, its style, and the word for its state.
 fn look(object: &ObjectStatus) -> (u8, Style, &'static str) {
-    match (object.health(), object.readiness()) {
-        _ if object.left_over => (1, WARY, "left over"),
-        _ if object.missing => (5, BAD, "missing"),
-        (Health::Healthy, Readiness::Unspecified) if !object.cause.is_empty() => {
-            (0, FAINT, "deployed")
-        }
-        (Health::Healthy, _) => (0, FAINT, "ready"),
-        (Health::Unhealthy, Readiness::Stalled) => (4, BAD, "stalled"),
-        (Health::Unhealthy, _) => (3, BAD, "not ready"),
-        (Health::Unknown | Health::Unspecified, _) => (2, PLAIN, "unknown"),
-    }
+    let (rank, state) = object_state(object);
+    let style = match state.tone {
+        Tone::Bad => BAD,
+        Tone::Warn => WARY,
+        Tone::Good => FAINT,
+        Tone::Info | Tone::Idle => PLAIN,
+    };
+    (rank, style, state.text)
 }
 
-fn change(ForeignChange { owner, fields, fields_left_out }: &ForeignChange) -> String {
-    let owner = owner.clone().unwrap_or_default();
-    let at = owner.time.map(|written| format!(" at {}", time(Some(written)))).unwrap_or_default();
-    let more =
-        if *fields_left_out == 0 { String::new() } else { format!(" and {fields_left_out} more") };
-    paragraph(
-        &format!("{:12}{} ", "", paint(WARY, &format!("changed by {}{at}:", owner.manager))),
-        &fields.join(", "),
-        &more,
-    )
+fn change(change: &ForeignChange) -> String {
+    let (who, fields) = foreign_change(change);
+    paragraph(&format!("{:12}{} ", "", paint(WARY, &who)), &fields, "")
 }
 
 pub(super) fn title(deployment: &Deployment, cluster: &str) -> String {
@@ -277,24 +246,8 @@ fn unread(cluster: &str, why: &str) -> String {
     paragraph(&format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))), why, "")
 }
 
-pub(super) fn state(deployment: &Deployment) -> String {
-    match deployment.state() {
-        _ if deployment.in_progress => "in progress".into(),
-        DeploymentState::Deployed if deployment.partial => "deployed in part".into(),
-        DeploymentState::Undeployed => "undeployed, objects kept".into(),
-        state => words(state).into(),
-    }
-}
-
-fn words(state: DeploymentState) -> &'static str {
-    match state {
-        DeploymentState::Deployed => "deployed",
-        DeploymentState::Undeployed => "undeployed",
-        DeploymentState::Untouched => "failed, nothing changed",
-        DeploymentState::RolledBack => "failed, rolled back",
-        DeploymentState::PartlyChanged => "failed, partly changed",
-        DeploymentState::Unknown | DeploymentState::Unspecified => "unknown",
-    }
+pub(super) fn state(recorded: &Deployment) -> String {
+    deployment::state(recorded).text.into()
 }
 
 fn or_dash(text: String) -> String {

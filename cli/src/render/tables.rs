@@ -4,12 +4,11 @@ use std::collections::HashMap;
 
 use comfy_table::{Table, presets::NOTHING};
 use switchyard_proto::v1::{PlanHeader, PlanStep, RunInfo, plan_step::Route};
-use switchyard_service::rollout::{PURPOSE_LABEL, ROLLOUT_LABEL};
 
-use super::text::{FAINT, escape, paint, some_of, words};
+use super::text::{FAINT, escape, paint, some_of};
 use crate::model::{
-    names::{Labels, REVISION, ROLLBACK_TO, deployment_name, time},
-    states::ending,
+    names::{Labels, deployment_name, time},
+    states::{ending, operation},
 };
 
 /// Number of names in one cell.
@@ -81,24 +80,6 @@ pub(crate) fn runs(runs: &[RunInfo]) -> String {
     });
     let head = ["run", "started", "operation", "name", "clusters", "result"];
     table(head.into_iter().chain(has_callers.then_some("caller")), rows)
-}
-
-/// Says what a run has done.
-fn operation(run: &RunInfo) -> String {
-    if run.comparison {
-        return "diff".to_owned();
-    }
-
-    let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get(ROLLOUT_LABEL)) {
-        (Some(revision), _) if revision.starts_with(REVISION) => format!("rollback to {revision}"),
-        (Some(run_id), _) => format!("rollback to {run_id:.8}"),
-        (None, Some(rollout_id)) => match run.labels.get(PURPOSE_LABEL) {
-            Some(purpose) => return format!("rollout {rollout_id:.8} ({purpose})"),
-            None => format!("rollout {rollout_id:.8}"),
-        },
-        (None, None) => words(run.operation().as_str_name()),
-    };
-    if run.dry_run { operation + " (dry run)" } else { operation }
 }
 
 pub(super) fn table(

@@ -38,12 +38,12 @@ pub(super) struct ObjectDiff {
 }
 
 #[derive(Clone, Hash, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ChangedField {
-    pub(super) path: String,
+pub(crate) struct ChangedField {
+    pub(crate) path: String,
     /// The field manager that changed the field last, if that is known.
-    pub(super) changed_by: String,
+    pub(crate) changed_by: String,
     /// CSS class and text.
-    pub(super) lines: Vec<(&'static str, String)>,
+    pub(crate) lines: Vec<(&'static str, String)>,
 }
 
 impl Changed {
@@ -154,10 +154,11 @@ fn diff(
             let reverted = component.result.and_then(|result| {
                 result.rolled_back.iter().find(|reverted| target_name(reverted) == on)
             });
-            let is_reverted = reverted.is_some_and(|reverted| {
-                reverted.outcome() == Outcome::Succeeded && reverted.kept.is_none()
-            });
-            let outcome = if is_reverted { Outcome::RolledBack } else { actual.outcome() };
+            let outcome = if reverted.is_some_and(is_reverted) {
+                Outcome::RolledBack
+            } else {
+                actual.outcome()
+            };
 
             // The preview's fields describe another change if the object came or went in between.
             let source = previewed
@@ -189,6 +190,11 @@ fn diff(
         fields_left_out: source.diff_left_out,
         content: NewContent::of(source),
     })
+}
+
+/// Reports whether the result of a rollback says that the change is gone.
+pub(super) fn is_reverted(result: &TargetResult) -> bool {
+    result.outcome() == Outcome::Succeeded && result.kept.is_none()
 }
 
 fn standing(result: &TargetResult) -> Option<StateLabel> {

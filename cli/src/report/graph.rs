@@ -12,16 +12,20 @@ use crate::{
 const MAX_SINGLE: usize = 12;
 /// Maximum number of boxes. Finding implied edges takes memory for each pair of them.
 const MAX_NODES: usize = 10_000;
-/// Sizes in pixels.
-const WIDTH: usize = 180;
-const HEIGHT: usize = 42;
+/// Maximum length of a name in a box, in characters. It is that of a DNS label.
+const LONGEST_NAME: usize = 63;
+/// Sizes in pixels. The boxes of a column are as wide as its longest name needs.
+const MIN_WIDTH: usize = 180;
+const PADDING: usize = 36;
+const WIDTH_OF_TEN_IN_NAME: usize = 74;
+const WIDTH_OF_TEN_IN_KIND: usize = 62;
+pub(super) const HEIGHT: usize = 42;
 const COLUMN_GAP: usize = 48;
 const ROW_GAP: usize = 12;
 
 pub(super) struct Graph {
     pub(super) width: usize,
     pub(super) height: usize,
-    pub(super) node_size: (usize, usize),
     pub(super) nodes: Vec<Node>,
     pub(super) arrows: Vec<Arrow>,
 }
@@ -29,8 +33,9 @@ pub(super) struct Graph {
 pub(super) struct Node {
     pub(super) x: usize,
     pub(super) y: usize,
-    /// Positions of the components, separated by spaces.
-    pub(super) components: String,
+    pub(super) width: usize,
+    /// Positions of the components.
+    pub(super) members: Vec<usize>,
     pub(super) state: StateLabel,
     pub(super) name: String,
     pub(super) kind: String,
@@ -45,20 +50,24 @@ pub(super) struct Arrow {
 }
 
 /// Returns the graph, or the reason why it cannot be drawn.
-pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
-    with_boxes_for(run, MAX_SINGLE)
+pub(super) fn of(run: &Run, most_boxes: usize) -> Result<Graph, &'static str> {
+    with_boxes_for(run, MAX_SINGLE, most_boxes)
 }
 
 /// Returns the graph like [`of`]. In a wave with up to `max_single` components, each component has
 /// a box of its own.
-pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'static str> {
+pub(super) fn with_boxes_for(
+    run: &Run,
+    max_single: usize,
+    most_boxes: usize,
+) -> Result<Graph, &'static str> {
     let steps = run.plan;
     if steps.is_empty() {
         let is_empty = run.components.is_empty() && run.summary.is_some();
         return Err(if is_empty {
             "The plan has no steps."
         } else {
-            "The graph is not known: this report was made from the events of the run, without its \
+            "The graph is not known: this page was made from the events of the run, without its \
              plan."
         });
     }
@@ -70,18 +79,18 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
     }
 
     let groups = groups(run, &edges, &waves, max_single);
-    if groups.len() > MAX_NODES {
+    if groups.len() > MAX_NODES.min(most_boxes) {
         return Err("The graph is too large to draw. `switchyard plan -o dot` prints it.");
     }
 
     let edges = between(&groups, &edges);
     let columns: Vec<_> = groups.iter().map(|members| waves[members[0]]).collect();
     let rows = rows(&columns, &edges);
-    let nodes: Vec<_> = groups
-        .iter()
-        .enumerate()
-        .map(|(ix, members)| node(run, members, columns[ix], rows[ix]))
-        .collect();
+    let with_namespaces = run.has_several_namespaces();
+    let boxes = groups.iter().zip(rows);
+    let mut nodes: Vec<_> =
+        boxes.map(|(members, row)| node(run, members, row, with_namespaces)).collect();
+    place_columns(&mut nodes, &columns);
 
     let path = run.summary.map_or(&[][..], |summary| &summary.critical_path);
     let critical: BTreeSet<_> =
@@ -97,9 +106,8 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
     });
 
     Ok(Graph {
-        width: nodes.iter().map(|node| node.x + WIDTH + 1).max().unwrap_or_default(),
+        width: nodes.iter().map(|node| node.x + node.width + 1).max().unwrap_or_default(),
         height: nodes.iter().map(|node| node.y + HEIGHT + ROW_GAP).max().unwrap_or_default(),
-        node_size: (WIDTH, HEIGHT),
         arrows: arrows.collect(),
         nodes,
     })
@@ -201,7 +209,7 @@ fn average_row(boxes: &[usize], rows: &[usize]) -> usize {
 /// Returns the SVG path between two boxes. The path crosses other columns in the gap between two
 /// rows, so that it never seems to end at a box on its way.
 fn curve(from: &Node, to: &Node) -> String {
-    let x1 = from.x + WIDTH;
+    let x1 = from.x + from.width;
     let y1 = from.y + HEIGHT / 2;
     let x2 = to.x;
     let y2 = to.y + HEIGHT / 2;
@@ -226,10 +234,32 @@ fn bend(x: usize, from: usize, to: usize) -> String {
     format!("C{middle} {from} {middle} {to} {} {to}", x + COLUMN_GAP - 8)
 }
 
-fn node(run: &Run, members: &[usize], column: usize, row: usize) -> Node {
+/// Gives the boxes of each column their place and their width. `columns` is sorted.
+fn place_columns(nodes: &mut [Node], columns: &[usize]) {
+    let mut x = 1;
+    let mut first = 0;
+    for column in columns.chunk_by(|one, next| one == next) {
+        let nodes = &mut nodes[first..first + column.len()];
+        let longest = nodes.iter().map(|node| node.name.chars().count()).max().unwrap_or_default();
+        let width = MIN_WIDTH.max(PADDING + longest * WIDTH_OF_TEN_IN_NAME / 10);
+
+        for node in nodes {
+            node.x = x;
+            node.width = width;
+            node.kind = cut(&node.kind, (width - PADDING) * 10 / WIDTH_OF_TEN_IN_KIND);
+        }
+        x += width + COLUMN_GAP;
+        first += column.len();
+    }
+}
+
+/// Returns a box that is yet to be placed in its column.
+fn node(run: &Run, members: &[usize], row: usize, with_namespace: bool) -> Node {
     let first = &run.components[members[0]];
     let (name, kind) = match (members, &first.label) {
-        ([_], label) if label.namespace.is_empty() => (label.name.clone(), label.kind.clone()),
+        ([_], label) if label.namespace.is_empty() || !with_namespace => {
+            (label.name.clone(), label.kind.clone())
+        }
         ([_], label) => (label.name.clone(), format!("{} · {}", label.kind, label.namespace)),
         _ => {
             let kinds: BTreeSet<_> =
@@ -239,14 +269,23 @@ fn node(run: &Run, members: &[usize], column: usize, row: usize) -> Node {
     };
 
     Node {
-        x: column * (WIDTH + COLUMN_GAP) + 1,
+        x: 0,
         y: row * (HEIGHT + ROW_GAP) + ROW_GAP,
-        components: members.iter().map(usize::to_string).collect::<Vec<_>>().join(" "),
+        width: 0,
+        members: members.to_vec(),
         state: first.state,
         tooltip: format!("{name}\n{kind}\n{}", first.state.text),
-        name: shortened(&name, 21),
-        kind: shortened(&kind, 26),
+        name: shortened(&name, LONGEST_NAME),
+        kind,
     }
+}
+
+/// Shortens a text by leaving out its end.
+fn cut(text: &str, length: usize) -> String {
+    if text.chars().count() <= length {
+        return text.into();
+    }
+    text.chars().take(length - 1).chain(['…']).collect()
 }
 
 /// Shortens a text by leaving out its middle, since names of one application often differ only at
@@ -286,15 +325,10 @@ mod tests {
                 let order = if is_declared { &mut step.depends_on } else { &mut step.runs_after };
                 order.push(from.to_string());
             }
-            let graph = of(&Run::read(&steps, &[])).unwrap();
+            let graph = of(&Run::read(&steps, &[]), usize::MAX).unwrap();
             let corners: BTreeSet<_> = graph.nodes.iter().map(|node| (node.x, node.y)).collect();
             prop_assert_eq!(corners.len(), graph.nodes.len());
-            let members = |ix: usize| {
-                graph.nodes[ix]
-                    .components
-                    .split(' ')
-                    .map(|position| position.parse::<usize>().unwrap())
-            };
+            let members = |ix: usize| graph.nodes[ix].members.iter().copied();
             prop_assert_eq!((0..graph.nodes.len()).flat_map(members).count(), count);
 
             let mut drawn = BTreeSet::new();

@@ -29,6 +29,7 @@ pub(super) struct Note {
 
 /// What the table of components shows beside label and state.
 pub(super) struct ComponentRow {
+    pub(super) component: usize,
     /// The name and version of the component's model; empty for a manifest.
     pub(super) model: String,
     /// The changes, each with the names of its targets.
@@ -42,7 +43,12 @@ const WARNING: StateLabel = StateLabel::new("warning", Tone::Warn);
 
 impl Note {
     /// Returns a note about the component at this position in the run.
-    fn about(position: usize, component: &Component, state: StateLabel, text: String) -> Self {
+    pub(super) fn about(
+        position: usize,
+        component: &Component,
+        state: StateLabel,
+        text: String,
+    ) -> Self {
         Self { state, component: Some(position), label: component.label.clone(), text }
     }
 }
@@ -136,7 +142,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 
 /// Returns a row for each component, in their order.
 pub(super) fn components(run: &Run) -> Vec<ComponentRow> {
-    let rows = run.components.iter().map(|component| {
+    let rows = run.components.iter().enumerate().map(|(ix, component)| {
         let changes = component.units.iter().map(|(&target, unit)| match unit.result.outcome() {
             _ if run.started.comparison => (StateLabel::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
@@ -153,6 +159,7 @@ pub(super) fn components(run: &Run) -> Vec<ComponentRow> {
         };
 
         ComponentRow {
+            component: ix,
             model,
             changes: run.merged(changes),
             took: took.map(time).unwrap_or_default(),

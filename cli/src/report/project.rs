@@ -3,7 +3,11 @@
 use askama::Template;
 use switchyard_proto::v1::PlanStep;
 
-use super::{graph, rollout::DryRunDiff};
+use super::{
+    diff::{DryRunDiff, NAMED},
+    graph,
+    page::{Link, Page},
+};
 use crate::{
     model::{
         names::{Label, some_of},
@@ -11,26 +15,15 @@ use crate::{
         run::Run,
         states::{StateLabel, Tone},
     },
-    picture::visible,
     render,
 };
 
-/// Number of clusters that a line names.
-const NAMED: usize = 8;
 /// Up to this number of deployments with changes, all are shown without a click.
 const FEW: usize = 5;
-
-/// The link to the page of a run or a rollout, and its text.
-pub(crate) struct Link {
-    pub(crate) text: &'static str,
-    pub(crate) url: String,
-}
 
 #[derive(Template)]
 #[template(path = "project.html")]
 struct ProjectPage<'a> {
-    /// Marks the page's own style; its Content-Security-Policy allows nothing else.
-    nonce: String,
     title: String,
     verdict: StateLabel,
     counts: Vec<(StateLabel, usize)>,
@@ -67,6 +60,11 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
             format!(", needs {}", some_of(&needs, NAMED))
         };
 
+        let mut diff =
+            DryRunDiff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default());
+        let runs: Vec<_> = row.runs.iter().map(|recorded| recorded.run()).collect();
+        diff.carried_out_by(&runs, row.ending == Ending::RolledBack);
+
         deployments.push(DeploymentSection {
             position,
             name: &row.name,
@@ -79,7 +77,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
             ),
             findings: anstream::adapter::strip_str(&render::project::findings(row).join("\n"))
                 .to_string(),
-            diff: DryRunDiff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default()),
+            diff,
             links,
             is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),
         });
@@ -107,7 +105,6 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
     facts.retain(|(_, value)| !value.is_empty());
 
     let page = ProjectPage {
-        nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),
         verdict: outcome.verdict(),
         counts: outcome.counts().into_iter().collect(),
@@ -115,7 +112,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         graph: graph_of(outcome),
         deployments,
     };
-    Ok(visible(&page.render()?, &['\n', '\t']))
+    Page::new(&format!("{}: {}", page.title, page.verdict.text), &page)?.file()
 }
 
 /// Draws the deployments as the steps of a plan are drawn.
@@ -132,5 +129,5 @@ fn graph_of(outcome: &Outcome) -> Result<graph::Graph, &'static str> {
         component.state = row.ending.state();
         component.label = Label::new(component.state.text, "", &row.name);
     }
-    graph::with_boxes_for(&run, usize::MAX)
+    graph::with_boxes_for(&run, usize::MAX, usize::MAX)
 }

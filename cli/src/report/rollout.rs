@@ -1,35 +1,42 @@
 //! The report of a rollout: its diffs, and for each stage the plots of its checks and a grid of its
 //! clusters with their times.
 
-mod diff;
 mod times;
 
-use std::collections::HashMap;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use askama::Template;
-use switchyard_proto::v1::{RolloutCluster, RolloutStage};
+use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutStage};
 
-pub(crate) use self::diff::DryRunDiff;
-use super::plot::{self, Plot};
-use crate::{
-    model::{
-        checks::{self, Summary},
-        names::{some_of, time},
-        phases::ClusterHistories,
-        rollout::{
-            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, stage_name,
-            subject, warnings,
-        },
+use super::{
+    address::Address,
+    diff::DryRunDiff,
+    page::{Link, Live, Page, Paged, Words},
+    plot::{self, Plot},
+};
+use crate::model::{
+    checks::{self, Summary},
+    names::time,
+    phases::ClusterHistories,
+    rollout::{
+        Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name,
+        subject, warnings,
     },
-    picture::visible,
 };
 
 /// Number of clusters in one state that a stage shows without a click.
 const SHOWN: usize = 12;
-/// Number of clusters that the heading of a diff names.
-const NAMED: usize = 8;
 /// Number of different diffs on the page. Each cluster of a fleet can have its own.
 const DIFFS: usize = 50;
+/// How much of a long list the console shows at a time.
+const LIVE_DIFFS: usize = 10;
+const LIVE_OBJECTS: usize = 50;
+const LIVE_CLUSTERS: usize = 200;
+
+const EXPIRED: &str = "The store no longer has this dry run.";
 
 /// What is known of a rollout and its runs.
 #[derive(Default)]
@@ -40,13 +47,30 @@ pub(crate) struct RolloutReport {
     pub(crate) links: HashMap<String, String>,
     /// The findings of each dry run of [`dry_runs_shown`](Self::dry_runs_shown), by the run's id. A
     /// dry run that has expired is missing.
-    pub(crate) diffs: HashMap<String, DryRunDiff>,
+    pub(crate) diffs: HashMap<String, Arc<DryRunDiff>>,
+    /// Why a dry run is missing in `diffs`, if it has not simply expired.
+    pub(crate) unread_diffs: HashMap<String, String>,
+    /// What the console adds below the heading, as HTML.
+    pub(crate) controls: String,
+    /// The ids of the diffs that `controls` shows, and that are not to be shown twice.
+    pub(crate) diffs_in_controls: HashSet<String>,
+}
+
+/// A diff, and the clusters that have it.
+pub(crate) struct SharedDiff<'a> {
+    pub(crate) clusters: Vec<&'a str>,
+    /// The page of the dry run, for a diff that may be too long for this page.
+    pub(crate) link: Option<Address>,
+    /// The error says why the dry run cannot be read.
+    pub(crate) found: Result<&'a DryRunDiff, &'a str>,
 }
 
 #[derive(Template)]
 #[template(path = "rollout.html")]
 struct RolloutPage<'a> {
-    nonce: String,
+    live: Option<Live<'a>>,
+    controls: &'a str,
+    links: Vec<Link>,
     title: String,
     state: Badge,
     facts: Vec<(&'static str, String)>,
@@ -54,9 +78,9 @@ struct RolloutPage<'a> {
     counts: Vec<(Badge, usize)>,
     stages: Vec<StageSection>,
     has_checks: bool,
-    /// The names of the clusters that have a diff in common, and that diff.
-    diffs: Vec<(Vec<&'a str>, Option<&'a DryRunDiff>)>,
-    diffs_left_out: usize,
+    diffs: Paged<SharedDiff<'a>>,
+    /// Number of objects that are shown of each diff.
+    most_objects: usize,
 }
 
 struct StageSection {
@@ -65,6 +89,8 @@ struct StageSection {
     facts: Vec<(&'static str, String)>,
     checks: Vec<(Summary, Option<Plot>)>,
     count: usize,
+    /// Which of the clusters are in `clusters` and `folded`.
+    paging: Paged<()>,
     clusters: Vec<ClusterTile>,
     /// Large groups of clusters in one state, which would push the next stage far down the page.
     folded: Vec<Vec<ClusterTile>>,
@@ -74,23 +100,35 @@ struct ClusterTile {
     name: String,
     state: Badge,
     note: String,
-    /// The latest result of each check.
+    /// How far the soak has got, and the latest result of each check.
     checks: Vec<String>,
     times: Vec<times::PhaseRow>,
 }
 
 impl RolloutReport {
     /// Returns the ids of the dry runs whose diffs the page shows.
-    pub(crate) fn dry_runs_shown(&self) -> Vec<String> {
-        self.view
-            .by_diff(|_| true)
-            .into_iter()
-            .take(DIFFS)
-            .map(|(run_id, _)| run_id.to_owned())
-            .collect()
+    pub(crate) fn dry_runs_shown(&self, live: Option<Live>) -> Vec<String> {
+        self.by_diff(live).items.into_iter().map(|(run_id, _)| run_id.to_owned()).collect()
+    }
+
+    /// Returns the diffs that the page shows, each as a dry run and the clusters that have it.
+    fn by_diff(&self, live: Option<Live>) -> Paged<(&str, Vec<&RolloutCluster>)> {
+        let words = words_of(live);
+        let groups = self.view.by_diff(|cluster| {
+            !self.diffs_in_controls.contains(&cluster.diff_id) && matches(cluster, &words)
+        });
+
+        let mut paged = Paged::of(groups, live, "changes", LIVE_DIFFS);
+        paged.items.truncate(DIFFS);
+        paged
     }
 
     pub(crate) fn html(&self) -> Result<String, askama::Error> {
+        self.page(None)?.file()
+    }
+
+    /// `live` is `None` for a file.
+    pub(crate) fn page(&self, live: Option<Live>) -> Result<Page, askama::Error> {
         let view = &self.view;
         let info = &view.info;
         let mut notices = vec![info.message.clone()];
@@ -103,16 +141,27 @@ impl RolloutReport {
         notices.extend(view.without_stage());
 
         let by_state = grouped(&view.clusters, |cluster| Some(cluster_badge(cluster)));
-        let by_diff = view.by_diff(|_| true);
-        let diffs = by_diff.iter().take(DIFFS).map(|(run_id, clusters)| {
-            (
-                clusters.iter().map(|cluster| cluster.name.as_str()).collect(),
-                self.diffs.get(*run_id),
-            )
+        let diffs = self.by_diff(live).map(|(run_id, clusters)| SharedDiff {
+            clusters: clusters.iter().map(|cluster| cluster.name.as_str()).collect(),
+            link: live.map(|_| Address::of_run(run_id)),
+            found: self
+                .diffs
+                .get(run_id)
+                .map(Arc::as_ref)
+                .ok_or_else(|| self.unread_diffs.get(run_id).map_or(EXPIRED, String::as_str)),
         });
 
+        let mut links = Vec::new();
+        if let Some(live) = live {
+            let design = info.design.as_ref().map_or("", |design| &design.id);
+            links.push(Link::new("Deployment", &Address::of_deployment(design, "")));
+            links.extend(live.link_to_trace(&info.trace_id));
+        }
+
         let page = RolloutPage {
-            nonce: uuid::Uuid::new_v4().simple().to_string(),
+            live,
+            controls: &self.controls,
+            links,
             title: format!("Rollout of {}", subject(info)),
             state: rollout_badge(info),
             facts: known([
@@ -124,15 +173,15 @@ impl RolloutReport {
             ]),
             notices: notices.iter().filter_map(|notice| as_sentence(notice)).collect(),
             counts: by_state.into_iter().map(|(badge, clusters)| (badge, clusters.len())).collect(),
-            stages: view.stages.iter().map(|stage| self.stage(stage)).collect(),
+            stages: view.stages.iter().map(|stage| self.stage(stage, live)).collect(),
             has_checks: view.stages.iter().any(|stage| !view.checks(stage).is_empty()),
-            diffs: diffs.collect(),
-            diffs_left_out: by_diff.len().saturating_sub(DIFFS),
+            diffs,
+            most_objects: if live.is_some() { LIVE_OBJECTS } else { usize::MAX },
         };
-        Ok(visible(&page.render()?, &['\n', '\t']))
+        Page::new(&format!("{}: {}", page.title, page.state.text), &page)
     }
 
-    fn stage(&self, stage: &RolloutStage) -> StageSection {
+    fn stage(&self, stage: &RolloutStage, live: Option<Live>) -> StageSection {
         let members = self.view.members(stage);
         let count = members.len();
         let settings = stage.settings.clone().unwrap_or_default();
@@ -144,8 +193,10 @@ impl RolloutReport {
         let mut facts = known([
             ("Settings", rules(&settings, count)),
             ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
-            ("Trace", stage.trace_id.clone()),
         ]);
+        if ![&self.view.info.trace_id, ""].contains(&stage.trace_id.as_str()) {
+            facts.push(("Trace", stage.trace_id.clone()));
+        }
         facts.extend(times::spans(&histories));
 
         let checks = settings
@@ -154,12 +205,19 @@ impl RolloutReport {
             .map(|check| (Summary::new(check, &members), plot::of(check, &histories)));
         let checks = checks.collect();
 
+        // What needs attention comes first, and so is on the first page.
+        let words = words_of(live);
+        let mut wanted: Vec<_> =
+            members.into_iter().filter(|member| matches(member, &words)).collect();
+        let group_of = |member: &RolloutCluster| (cluster_badge(member), member.cause.is_empty());
+        wanted.sort_by_cached_key(|member| group_of(member));
+        let shown = Paged::of(wanted, live, &format!("stage-{}", settings.name), LIVE_CLUSTERS);
+
         let mut clusters = Vec::new();
         let mut folded = Vec::new();
-        for (_, group) in
-            grouped(members, |member| Some((cluster_badge(member), member.cause.is_empty())))
-        {
-            let group: Vec<_> = group.into_iter().map(|member| self.cluster(member)).collect();
+        for group in shown.items.chunk_by(|one, next| group_of(one) == group_of(next)) {
+            let group: Vec<_> =
+                group.iter().map(|member| self.cluster(member, settings.soak)).collect();
             if group.len() > SHOWN {
                 folded.push(group);
             } else {
@@ -174,12 +232,17 @@ impl RolloutReport {
             facts,
             checks,
             count,
+            paging: shown.map(drop),
             clusters,
             folded,
         }
     }
 
-    fn cluster(&self, cluster: &RolloutCluster) -> ClusterTile {
+    fn cluster(
+        &self,
+        cluster: &RolloutCluster,
+        soak: Option<prost_types::Duration>,
+    ) -> ClusterTile {
         let mut notes = vec![cluster.cause.clone(), cluster.waits_for.clone()];
         notes.extend(warnings(cluster));
         notes.retain(|note| !note.is_empty());
@@ -188,14 +251,28 @@ impl RolloutReport {
             .histories
             .of(cluster)
             .map(|history| times::rows(history, &self.view.info, &self.links));
+
+        let mut checks = checks::results(cluster);
+        if cluster.state() == RolloutClusterState::Soaking {
+            checks.insert(0, format!("soaked {} of {}", seconds(cluster.soaked), seconds(soak)));
+        }
+
         ClusterTile {
             name: cluster.name.clone(),
             state: cluster_badge(cluster),
             note: notes.join("\n"),
-            checks: checks::results(cluster),
+            checks,
             times: rows.unwrap_or_default(),
         }
     }
+}
+
+fn words_of(live: Option<Live>) -> Words {
+    live.map_or_else(|| Words::of(""), |live| live.words())
+}
+
+fn matches(cluster: &RolloutCluster, words: &Words) -> bool {
+    words.are_in([&cluster.name, &cluster.stage, &cluster_badge(cluster).text, &cluster.cause])
 }
 
 /// Returns the facts that have a value.
@@ -203,14 +280,14 @@ fn known<const N: usize>(facts: [(&'static str, String); N]) -> Vec<(&'static st
     facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
-fn as_sentence(text: &str) -> Option<String> {
+pub(crate) fn as_sentence(text: &str) -> Option<String> {
     let (first, rest) = text.split_at_checked(1)?;
     Some(format!("{}{rest}.", first.to_uppercase()))
 }
 
 #[cfg(test)]
 mod tests {
-    use switchyard_proto::v1::{self, RolloutClusterState, watch_rollout_response::Event};
+    use switchyard_proto::v1::{self, watch_rollout_response::Event};
 
     use super::*;
 

@@ -11,6 +11,8 @@ use crate::model::{
 const MAX_OPEN: usize = 40;
 /// Number of the slowest bars that are notable.
 const SLOWEST: usize = 8;
+/// Maximum number of lines in an overview, which has fewer rows of pixels than that.
+const OVERVIEW_LINES: usize = 500;
 
 pub(super) struct Timeline {
     /// The position of each label of the time axis, in percent, and its text.
@@ -23,7 +25,9 @@ pub(super) struct TimelineTarget {
     pub(super) name: String,
     pub(super) bars: Vec<Bar>,
     pub(super) folded: Vec<Bar>,
-    /// SVG path with a line for every bar, 100 wide and high.
+    /// The number of bars, with those that the page leaves out.
+    pub(super) count: usize,
+    /// SVG path with a line for each bar, or for evenly spread ones, 100 wide and high.
     pub(super) overview: String,
 }
 
@@ -42,10 +46,12 @@ impl Bar {
     }
 }
 
-pub(super) fn of(run: &Run) -> Timeline {
+/// Returns the timeline of the components that are `wanted`, by their positions. Each target has at
+/// most `most` open bars, and as many folded ones.
+pub(super) fn of(run: &Run, wanted: impl Fn(usize) -> bool, most: usize) -> Timeline {
     let length = run.length.max(Duration::from_millis(1));
     let mut bars = BTreeMap::<&str, Vec<Bar>>::new();
-    for (ix, component) in run.components.iter().enumerate() {
+    for (ix, component) in run.components.iter().enumerate().filter(|(ix, _)| wanted(*ix)) {
         for (&target, unit) in &component.units {
             let took = unit.result.elapsed.and_then(|elapsed| Duration::try_from(elapsed).ok());
             let Some((ended, took)) = unit.ended.zip(took) else { continue };
@@ -59,7 +65,7 @@ pub(super) fn of(run: &Run) -> Timeline {
     let ticks = ticks(length).into_iter().map(|(at, text)| (to_percent(at, length), text));
     Timeline {
         ticks: ticks.filter(|(at, _)| *at < 95.0).collect(),
-        targets: bars.into_iter().map(|(name, bars)| target(run, name, bars)).collect(),
+        targets: bars.into_iter().map(|(name, bars)| target(run, name, bars, most)).collect(),
         critical_path: run
             .summary
             .iter()
@@ -74,30 +80,34 @@ fn to_percent(time: Duration, length: Duration) -> f64 {
     (time.div_duration_f64(length) * 1e4).round() / 100.0
 }
 
-fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
+fn target(run: &Run, name: &str, mut bars: Vec<Bar>, most: usize) -> TimelineTarget {
+    let count = bars.len();
     bars.sort_by(|a, b| a.left.total_cmp(&b.left));
     if bars.len() <= MAX_OPEN {
         return TimelineTarget {
             name: name.into(),
             bars,
             folded: Vec::new(),
+            count,
             overview: String::new(),
         };
     }
 
-    let lines = bars.iter().enumerate().map(|(ix, bar)| {
+    let lines = bars.iter().enumerate().step_by(count.div_ceil(OVERVIEW_LINES)).map(|(ix, bar)| {
         format!("M{:.2} {:.1}h{}", bar.left, 100.0 * ix as f64 / bars.len() as f64, bar.width)
     });
     let overview = lines.collect();
 
     let mut slowest: Vec<_> = bars.iter().map(|bar| (Reverse(bar.took), bar.component)).collect();
     slowest.sort_unstable();
-    let (bars, folded) = bars.into_iter().partition(|bar| {
+    let (mut bars, mut folded): (Vec<_>, Vec<_>) = bars.into_iter().partition(|bar| {
         run.components[bar.component].is_critical
             || bar.state.tone == Tone::Bad
             || (Reverse(bar.took), bar.component) < slowest[SLOWEST]
     });
-    TimelineTarget { name: name.into(), bars, folded, overview }
+    bars.truncate(most);
+    folded.truncate(most);
+    TimelineTarget { name: name.into(), bars, folded, count, overview }
 }
 
 /// Returns at most eight round times from zero to below `length`, each with its text.

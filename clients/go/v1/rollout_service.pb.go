@@ -25,6 +25,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// A call that steers a rollout.
+type RolloutAction int32
+
+const (
+	// Never sent.
+	RolloutAction_ROLLOUT_ACTION_UNSPECIFIED RolloutAction = 0
+	// ApproveRollout.
+	RolloutAction_ROLLOUT_ACTION_APPROVE RolloutAction = 1
+	// PauseRollout.
+	RolloutAction_ROLLOUT_ACTION_PAUSE RolloutAction = 2
+	// ResumeRollout.
+	RolloutAction_ROLLOUT_ACTION_RESUME RolloutAction = 3
+	// AbortRollout.
+	RolloutAction_ROLLOUT_ACTION_ABORT RolloutAction = 4
+)
+
+// Enum value maps for RolloutAction.
+var (
+	RolloutAction_name = map[int32]string{
+		0: "ROLLOUT_ACTION_UNSPECIFIED",
+		1: "ROLLOUT_ACTION_APPROVE",
+		2: "ROLLOUT_ACTION_PAUSE",
+		3: "ROLLOUT_ACTION_RESUME",
+		4: "ROLLOUT_ACTION_ABORT",
+	}
+	RolloutAction_value = map[string]int32{
+		"ROLLOUT_ACTION_UNSPECIFIED": 0,
+		"ROLLOUT_ACTION_APPROVE":     1,
+		"ROLLOUT_ACTION_PAUSE":       2,
+		"ROLLOUT_ACTION_RESUME":      3,
+		"ROLLOUT_ACTION_ABORT":       4,
+	}
+)
+
+func (x RolloutAction) Enum() *RolloutAction {
+	p := new(RolloutAction)
+	*p = x
+	return p
+}
+
+func (x RolloutAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RolloutAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_switchyard_v1_rollout_service_proto_enumTypes[0].Descriptor()
+}
+
+func (RolloutAction) Type() protoreflect.EnumType {
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[0]
+}
+
+func (x RolloutAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RolloutAction.Descriptor instead.
+func (RolloutAction) EnumDescriptor() ([]byte, []int) {
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{0}
+}
+
 // What the query of a check has shown.
 type CheckState int32
 
@@ -75,11 +136,11 @@ func (x CheckState) String() string {
 }
 
 func (CheckState) Descriptor() protoreflect.EnumDescriptor {
-	return file_switchyard_v1_rollout_service_proto_enumTypes[0].Descriptor()
+	return file_switchyard_v1_rollout_service_proto_enumTypes[1].Descriptor()
 }
 
 func (CheckState) Type() protoreflect.EnumType {
-	return &file_switchyard_v1_rollout_service_proto_enumTypes[0]
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[1]
 }
 
 func (x CheckState) Number() protoreflect.EnumNumber {
@@ -88,7 +149,7 @@ func (x CheckState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckState.Descriptor instead.
 func (CheckState) EnumDescriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{0}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{1}
 }
 
 // What ResumeRollout does with the clusters that have failed or, on the way back, could not be rolled back.
@@ -128,11 +189,11 @@ func (x FailedClusters) String() string {
 }
 
 func (FailedClusters) Descriptor() protoreflect.EnumDescriptor {
-	return file_switchyard_v1_rollout_service_proto_enumTypes[1].Descriptor()
+	return file_switchyard_v1_rollout_service_proto_enumTypes[2].Descriptor()
 }
 
 func (FailedClusters) Type() protoreflect.EnumType {
-	return &file_switchyard_v1_rollout_service_proto_enumTypes[1]
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[2]
 }
 
 func (x FailedClusters) Number() protoreflect.EnumNumber {
@@ -141,7 +202,7 @@ func (x FailedClusters) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailedClusters.Descriptor instead.
 func (FailedClusters) EnumDescriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{1}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{2}
 }
 
 // State of a rollout. From SUCCEEDED on, it has ended.
@@ -221,11 +282,11 @@ func (x RolloutState) String() string {
 }
 
 func (RolloutState) Descriptor() protoreflect.EnumDescriptor {
-	return file_switchyard_v1_rollout_service_proto_enumTypes[2].Descriptor()
+	return file_switchyard_v1_rollout_service_proto_enumTypes[3].Descriptor()
 }
 
 func (RolloutState) Type() protoreflect.EnumType {
-	return &file_switchyard_v1_rollout_service_proto_enumTypes[2]
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[3]
 }
 
 func (x RolloutState) Number() protoreflect.EnumNumber {
@@ -234,7 +295,7 @@ func (x RolloutState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RolloutState.Descriptor instead.
 func (RolloutState) EnumDescriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{2}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{3}
 }
 
 // State of a stage.
@@ -294,11 +355,11 @@ func (x StageState) String() string {
 }
 
 func (StageState) Descriptor() protoreflect.EnumDescriptor {
-	return file_switchyard_v1_rollout_service_proto_enumTypes[3].Descriptor()
+	return file_switchyard_v1_rollout_service_proto_enumTypes[4].Descriptor()
 }
 
 func (StageState) Type() protoreflect.EnumType {
-	return &file_switchyard_v1_rollout_service_proto_enumTypes[3]
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[4]
 }
 
 func (x StageState) Number() protoreflect.EnumNumber {
@@ -307,7 +368,7 @@ func (x StageState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StageState.Descriptor instead.
 func (StageState) EnumDescriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{3}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{4}
 }
 
 // State of a cluster in a rollout.
@@ -391,11 +452,11 @@ func (x RolloutClusterState) String() string {
 }
 
 func (RolloutClusterState) Descriptor() protoreflect.EnumDescriptor {
-	return file_switchyard_v1_rollout_service_proto_enumTypes[4].Descriptor()
+	return file_switchyard_v1_rollout_service_proto_enumTypes[5].Descriptor()
 }
 
 func (RolloutClusterState) Type() protoreflect.EnumType {
-	return &file_switchyard_v1_rollout_service_proto_enumTypes[4]
+	return &file_switchyard_v1_rollout_service_proto_enumTypes[5]
 }
 
 func (x RolloutClusterState) Number() protoreflect.EnumNumber {
@@ -404,7 +465,7 @@ func (x RolloutClusterState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RolloutClusterState.Descriptor instead.
 func (RolloutClusterState) EnumDescriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{4}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{5}
 }
 
 // One part of a StartRollout request. The parts of one plan must follow each other; all others can come in any order.
@@ -1468,6 +1529,98 @@ func (x *GetStageDiffResponse) GetDigest() string {
 	return ""
 }
 
+// Request for what the caller may not do with a rollout.
+type GetDeniedActionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id of the rollout. Required. No separate limit.
+	RolloutId     string `protobuf:"bytes,1,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetDeniedActionsRequest) Reset() {
+	*x = GetDeniedActionsRequest{}
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetDeniedActionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetDeniedActionsRequest) ProtoMessage() {}
+
+func (x *GetDeniedActionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetDeniedActionsRequest.ProtoReflect.Descriptor instead.
+func (*GetDeniedActionsRequest) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *GetDeniedActionsRequest) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+// What the caller may not do with a rollout. Another call can still be refused, as when the state of the rollout does not allow it.
+type GetDeniedActionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The calls for which the caller lacks a permission, and APPROVE if the stage needs another approver. Empty without `--auth-cluster`.
+	Actions       []RolloutAction `protobuf:"varint,1,rep,packed,name=actions,proto3,enum=switchyard.v1.RolloutAction" json:"actions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetDeniedActionsResponse) Reset() {
+	*x = GetDeniedActionsResponse{}
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetDeniedActionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetDeniedActionsResponse) ProtoMessage() {}
+
+func (x *GetDeniedActionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetDeniedActionsResponse.ProtoReflect.Descriptor instead.
+func (*GetDeniedActionsResponse) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *GetDeniedActionsResponse) GetActions() []RolloutAction {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
 // A page of rollouts.
 type ListRolloutsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1481,7 +1634,7 @@ type ListRolloutsResponse struct {
 
 func (x *ListRolloutsResponse) Reset() {
 	*x = ListRolloutsResponse{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1646,7 @@ func (x *ListRolloutsResponse) String() string {
 func (*ListRolloutsResponse) ProtoMessage() {}
 
 func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[12]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1659,7 @@ func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolloutsResponse.ProtoReflect.Descriptor instead.
 func (*ListRolloutsResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{12}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListRolloutsResponse) GetRollouts() []*RolloutInfo {
@@ -1536,7 +1689,7 @@ type ApproveRolloutRequest struct {
 
 func (x *ApproveRolloutRequest) Reset() {
 	*x = ApproveRolloutRequest{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[13]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1701,7 @@ func (x *ApproveRolloutRequest) String() string {
 func (*ApproveRolloutRequest) ProtoMessage() {}
 
 func (x *ApproveRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[13]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1714,7 @@ func (x *ApproveRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ApproveRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{13}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ApproveRolloutRequest) GetRolloutId() string {
@@ -1589,7 +1742,7 @@ type ApproveRolloutResponse struct {
 
 func (x *ApproveRolloutResponse) Reset() {
 	*x = ApproveRolloutResponse{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[14]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1754,7 @@ func (x *ApproveRolloutResponse) String() string {
 func (*ApproveRolloutResponse) ProtoMessage() {}
 
 func (x *ApproveRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[14]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1767,7 @@ func (x *ApproveRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveRolloutResponse.ProtoReflect.Descriptor instead.
 func (*ApproveRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{14}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ApproveRolloutResponse) GetRollout() *RolloutInfo {
@@ -1640,7 +1793,7 @@ type PauseRolloutRequest struct {
 
 func (x *PauseRolloutRequest) Reset() {
 	*x = PauseRolloutRequest{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[15]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1805,7 @@ func (x *PauseRolloutRequest) String() string {
 func (*PauseRolloutRequest) ProtoMessage() {}
 
 func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[15]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1818,7 @@ func (x *PauseRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutRequest.ProtoReflect.Descriptor instead.
 func (*PauseRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{15}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PauseRolloutRequest) GetRolloutId() string {
@@ -1700,7 +1853,7 @@ type PauseRolloutResponse struct {
 
 func (x *PauseRolloutResponse) Reset() {
 	*x = PauseRolloutResponse{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[16]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1865,7 @@ func (x *PauseRolloutResponse) String() string {
 func (*PauseRolloutResponse) ProtoMessage() {}
 
 func (x *PauseRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[16]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1878,7 @@ func (x *PauseRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRolloutResponse.ProtoReflect.Descriptor instead.
 func (*PauseRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{16}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PauseRolloutResponse) GetRollout() *RolloutInfo {
@@ -1752,7 +1905,7 @@ type ResumeRolloutRequest struct {
 
 func (x *ResumeRolloutRequest) Reset() {
 	*x = ResumeRolloutRequest{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[17]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1917,7 @@ func (x *ResumeRolloutRequest) String() string {
 func (*ResumeRolloutRequest) ProtoMessage() {}
 
 func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[17]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1930,7 @@ func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{17}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ResumeRolloutRequest) GetRolloutId() string {
@@ -1812,7 +1965,7 @@ type ResumeRolloutResponse struct {
 
 func (x *ResumeRolloutResponse) Reset() {
 	*x = ResumeRolloutResponse{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[18]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1977,7 @@ func (x *ResumeRolloutResponse) String() string {
 func (*ResumeRolloutResponse) ProtoMessage() {}
 
 func (x *ResumeRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[18]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1990,7 @@ func (x *ResumeRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRolloutResponse.ProtoReflect.Descriptor instead.
 func (*ResumeRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{18}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ResumeRolloutResponse) GetRollout() *RolloutInfo {
@@ -1863,7 +2016,7 @@ type AbortRolloutRequest struct {
 
 func (x *AbortRolloutRequest) Reset() {
 	*x = AbortRolloutRequest{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[19]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +2028,7 @@ func (x *AbortRolloutRequest) String() string {
 func (*AbortRolloutRequest) ProtoMessage() {}
 
 func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[19]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +2041,7 @@ func (x *AbortRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutRequest.ProtoReflect.Descriptor instead.
 func (*AbortRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{19}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AbortRolloutRequest) GetRolloutId() string {
@@ -1923,7 +2076,7 @@ type AbortRolloutResponse struct {
 
 func (x *AbortRolloutResponse) Reset() {
 	*x = AbortRolloutResponse{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[20]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2088,7 @@ func (x *AbortRolloutResponse) String() string {
 func (*AbortRolloutResponse) ProtoMessage() {}
 
 func (x *AbortRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[20]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2101,7 @@ func (x *AbortRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRolloutResponse.ProtoReflect.Descriptor instead.
 func (*AbortRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{20}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AbortRolloutResponse) GetRollout() *RolloutInfo {
@@ -2001,7 +2154,7 @@ type RolloutInfo struct {
 
 func (x *RolloutInfo) Reset() {
 	*x = RolloutInfo{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[21]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2166,7 @@ func (x *RolloutInfo) String() string {
 func (*RolloutInfo) ProtoMessage() {}
 
 func (x *RolloutInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[21]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2179,7 @@ func (x *RolloutInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutInfo.ProtoReflect.Descriptor instead.
 func (*RolloutInfo) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{21}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RolloutInfo) GetRolloutId() string {
@@ -2169,7 +2322,7 @@ type RolloutStage struct {
 
 func (x *RolloutStage) Reset() {
 	*x = RolloutStage{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[22]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2334,7 @@ func (x *RolloutStage) String() string {
 func (*RolloutStage) ProtoMessage() {}
 
 func (x *RolloutStage) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[22]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2347,7 @@ func (x *RolloutStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutStage.ProtoReflect.Descriptor instead.
 func (*RolloutStage) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{22}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RolloutStage) GetSettings() *PlannedStage {
@@ -2288,7 +2441,7 @@ type RolloutCluster struct {
 
 func (x *RolloutCluster) Reset() {
 	*x = RolloutCluster{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[23]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2453,7 @@ func (x *RolloutCluster) String() string {
 func (*RolloutCluster) ProtoMessage() {}
 
 func (x *RolloutCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[23]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2466,7 @@ func (x *RolloutCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutCluster.ProtoReflect.Descriptor instead.
 func (*RolloutCluster) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{23}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RolloutCluster) GetName() string {
@@ -2467,7 +2620,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[24]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2632,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[24]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2645,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{24}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckResult) GetName() string {
@@ -2564,7 +2717,7 @@ type RolloutRun struct {
 
 func (x *RolloutRun) Reset() {
 	*x = RolloutRun{}
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[25]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2729,7 @@ func (x *RolloutRun) String() string {
 func (*RolloutRun) ProtoMessage() {}
 
 func (x *RolloutRun) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[25]
+	mi := &file_switchyard_v1_rollout_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2742,7 @@ func (x *RolloutRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutRun.ProtoReflect.Descriptor instead.
 func (*RolloutRun) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{25}
+	return file_switchyard_v1_rollout_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RolloutRun) GetRunId() string {
@@ -2687,7 +2840,12 @@ const file_switchyard_v1_rollout_service_proto_rawDesc = "" +
 	"\adiff_id\x18\x01 \x01(\tR\x06diffId\x12\x1a\n" +
 	"\bclusters\x18\x02 \x03(\tR\bclusters\x124\n" +
 	"\x05event\x18\x03 \x01(\v2\x1e.switchyard.v1.ExecuteResponseR\x05event\x12\x16\n" +
-	"\x06digest\x18\x04 \x01(\tR\x06digest\"v\n" +
+	"\x06digest\x18\x04 \x01(\tR\x06digest\"8\n" +
+	"\x17GetDeniedActionsRequest\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x01 \x01(\tR\trolloutId\"R\n" +
+	"\x18GetDeniedActionsResponse\x126\n" +
+	"\aactions\x18\x01 \x03(\x0e2\x1c.switchyard.v1.RolloutActionR\aactions\"v\n" +
 	"\x14ListRolloutsResponse\x126\n" +
 	"\brollouts\x18\x01 \x03(\v2\x1a.switchyard.v1.RolloutInfoR\brollouts\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"N\n" +
@@ -2784,7 +2942,13 @@ const file_switchyard_v1_rollout_service_proto_rawDesc = "" +
 	"\n" +
 	"RolloutRun\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12<\n" +
-	"\apurpose\x18\x02 \x01(\x0e2\".switchyard.v1.RolloutClusterStateR\apurpose*\xa8\x01\n" +
+	"\apurpose\x18\x02 \x01(\x0e2\".switchyard.v1.RolloutClusterStateR\apurpose*\x9a\x01\n" +
+	"\rRolloutAction\x12\x1e\n" +
+	"\x1aROLLOUT_ACTION_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16ROLLOUT_ACTION_APPROVE\x10\x01\x12\x18\n" +
+	"\x14ROLLOUT_ACTION_PAUSE\x10\x02\x12\x19\n" +
+	"\x15ROLLOUT_ACTION_RESUME\x10\x03\x12\x18\n" +
+	"\x14ROLLOUT_ACTION_ABORT\x10\x04*\xa8\x01\n" +
 	"\n" +
 	"CheckState\x12\x1b\n" +
 	"\x17CHECK_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -2837,13 +3001,14 @@ const file_switchyard_v1_rollout_service_proto_rawDesc = "" +
 	"\x12)\n" +
 	"%ROLLOUT_CLUSTER_STATE_NOT_ROLLED_BACK\x10\v\x12#\n" +
 	"\x1fROLLOUT_CLUSTER_STATE_UNTOUCHED\x10\f\x12$\n" +
-	" ROLLOUT_CLUSTER_STATE_SUPERSEDED\x10\r2\xba\x06\n" +
+	" ROLLOUT_CLUSTER_STATE_SUPERSEDED\x10\r2\x9f\a\n" +
 	"\x0eRolloutService\x12Y\n" +
 	"\fStartRollout\x12\".switchyard.v1.StartRolloutRequest\x1a#.switchyard.v1.StartRolloutResponse(\x01\x12Y\n" +
 	"\fWatchRollout\x12\".switchyard.v1.WatchRolloutRequest\x1a#.switchyard.v1.WatchRolloutResponse0\x01\x12Q\n" +
 	"\n" +
 	"GetRollout\x12 .switchyard.v1.GetRolloutRequest\x1a!.switchyard.v1.GetRolloutResponse\x12Y\n" +
-	"\fGetStageDiff\x12\".switchyard.v1.GetStageDiffRequest\x1a#.switchyard.v1.GetStageDiffResponse0\x01\x12W\n" +
+	"\fGetStageDiff\x12\".switchyard.v1.GetStageDiffRequest\x1a#.switchyard.v1.GetStageDiffResponse0\x01\x12c\n" +
+	"\x10GetDeniedActions\x12&.switchyard.v1.GetDeniedActionsRequest\x1a'.switchyard.v1.GetDeniedActionsResponse\x12W\n" +
 	"\fListRollouts\x12\".switchyard.v1.ListRolloutsRequest\x1a#.switchyard.v1.ListRolloutsResponse\x12]\n" +
 	"\x0eApproveRollout\x12$.switchyard.v1.ApproveRolloutRequest\x1a%.switchyard.v1.ApproveRolloutResponse\x12W\n" +
 	"\fPauseRollout\x12\".switchyard.v1.PauseRolloutRequest\x1a#.switchyard.v1.PauseRolloutResponse\x12Z\n" +
@@ -2863,128 +3028,134 @@ func file_switchyard_v1_rollout_service_proto_rawDescGZIP() []byte {
 	return file_switchyard_v1_rollout_service_proto_rawDescData
 }
 
-var file_switchyard_v1_rollout_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_switchyard_v1_rollout_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_switchyard_v1_rollout_service_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_switchyard_v1_rollout_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_switchyard_v1_rollout_service_proto_goTypes = []any{
-	(CheckState)(0),                // 0: switchyard.v1.CheckState
-	(FailedClusters)(0),            // 1: switchyard.v1.FailedClusters
-	(RolloutState)(0),              // 2: switchyard.v1.RolloutState
-	(StageState)(0),                // 3: switchyard.v1.StageState
-	(RolloutClusterState)(0),       // 4: switchyard.v1.RolloutClusterState
-	(*StartRolloutRequest)(nil),    // 5: switchyard.v1.StartRolloutRequest
-	(*Join)(nil),                   // 6: switchyard.v1.Join
-	(*UnplannedCluster)(nil),       // 7: switchyard.v1.UnplannedCluster
-	(*StartRolloutResponse)(nil),   // 8: switchyard.v1.StartRolloutResponse
-	(*WatchRolloutRequest)(nil),    // 9: switchyard.v1.WatchRolloutRequest
-	(*WatchRolloutResponse)(nil),   // 10: switchyard.v1.WatchRolloutResponse
-	(*GetRolloutRequest)(nil),      // 11: switchyard.v1.GetRolloutRequest
-	(*GetRolloutResponse)(nil),     // 12: switchyard.v1.GetRolloutResponse
-	(*FailedDelivery)(nil),         // 13: switchyard.v1.FailedDelivery
-	(*ListRolloutsRequest)(nil),    // 14: switchyard.v1.ListRolloutsRequest
-	(*GetStageDiffRequest)(nil),    // 15: switchyard.v1.GetStageDiffRequest
-	(*GetStageDiffResponse)(nil),   // 16: switchyard.v1.GetStageDiffResponse
-	(*ListRolloutsResponse)(nil),   // 17: switchyard.v1.ListRolloutsResponse
-	(*ApproveRolloutRequest)(nil),  // 18: switchyard.v1.ApproveRolloutRequest
-	(*ApproveRolloutResponse)(nil), // 19: switchyard.v1.ApproveRolloutResponse
-	(*PauseRolloutRequest)(nil),    // 20: switchyard.v1.PauseRolloutRequest
-	(*PauseRolloutResponse)(nil),   // 21: switchyard.v1.PauseRolloutResponse
-	(*ResumeRolloutRequest)(nil),   // 22: switchyard.v1.ResumeRolloutRequest
-	(*ResumeRolloutResponse)(nil),  // 23: switchyard.v1.ResumeRolloutResponse
-	(*AbortRolloutRequest)(nil),    // 24: switchyard.v1.AbortRolloutRequest
-	(*AbortRolloutResponse)(nil),   // 25: switchyard.v1.AbortRolloutResponse
-	(*RolloutInfo)(nil),            // 26: switchyard.v1.RolloutInfo
-	(*RolloutStage)(nil),           // 27: switchyard.v1.RolloutStage
-	(*RolloutCluster)(nil),         // 28: switchyard.v1.RolloutCluster
-	(*CheckResult)(nil),            // 29: switchyard.v1.CheckResult
-	(*RolloutRun)(nil),             // 30: switchyard.v1.RolloutRun
-	nil,                            // 31: switchyard.v1.ListRolloutsRequest.LabelsEntry
-	nil,                            // 32: switchyard.v1.RolloutInfo.LabelsEntry
-	(*PlanHeader)(nil),             // 33: switchyard.v1.PlanHeader
-	(*PlanStep)(nil),               // 34: switchyard.v1.PlanStep
-	(*PlanTrailer)(nil),            // 35: switchyard.v1.PlanTrailer
-	(*ClusterAccess)(nil),          // 36: switchyard.v1.ClusterAccess
-	(*EncodedPart)(nil),            // 37: switchyard.v1.EncodedPart
-	(*Start)(nil),                  // 38: switchyard.v1.Start
-	(*Strategy)(nil),               // 39: switchyard.v1.Strategy
-	(*PlanSource)(nil),             // 40: switchyard.v1.PlanSource
-	(*timestamppb.Timestamp)(nil),  // 41: google.protobuf.Timestamp
-	(*ExecuteResponse)(nil),        // 42: switchyard.v1.ExecuteResponse
-	(*DesignRef)(nil),              // 43: switchyard.v1.DesignRef
-	(OnStageFailure)(0),            // 44: switchyard.v1.OnStageFailure
-	(*PlannedStage)(nil),           // 45: switchyard.v1.PlannedStage
-	(*durationpb.Duration)(nil),    // 46: google.protobuf.Duration
+	(RolloutAction)(0),               // 0: switchyard.v1.RolloutAction
+	(CheckState)(0),                  // 1: switchyard.v1.CheckState
+	(FailedClusters)(0),              // 2: switchyard.v1.FailedClusters
+	(RolloutState)(0),                // 3: switchyard.v1.RolloutState
+	(StageState)(0),                  // 4: switchyard.v1.StageState
+	(RolloutClusterState)(0),         // 5: switchyard.v1.RolloutClusterState
+	(*StartRolloutRequest)(nil),      // 6: switchyard.v1.StartRolloutRequest
+	(*Join)(nil),                     // 7: switchyard.v1.Join
+	(*UnplannedCluster)(nil),         // 8: switchyard.v1.UnplannedCluster
+	(*StartRolloutResponse)(nil),     // 9: switchyard.v1.StartRolloutResponse
+	(*WatchRolloutRequest)(nil),      // 10: switchyard.v1.WatchRolloutRequest
+	(*WatchRolloutResponse)(nil),     // 11: switchyard.v1.WatchRolloutResponse
+	(*GetRolloutRequest)(nil),        // 12: switchyard.v1.GetRolloutRequest
+	(*GetRolloutResponse)(nil),       // 13: switchyard.v1.GetRolloutResponse
+	(*FailedDelivery)(nil),           // 14: switchyard.v1.FailedDelivery
+	(*ListRolloutsRequest)(nil),      // 15: switchyard.v1.ListRolloutsRequest
+	(*GetStageDiffRequest)(nil),      // 16: switchyard.v1.GetStageDiffRequest
+	(*GetStageDiffResponse)(nil),     // 17: switchyard.v1.GetStageDiffResponse
+	(*GetDeniedActionsRequest)(nil),  // 18: switchyard.v1.GetDeniedActionsRequest
+	(*GetDeniedActionsResponse)(nil), // 19: switchyard.v1.GetDeniedActionsResponse
+	(*ListRolloutsResponse)(nil),     // 20: switchyard.v1.ListRolloutsResponse
+	(*ApproveRolloutRequest)(nil),    // 21: switchyard.v1.ApproveRolloutRequest
+	(*ApproveRolloutResponse)(nil),   // 22: switchyard.v1.ApproveRolloutResponse
+	(*PauseRolloutRequest)(nil),      // 23: switchyard.v1.PauseRolloutRequest
+	(*PauseRolloutResponse)(nil),     // 24: switchyard.v1.PauseRolloutResponse
+	(*ResumeRolloutRequest)(nil),     // 25: switchyard.v1.ResumeRolloutRequest
+	(*ResumeRolloutResponse)(nil),    // 26: switchyard.v1.ResumeRolloutResponse
+	(*AbortRolloutRequest)(nil),      // 27: switchyard.v1.AbortRolloutRequest
+	(*AbortRolloutResponse)(nil),     // 28: switchyard.v1.AbortRolloutResponse
+	(*RolloutInfo)(nil),              // 29: switchyard.v1.RolloutInfo
+	(*RolloutStage)(nil),             // 30: switchyard.v1.RolloutStage
+	(*RolloutCluster)(nil),           // 31: switchyard.v1.RolloutCluster
+	(*CheckResult)(nil),              // 32: switchyard.v1.CheckResult
+	(*RolloutRun)(nil),               // 33: switchyard.v1.RolloutRun
+	nil,                              // 34: switchyard.v1.ListRolloutsRequest.LabelsEntry
+	nil,                              // 35: switchyard.v1.RolloutInfo.LabelsEntry
+	(*PlanHeader)(nil),               // 36: switchyard.v1.PlanHeader
+	(*PlanStep)(nil),                 // 37: switchyard.v1.PlanStep
+	(*PlanTrailer)(nil),              // 38: switchyard.v1.PlanTrailer
+	(*ClusterAccess)(nil),            // 39: switchyard.v1.ClusterAccess
+	(*EncodedPart)(nil),              // 40: switchyard.v1.EncodedPart
+	(*Start)(nil),                    // 41: switchyard.v1.Start
+	(*Strategy)(nil),                 // 42: switchyard.v1.Strategy
+	(*PlanSource)(nil),               // 43: switchyard.v1.PlanSource
+	(*timestamppb.Timestamp)(nil),    // 44: google.protobuf.Timestamp
+	(*ExecuteResponse)(nil),          // 45: switchyard.v1.ExecuteResponse
+	(*DesignRef)(nil),                // 46: switchyard.v1.DesignRef
+	(OnStageFailure)(0),              // 47: switchyard.v1.OnStageFailure
+	(*PlannedStage)(nil),             // 48: switchyard.v1.PlannedStage
+	(*durationpb.Duration)(nil),      // 49: google.protobuf.Duration
 }
 var file_switchyard_v1_rollout_service_proto_depIdxs = []int32{
-	33, // 0: switchyard.v1.StartRolloutRequest.header:type_name -> switchyard.v1.PlanHeader
-	34, // 1: switchyard.v1.StartRolloutRequest.step:type_name -> switchyard.v1.PlanStep
-	35, // 2: switchyard.v1.StartRolloutRequest.trailer:type_name -> switchyard.v1.PlanTrailer
-	36, // 3: switchyard.v1.StartRolloutRequest.cluster:type_name -> switchyard.v1.ClusterAccess
-	37, // 4: switchyard.v1.StartRolloutRequest.encoded:type_name -> switchyard.v1.EncodedPart
-	38, // 5: switchyard.v1.StartRolloutRequest.start:type_name -> switchyard.v1.Start
-	39, // 6: switchyard.v1.StartRolloutRequest.strategy:type_name -> switchyard.v1.Strategy
-	7,  // 7: switchyard.v1.StartRolloutRequest.unplanned:type_name -> switchyard.v1.UnplannedCluster
-	6,  // 8: switchyard.v1.StartRolloutRequest.join:type_name -> switchyard.v1.Join
-	40, // 9: switchyard.v1.StartRolloutRequest.source:type_name -> switchyard.v1.PlanSource
-	26, // 10: switchyard.v1.StartRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	41, // 11: switchyard.v1.WatchRolloutResponse.time:type_name -> google.protobuf.Timestamp
-	26, // 12: switchyard.v1.WatchRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	27, // 13: switchyard.v1.WatchRolloutResponse.stage:type_name -> switchyard.v1.RolloutStage
-	28, // 14: switchyard.v1.WatchRolloutResponse.cluster:type_name -> switchyard.v1.RolloutCluster
-	26, // 15: switchyard.v1.GetRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	27, // 16: switchyard.v1.GetRolloutResponse.stages:type_name -> switchyard.v1.RolloutStage
-	28, // 17: switchyard.v1.GetRolloutResponse.clusters:type_name -> switchyard.v1.RolloutCluster
-	13, // 18: switchyard.v1.GetRolloutResponse.failed_deliveries:type_name -> switchyard.v1.FailedDelivery
-	41, // 19: switchyard.v1.FailedDelivery.time:type_name -> google.protobuf.Timestamp
-	2,  // 20: switchyard.v1.ListRolloutsRequest.states:type_name -> switchyard.v1.RolloutState
-	31, // 21: switchyard.v1.ListRolloutsRequest.labels:type_name -> switchyard.v1.ListRolloutsRequest.LabelsEntry
-	42, // 22: switchyard.v1.GetStageDiffResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	26, // 23: switchyard.v1.ListRolloutsResponse.rollouts:type_name -> switchyard.v1.RolloutInfo
-	26, // 24: switchyard.v1.ApproveRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	26, // 25: switchyard.v1.PauseRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	1,  // 26: switchyard.v1.ResumeRolloutRequest.failed:type_name -> switchyard.v1.FailedClusters
-	26, // 27: switchyard.v1.ResumeRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	26, // 28: switchyard.v1.AbortRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
-	43, // 29: switchyard.v1.RolloutInfo.design:type_name -> switchyard.v1.DesignRef
-	2,  // 30: switchyard.v1.RolloutInfo.state:type_name -> switchyard.v1.RolloutState
-	32, // 31: switchyard.v1.RolloutInfo.labels:type_name -> switchyard.v1.RolloutInfo.LabelsEntry
-	41, // 32: switchyard.v1.RolloutInfo.started:type_name -> google.protobuf.Timestamp
-	41, // 33: switchyard.v1.RolloutInfo.finished:type_name -> google.protobuf.Timestamp
-	44, // 34: switchyard.v1.RolloutInfo.on_failure:type_name -> switchyard.v1.OnStageFailure
-	45, // 35: switchyard.v1.RolloutStage.settings:type_name -> switchyard.v1.PlannedStage
-	3,  // 36: switchyard.v1.RolloutStage.state:type_name -> switchyard.v1.StageState
-	41, // 37: switchyard.v1.RolloutStage.approved:type_name -> google.protobuf.Timestamp
-	4,  // 38: switchyard.v1.RolloutCluster.state:type_name -> switchyard.v1.RolloutClusterState
-	46, // 39: switchyard.v1.RolloutCluster.soaked:type_name -> google.protobuf.Duration
-	30, // 40: switchyard.v1.RolloutCluster.runs:type_name -> switchyard.v1.RolloutRun
-	29, // 41: switchyard.v1.RolloutCluster.checks:type_name -> switchyard.v1.CheckResult
-	29, // 42: switchyard.v1.RolloutCluster.checks_before:type_name -> switchyard.v1.CheckResult
-	0,  // 43: switchyard.v1.CheckResult.state:type_name -> switchyard.v1.CheckState
-	41, // 44: switchyard.v1.CheckResult.time:type_name -> google.protobuf.Timestamp
-	41, // 45: switchyard.v1.CheckResult.last_failure:type_name -> google.protobuf.Timestamp
-	4,  // 46: switchyard.v1.RolloutRun.purpose:type_name -> switchyard.v1.RolloutClusterState
-	5,  // 47: switchyard.v1.RolloutService.StartRollout:input_type -> switchyard.v1.StartRolloutRequest
-	9,  // 48: switchyard.v1.RolloutService.WatchRollout:input_type -> switchyard.v1.WatchRolloutRequest
-	11, // 49: switchyard.v1.RolloutService.GetRollout:input_type -> switchyard.v1.GetRolloutRequest
-	15, // 50: switchyard.v1.RolloutService.GetStageDiff:input_type -> switchyard.v1.GetStageDiffRequest
-	14, // 51: switchyard.v1.RolloutService.ListRollouts:input_type -> switchyard.v1.ListRolloutsRequest
-	18, // 52: switchyard.v1.RolloutService.ApproveRollout:input_type -> switchyard.v1.ApproveRolloutRequest
-	20, // 53: switchyard.v1.RolloutService.PauseRollout:input_type -> switchyard.v1.PauseRolloutRequest
-	22, // 54: switchyard.v1.RolloutService.ResumeRollout:input_type -> switchyard.v1.ResumeRolloutRequest
-	24, // 55: switchyard.v1.RolloutService.AbortRollout:input_type -> switchyard.v1.AbortRolloutRequest
-	8,  // 56: switchyard.v1.RolloutService.StartRollout:output_type -> switchyard.v1.StartRolloutResponse
-	10, // 57: switchyard.v1.RolloutService.WatchRollout:output_type -> switchyard.v1.WatchRolloutResponse
-	12, // 58: switchyard.v1.RolloutService.GetRollout:output_type -> switchyard.v1.GetRolloutResponse
-	16, // 59: switchyard.v1.RolloutService.GetStageDiff:output_type -> switchyard.v1.GetStageDiffResponse
-	17, // 60: switchyard.v1.RolloutService.ListRollouts:output_type -> switchyard.v1.ListRolloutsResponse
-	19, // 61: switchyard.v1.RolloutService.ApproveRollout:output_type -> switchyard.v1.ApproveRolloutResponse
-	21, // 62: switchyard.v1.RolloutService.PauseRollout:output_type -> switchyard.v1.PauseRolloutResponse
-	23, // 63: switchyard.v1.RolloutService.ResumeRollout:output_type -> switchyard.v1.ResumeRolloutResponse
-	25, // 64: switchyard.v1.RolloutService.AbortRollout:output_type -> switchyard.v1.AbortRolloutResponse
-	56, // [56:65] is the sub-list for method output_type
-	47, // [47:56] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	36, // 0: switchyard.v1.StartRolloutRequest.header:type_name -> switchyard.v1.PlanHeader
+	37, // 1: switchyard.v1.StartRolloutRequest.step:type_name -> switchyard.v1.PlanStep
+	38, // 2: switchyard.v1.StartRolloutRequest.trailer:type_name -> switchyard.v1.PlanTrailer
+	39, // 3: switchyard.v1.StartRolloutRequest.cluster:type_name -> switchyard.v1.ClusterAccess
+	40, // 4: switchyard.v1.StartRolloutRequest.encoded:type_name -> switchyard.v1.EncodedPart
+	41, // 5: switchyard.v1.StartRolloutRequest.start:type_name -> switchyard.v1.Start
+	42, // 6: switchyard.v1.StartRolloutRequest.strategy:type_name -> switchyard.v1.Strategy
+	8,  // 7: switchyard.v1.StartRolloutRequest.unplanned:type_name -> switchyard.v1.UnplannedCluster
+	7,  // 8: switchyard.v1.StartRolloutRequest.join:type_name -> switchyard.v1.Join
+	43, // 9: switchyard.v1.StartRolloutRequest.source:type_name -> switchyard.v1.PlanSource
+	29, // 10: switchyard.v1.StartRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	44, // 11: switchyard.v1.WatchRolloutResponse.time:type_name -> google.protobuf.Timestamp
+	29, // 12: switchyard.v1.WatchRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	30, // 13: switchyard.v1.WatchRolloutResponse.stage:type_name -> switchyard.v1.RolloutStage
+	31, // 14: switchyard.v1.WatchRolloutResponse.cluster:type_name -> switchyard.v1.RolloutCluster
+	29, // 15: switchyard.v1.GetRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	30, // 16: switchyard.v1.GetRolloutResponse.stages:type_name -> switchyard.v1.RolloutStage
+	31, // 17: switchyard.v1.GetRolloutResponse.clusters:type_name -> switchyard.v1.RolloutCluster
+	14, // 18: switchyard.v1.GetRolloutResponse.failed_deliveries:type_name -> switchyard.v1.FailedDelivery
+	44, // 19: switchyard.v1.FailedDelivery.time:type_name -> google.protobuf.Timestamp
+	3,  // 20: switchyard.v1.ListRolloutsRequest.states:type_name -> switchyard.v1.RolloutState
+	34, // 21: switchyard.v1.ListRolloutsRequest.labels:type_name -> switchyard.v1.ListRolloutsRequest.LabelsEntry
+	45, // 22: switchyard.v1.GetStageDiffResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	0,  // 23: switchyard.v1.GetDeniedActionsResponse.actions:type_name -> switchyard.v1.RolloutAction
+	29, // 24: switchyard.v1.ListRolloutsResponse.rollouts:type_name -> switchyard.v1.RolloutInfo
+	29, // 25: switchyard.v1.ApproveRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	29, // 26: switchyard.v1.PauseRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	2,  // 27: switchyard.v1.ResumeRolloutRequest.failed:type_name -> switchyard.v1.FailedClusters
+	29, // 28: switchyard.v1.ResumeRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	29, // 29: switchyard.v1.AbortRolloutResponse.rollout:type_name -> switchyard.v1.RolloutInfo
+	46, // 30: switchyard.v1.RolloutInfo.design:type_name -> switchyard.v1.DesignRef
+	3,  // 31: switchyard.v1.RolloutInfo.state:type_name -> switchyard.v1.RolloutState
+	35, // 32: switchyard.v1.RolloutInfo.labels:type_name -> switchyard.v1.RolloutInfo.LabelsEntry
+	44, // 33: switchyard.v1.RolloutInfo.started:type_name -> google.protobuf.Timestamp
+	44, // 34: switchyard.v1.RolloutInfo.finished:type_name -> google.protobuf.Timestamp
+	47, // 35: switchyard.v1.RolloutInfo.on_failure:type_name -> switchyard.v1.OnStageFailure
+	48, // 36: switchyard.v1.RolloutStage.settings:type_name -> switchyard.v1.PlannedStage
+	4,  // 37: switchyard.v1.RolloutStage.state:type_name -> switchyard.v1.StageState
+	44, // 38: switchyard.v1.RolloutStage.approved:type_name -> google.protobuf.Timestamp
+	5,  // 39: switchyard.v1.RolloutCluster.state:type_name -> switchyard.v1.RolloutClusterState
+	49, // 40: switchyard.v1.RolloutCluster.soaked:type_name -> google.protobuf.Duration
+	33, // 41: switchyard.v1.RolloutCluster.runs:type_name -> switchyard.v1.RolloutRun
+	32, // 42: switchyard.v1.RolloutCluster.checks:type_name -> switchyard.v1.CheckResult
+	32, // 43: switchyard.v1.RolloutCluster.checks_before:type_name -> switchyard.v1.CheckResult
+	1,  // 44: switchyard.v1.CheckResult.state:type_name -> switchyard.v1.CheckState
+	44, // 45: switchyard.v1.CheckResult.time:type_name -> google.protobuf.Timestamp
+	44, // 46: switchyard.v1.CheckResult.last_failure:type_name -> google.protobuf.Timestamp
+	5,  // 47: switchyard.v1.RolloutRun.purpose:type_name -> switchyard.v1.RolloutClusterState
+	6,  // 48: switchyard.v1.RolloutService.StartRollout:input_type -> switchyard.v1.StartRolloutRequest
+	10, // 49: switchyard.v1.RolloutService.WatchRollout:input_type -> switchyard.v1.WatchRolloutRequest
+	12, // 50: switchyard.v1.RolloutService.GetRollout:input_type -> switchyard.v1.GetRolloutRequest
+	16, // 51: switchyard.v1.RolloutService.GetStageDiff:input_type -> switchyard.v1.GetStageDiffRequest
+	18, // 52: switchyard.v1.RolloutService.GetDeniedActions:input_type -> switchyard.v1.GetDeniedActionsRequest
+	15, // 53: switchyard.v1.RolloutService.ListRollouts:input_type -> switchyard.v1.ListRolloutsRequest
+	21, // 54: switchyard.v1.RolloutService.ApproveRollout:input_type -> switchyard.v1.ApproveRolloutRequest
+	23, // 55: switchyard.v1.RolloutService.PauseRollout:input_type -> switchyard.v1.PauseRolloutRequest
+	25, // 56: switchyard.v1.RolloutService.ResumeRollout:input_type -> switchyard.v1.ResumeRolloutRequest
+	27, // 57: switchyard.v1.RolloutService.AbortRollout:input_type -> switchyard.v1.AbortRolloutRequest
+	9,  // 58: switchyard.v1.RolloutService.StartRollout:output_type -> switchyard.v1.StartRolloutResponse
+	11, // 59: switchyard.v1.RolloutService.WatchRollout:output_type -> switchyard.v1.WatchRolloutResponse
+	13, // 60: switchyard.v1.RolloutService.GetRollout:output_type -> switchyard.v1.GetRolloutResponse
+	17, // 61: switchyard.v1.RolloutService.GetStageDiff:output_type -> switchyard.v1.GetStageDiffResponse
+	19, // 62: switchyard.v1.RolloutService.GetDeniedActions:output_type -> switchyard.v1.GetDeniedActionsResponse
+	20, // 63: switchyard.v1.RolloutService.ListRollouts:output_type -> switchyard.v1.ListRolloutsResponse
+	22, // 64: switchyard.v1.RolloutService.ApproveRollout:output_type -> switchyard.v1.ApproveRolloutResponse
+	24, // 65: switchyard.v1.RolloutService.PauseRollout:output_type -> switchyard.v1.PauseRolloutResponse
+	26, // 66: switchyard.v1.RolloutService.ResumeRollout:output_type -> switchyard.v1.ResumeRolloutResponse
+	28, // 67: switchyard.v1.RolloutService.AbortRollout:output_type -> switchyard.v1.AbortRolloutResponse
+	58, // [58:68] is the sub-list for method output_type
+	48, // [48:58] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_rollout_service_proto_init() }
@@ -3013,14 +3184,14 @@ func file_switchyard_v1_rollout_service_proto_init() {
 		(*WatchRolloutResponse_Stage)(nil),
 		(*WatchRolloutResponse_Cluster)(nil),
 	}
-	file_switchyard_v1_rollout_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_switchyard_v1_rollout_service_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_switchyard_v1_rollout_service_proto_rawDesc), len(file_switchyard_v1_rollout_service_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   28,
+			NumEnums:      6,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,15 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	RolloutService_StartRollout_FullMethodName   = "/switchyard.v1.RolloutService/StartRollout"
-	RolloutService_WatchRollout_FullMethodName   = "/switchyard.v1.RolloutService/WatchRollout"
-	RolloutService_GetRollout_FullMethodName     = "/switchyard.v1.RolloutService/GetRollout"
-	RolloutService_GetStageDiff_FullMethodName   = "/switchyard.v1.RolloutService/GetStageDiff"
-	RolloutService_ListRollouts_FullMethodName   = "/switchyard.v1.RolloutService/ListRollouts"
-	RolloutService_ApproveRollout_FullMethodName = "/switchyard.v1.RolloutService/ApproveRollout"
-	RolloutService_PauseRollout_FullMethodName   = "/switchyard.v1.RolloutService/PauseRollout"
-	RolloutService_ResumeRollout_FullMethodName  = "/switchyard.v1.RolloutService/ResumeRollout"
-	RolloutService_AbortRollout_FullMethodName   = "/switchyard.v1.RolloutService/AbortRollout"
+	RolloutService_StartRollout_FullMethodName     = "/switchyard.v1.RolloutService/StartRollout"
+	RolloutService_WatchRollout_FullMethodName     = "/switchyard.v1.RolloutService/WatchRollout"
+	RolloutService_GetRollout_FullMethodName       = "/switchyard.v1.RolloutService/GetRollout"
+	RolloutService_GetStageDiff_FullMethodName     = "/switchyard.v1.RolloutService/GetStageDiff"
+	RolloutService_GetDeniedActions_FullMethodName = "/switchyard.v1.RolloutService/GetDeniedActions"
+	RolloutService_ListRollouts_FullMethodName     = "/switchyard.v1.RolloutService/ListRollouts"
+	RolloutService_ApproveRollout_FullMethodName   = "/switchyard.v1.RolloutService/ApproveRollout"
+	RolloutService_PauseRollout_FullMethodName     = "/switchyard.v1.RolloutService/PauseRollout"
+	RolloutService_ResumeRollout_FullMethodName    = "/switchyard.v1.RolloutService/ResumeRollout"
+	RolloutService_AbortRollout_FullMethodName     = "/switchyard.v1.RolloutService/AbortRollout"
 )
 
 // RolloutServiceClient is the client API for RolloutService service.
@@ -62,6 +63,9 @@ type RolloutServiceClient interface {
 	// Errors: INVALID_ARGUMENT `REQUEST_INVALID` if the rollout has no such stage. PERMISSION_DENIED for the approver of another stage.
 	// NOT_FOUND `RUN_UNKNOWN` if a dry run has expired.
 	GetStageDiff(ctx context.Context, in *GetStageDiffRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetStageDiffResponse], error)
+	// GetDeniedActions returns what the caller is not permitted to do with a rollout in its current stage, so that a client need not
+	// offer it. Needs `get`.
+	GetDeniedActions(ctx context.Context, in *GetDeniedActionsRequest, opts ...grpc.CallOption) (*GetDeniedActionsResponse, error)
 	// ListRollouts returns the rollouts that the caller may get, newest first.
 	//
 	// Errors: INVALID_ARGUMENT `REQUEST_INVALID`.
@@ -148,6 +152,16 @@ func (c *rolloutServiceClient) GetStageDiff(ctx context.Context, in *GetStageDif
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type RolloutService_GetStageDiffClient = grpc.ServerStreamingClient[GetStageDiffResponse]
 
+func (c *rolloutServiceClient) GetDeniedActions(ctx context.Context, in *GetDeniedActionsRequest, opts ...grpc.CallOption) (*GetDeniedActionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetDeniedActionsResponse)
+	err := c.cc.Invoke(ctx, RolloutService_GetDeniedActions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *rolloutServiceClient) ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListRolloutsResponse)
@@ -228,6 +242,9 @@ type RolloutServiceServer interface {
 	// Errors: INVALID_ARGUMENT `REQUEST_INVALID` if the rollout has no such stage. PERMISSION_DENIED for the approver of another stage.
 	// NOT_FOUND `RUN_UNKNOWN` if a dry run has expired.
 	GetStageDiff(*GetStageDiffRequest, grpc.ServerStreamingServer[GetStageDiffResponse]) error
+	// GetDeniedActions returns what the caller is not permitted to do with a rollout in its current stage, so that a client need not
+	// offer it. Needs `get`.
+	GetDeniedActions(context.Context, *GetDeniedActionsRequest) (*GetDeniedActionsResponse, error)
 	// ListRollouts returns the rollouts that the caller may get, newest first.
 	//
 	// Errors: INVALID_ARGUMENT `REQUEST_INVALID`.
@@ -264,6 +281,9 @@ func (UnimplementedRolloutServiceServer) GetRollout(context.Context, *GetRollout
 }
 func (UnimplementedRolloutServiceServer) GetStageDiff(*GetStageDiffRequest, grpc.ServerStreamingServer[GetStageDiffResponse]) error {
 	return status.Error(codes.Unimplemented, "method GetStageDiff not implemented")
+}
+func (UnimplementedRolloutServiceServer) GetDeniedActions(context.Context, *GetDeniedActionsRequest) (*GetDeniedActionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDeniedActions not implemented")
 }
 func (UnimplementedRolloutServiceServer) ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRollouts not implemented")
@@ -347,6 +367,24 @@ func _RolloutService_GetStageDiff_Handler(srv interface{}, stream grpc.ServerStr
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type RolloutService_GetStageDiffServer = grpc.ServerStreamingServer[GetStageDiffResponse]
+
+func _RolloutService_GetDeniedActions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetDeniedActionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RolloutServiceServer).GetDeniedActions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RolloutService_GetDeniedActions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RolloutServiceServer).GetDeniedActions(ctx, req.(*GetDeniedActionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _RolloutService_ListRollouts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListRolloutsRequest)
@@ -448,6 +486,10 @@ var RolloutService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetRollout",
 			Handler:    _RolloutService_GetRollout_Handler,
+		},
+		{
+			MethodName: "GetDeniedActions",
+			Handler:    _RolloutService_GetDeniedActions_Handler,
 		},
 		{
 			MethodName: "ListRollouts",

@@ -42,13 +42,16 @@ const ABOUT_RUNS: [&str; 9] = [
 
 /// Paths of the methods that clients poll. A trace for each call would bury those of the runs and
 /// rollouts.
-const POLLED: [&str; 8] = [
+const POLLED: [&str; 11] = [
+    "/switchyard.v1.DeploymentService/GetStatus",
+    "/switchyard.v1.DeploymentService/ListDeployments",
     "/switchyard.v1.ExecutorService/GetCapabilities",
     "/switchyard.v1.ExecutorService/GetRun",
     "/switchyard.v1.ExecutorService/ListRuns",
     "/switchyard.v1.ExecutorService/WatchRun",
     "/switchyard.v1.RolloutService/GetRollout",
     "/switchyard.v1.RolloutService/GetStageDiff",
+    "/switchyard.v1.RolloutService/GetDeniedActions",
     "/switchyard.v1.RolloutService/ListRollouts",
     "/switchyard.v1.RolloutService/WatchRollout",
 ];
@@ -72,6 +75,7 @@ const WITH_RULE: &[&str] = &[
     "/switchyard.v1.RolloutService/WatchRollout",
     "/switchyard.v1.RolloutService/GetRollout",
     "/switchyard.v1.RolloutService/GetStageDiff",
+    "/switchyard.v1.RolloutService/GetDeniedActions",
     "/switchyard.v1.RolloutService/ListRollouts",
     "/switchyard.v1.RolloutService/ApproveRollout",
     "/switchyard.v1.RolloutService/PauseRollout",

@@ -84,7 +84,13 @@ impl Machine {
         }
     }
 
+    /// Reports whether the current stage may not be approved by this caller, who is the author.
+    pub(crate) fn needs_another_approver_than(&self, caller: &str) -> bool {
+        self.settings(self.current()).separate_approver && caller == self.head.info.caller
+    }
+
     fn approve(&mut self, digest: &str, by: &str, now: SystemTime) -> Result<(), String> {
+        let needs_another_approver = self.needs_another_approver_than(by);
         let current = self.current();
         let settings = self.settings(current);
         let name = &settings.name;
@@ -94,7 +100,7 @@ impl Machine {
                         shows how to go on"
                 .into());
         }
-        if settings.separate_approver && by == self.head.info.caller {
+        if needs_another_approver {
             return Err(format!(
                 "stage {name} must be approved by somebody other than {by}, who started the \
                  rollout"

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     model::{project::Outcome, run::Run},
     render::Screen,
-    report::project::{Link, html},
+    report::{page::Link, project::html},
 };
 
 pub(super) async fn write(

@@ -124,7 +124,7 @@ impl RolloutFollower<'_> {
         Terminal::open(stdin).ok()
     }
 
-    async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
+    pub(super) async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
         // A rollback is not paused: cut short, it would leave the fleet in a state that nobody
         // asked for.
         if self.view.info.state() != RolloutState::RollingBack

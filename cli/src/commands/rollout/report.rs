@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     model::{rollout::View, run::Run},
     render::Screen,
-    report::rollout::{DryRunDiff, RolloutReport},
+    report::{diff::DryRunDiff, rollout::RolloutReport},
     rollout,
 };
 
@@ -81,7 +81,7 @@ async fn write_runs(
     report: &mut RolloutReport,
 ) -> Result<(), Error> {
     let folder = Folder::beside(beside)?;
-    let dry_runs_shown = report.dry_runs_shown();
+    let dry_runs_shown = report.dry_runs_shown(None);
     for cluster in &report.view.clusters {
         let mut dry_run = Vec::new();
         for listed in ended_runs(cluster) {
@@ -110,7 +110,7 @@ async fn write_runs(
             report.links.insert(listed.run_id.clone(), link);
             report.histories.take_run(&cluster.name, &run);
             if dry_runs_shown.contains(&listed.run_id) {
-                report.diffs.insert(listed.run_id.clone(), DryRunDiff::of(&run));
+                report.diffs.insert(listed.run_id.clone(), DryRunDiff::of(&run).into());
             }
             dry_run =
                 if listed.purpose() == RolloutClusterState::Checking { events } else { Vec::new() };

@@ -8,15 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use switchyard_proto::{PROJECT_LABEL, v1};
 
 use super::records::{NAME_LABEL, NamespacedName, Records, name_of};
+use crate::labels::{DEPTH_LABEL, ENVIRONMENT_LABEL};
 
-const ENVIRONMENT_LABEL: &str = "switchyard.dev/project-environment";
 /// The further environments that have deployed it, with commas between them.
 const SHARED_LABEL: &str = "switchyard.dev/project-shared-with";
 /// [`Owner::values`], or [`ANY_VALUES`]. Records of 406ff50 lack it.
 const VALUES_LABEL: &str = "switchyard.dev/project-values";
-/// The length of the longest chain of needs. Once a deployment has left the file, only this label
-/// says whether it has to be removed before or after another.
-const DEPTH_LABEL: &str = "switchyard.dev/project-depth";
 
 /// The values of a command whose names, namespaces and clusters all come from its files.
 pub(crate) const NO_VALUES: &str = "none";

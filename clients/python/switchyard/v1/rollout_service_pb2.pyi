@@ -14,6 +14,14 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class RolloutAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ROLLOUT_ACTION_UNSPECIFIED: _ClassVar[RolloutAction]
+    ROLLOUT_ACTION_APPROVE: _ClassVar[RolloutAction]
+    ROLLOUT_ACTION_PAUSE: _ClassVar[RolloutAction]
+    ROLLOUT_ACTION_RESUME: _ClassVar[RolloutAction]
+    ROLLOUT_ACTION_ABORT: _ClassVar[RolloutAction]
+
 class CheckState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     CHECK_STATE_UNSPECIFIED: _ClassVar[CheckState]
@@ -72,6 +80,11 @@ class RolloutClusterState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ROLLOUT_CLUSTER_STATE_NOT_ROLLED_BACK: _ClassVar[RolloutClusterState]
     ROLLOUT_CLUSTER_STATE_UNTOUCHED: _ClassVar[RolloutClusterState]
     ROLLOUT_CLUSTER_STATE_SUPERSEDED: _ClassVar[RolloutClusterState]
+ROLLOUT_ACTION_UNSPECIFIED: RolloutAction
+ROLLOUT_ACTION_APPROVE: RolloutAction
+ROLLOUT_ACTION_PAUSE: RolloutAction
+ROLLOUT_ACTION_RESUME: RolloutAction
+ROLLOUT_ACTION_ABORT: RolloutAction
 CHECK_STATE_UNSPECIFIED: CheckState
 CHECK_STATE_PASSED: CheckState
 CHECK_STATE_FAILED: CheckState
@@ -275,6 +288,18 @@ class GetStageDiffResponse(_message.Message):
     event: _executor_service_pb2.ExecuteResponse
     digest: str
     def __init__(self, diff_id: _Optional[str] = ..., clusters: _Optional[_Iterable[str]] = ..., event: _Optional[_Union[_executor_service_pb2.ExecuteResponse, _Mapping]] = ..., digest: _Optional[str] = ...) -> None: ...
+
+class GetDeniedActionsRequest(_message.Message):
+    __slots__ = ("rollout_id",)
+    ROLLOUT_ID_FIELD_NUMBER: _ClassVar[int]
+    rollout_id: str
+    def __init__(self, rollout_id: _Optional[str] = ...) -> None: ...
+
+class GetDeniedActionsResponse(_message.Message):
+    __slots__ = ("actions",)
+    ACTIONS_FIELD_NUMBER: _ClassVar[int]
+    actions: _containers.RepeatedScalarFieldContainer[RolloutAction]
+    def __init__(self, actions: _Optional[_Iterable[_Union[RolloutAction, str]]] = ...) -> None: ...
 
 class ListRolloutsResponse(_message.Message):
     __slots__ = ("rollouts", "next_page_token")

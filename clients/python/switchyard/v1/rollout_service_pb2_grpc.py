@@ -61,6 +61,11 @@ class RolloutServiceStub:
                 request_serializer=switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffRequest.SerializeToString,
                 response_deserializer=switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffResponse.FromString,
                 _registered_method=True)
+        self.GetDeniedActions = channel.unary_unary(
+                '/switchyard.v1.RolloutService/GetDeniedActions',
+                request_serializer=switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsRequest.SerializeToString,
+                response_deserializer=switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsResponse.FromString,
+                _registered_method=True)
         self.ListRollouts = channel.unary_unary(
                 '/switchyard.v1.RolloutService/ListRollouts',
                 request_serializer=switchyard_dot_v1_dot_rollout__service__pb2.ListRolloutsRequest.SerializeToString,
@@ -136,6 +141,14 @@ class RolloutServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetDeniedActions(self, request, context):
+        """GetDeniedActions returns what the caller is not permitted to do with a rollout in its current stage, so that a client need not
+        offer it. Needs `get`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListRollouts(self, request, context):
         """ListRollouts returns the rollouts that the caller may get, newest first.
 
@@ -198,6 +211,11 @@ def add_RolloutServiceServicer_to_server(servicer, server):
                     servicer.GetStageDiff,
                     request_deserializer=switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffRequest.FromString,
                     response_serializer=switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffResponse.SerializeToString,
+            ),
+            'GetDeniedActions': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetDeniedActions,
+                    request_deserializer=switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsRequest.FromString,
+                    response_serializer=switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsResponse.SerializeToString,
             ),
             'ListRollouts': grpc.unary_unary_rpc_method_handler(
                     servicer.ListRollouts,
@@ -340,6 +358,33 @@ class RolloutService:
             '/switchyard.v1.RolloutService/GetStageDiff',
             switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffRequest.SerializeToString,
             switchyard_dot_v1_dot_rollout__service__pb2.GetStageDiffResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetDeniedActions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/switchyard.v1.RolloutService/GetDeniedActions',
+            switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsRequest.SerializeToString,
+            switchyard_dot_v1_dot_rollout__service__pb2.GetDeniedActionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -217,6 +217,17 @@ impl RolloutService for RolloutsApi {
         }))
     }
 
+    async fn get_denied_actions(
+        &self,
+        request: Request<v1::GetDeniedActionsRequest>,
+    ) -> Result<Response<v1::GetDeniedActionsResponse>, Status> {
+        let caller = caller(&self.engine, &request)?;
+        let denied =
+            self.stored()?.denied(caller.as_deref(), &request.get_ref().rollout_id).await?;
+        let actions = denied.into_iter().map(i32::from).collect();
+        Ok(Response::new(v1::GetDeniedActionsResponse { actions }))
+    }
+
     type GetStageDiffStream = ResponseStream<v1::GetStageDiffResponse>;
 
     async fn get_stage_diff(

@@ -164,6 +164,42 @@ impl Rollouts {
         Ok(may_get(setup.origin()).await? || self.sight_of_approver(caller, setup).await?.is_some())
     }
 
+    /// Returns the orders for which the caller lacks a permission, or is the wrong person.
+    pub(crate) async fn denied(
+        &self,
+        caller: Option<&Identity>,
+        id: &str,
+    ) -> Result<Vec<v1::RolloutAction>, Error> {
+        let (rollout, _) = self.read(caller, id).await?;
+        let Some((auth, caller)) = self.engine.callers.to_check(caller)? else {
+            return Ok(Vec::new());
+        };
+        let setup = rollout.setup().await?;
+        let log = rollout.current().await?;
+        let members = log.machine.members(only(log.machine.current()));
+        let dry_run = log.machine.head.info.dry_run;
+        let needs_another_approver = log.machine.needs_another_approver_than(&caller.name);
+        drop(log);
+
+        let mut denied = Vec::new();
+        for (action, order) in [
+            (v1::RolloutAction::Approve, RolloutCommand::Approve { digest: String::new() }),
+            (v1::RolloutAction::Pause, RolloutCommand::Pause { reason: String::new() }),
+            (v1::RolloutAction::Resume, RolloutCommand::Resume(Default::default())),
+            (
+                v1::RolloutAction::Abort,
+                RolloutCommand::Abort { reason: String::new(), keeps: false },
+            ),
+        ] {
+            let needed = setup.needed_for(&order, &caller.name, members.clone(), dry_run);
+            let is_wrong_person = action == v1::RolloutAction::Approve && needs_another_approver;
+            if is_wrong_person || !auth.for_lists().missing(caller, &needed).await?.is_empty() {
+                denied.push(action);
+            }
+        }
+        Ok(denied)
+    }
+
     /// Fails if the rollout's runs would not work here as where it was started.
     async fn can_continue(&self, id: &str, setup: &Setup) -> Result<(), Error> {
         let refuse = |how: &str| Err(Error::Rollout(format!("rollout {id} was started {how}")));

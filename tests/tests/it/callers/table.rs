@@ -190,7 +190,10 @@ const ROWS: &[Row] = &[
         others: Denied,
     },
     Row {
-        methods: &["switchyard.v1.RolloutService/GetStageDiff"],
+        methods: &[
+            "switchyard.v1.RolloutService/GetStageDiff",
+            "switchyard.v1.RolloutService/GetDeniedActions",
+        ],
         ask: Ask::StageDiff,
         east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
         west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],

@@ -1,0 +1,155 @@
+//! `switchyard console`.
+
+use std::{
+    env,
+    ffi::OsString,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use super::rollout;
+use crate::{
+    args::ConsoleArgs,
+    connect::Executor,
+    console::{self, Console, Login, Settings},
+    deployment::given,
+    error::{Error, Exit},
+    interrupt::interruptible,
+    render::Screen,
+    sources::{fleet::Fleet, input},
+    store::Need,
+};
+
+pub(super) async fn run(
+    args: &ConsoleArgs,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
+    let executor = interruptible(stop, executor_for(args, screen)).await?;
+    let ended = serve(args, &executor, screen, stop).await;
+    executor.send_events(screen).await;
+    executor.finish(ended).await
+}
+
+async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor, Error> {
+    if let Some(url) = &args.executor.url
+        && args.flags.proxy_url.is_some()
+    {
+        return Executor::for_tokens_of_others(url, &args.credentials).await;
+    }
+
+    let webhooks = if args.flags.allow_actions { args.webhooks.file() } else { None };
+    Executor::start(&args.executor, &args.credentials, Need::HistoryIfAny, webhooks, screen).await
+}
+
+async fn serve(
+    args: &ConsoleArgs,
+    executor: &Executor,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
+    let login = if args.flags.proxy_url.is_some() { Login::Token } else { Login::Code };
+    interruptible(stop, check_access(executor, login)).await?;
+    let settings = Settings {
+        flags: args.flags.clone(),
+        login,
+        contexts: interruptible(stop, contexts(args, executor, login)).await?,
+        namespace: args.namespace.clone().unwrap_or_default(),
+    };
+
+    let listener = console::listen(args.listen, "--listen", &args.flags).await;
+    let listener = listener.map_err(Error::Usage)?;
+    let address = listener.local_addr().map_err(Error::System)?;
+    let own_screen = screen.shared();
+    let console = Console::new(executor, settings, address, move |url| {
+        own_screen.note(&format!("a browser has used the code; for another one, open {url}"));
+    });
+
+    screen.result(&console.url());
+    screen.say(if args.flags.allow_actions {
+        "the console can steer rollouts; Ctrl-C ends it"
+    } else {
+        "the console only reads, since --allow-actions is not given; Ctrl-C ends it"
+    });
+    if login == Login::Code && !args.no_browser {
+        open_browser(&console.url());
+    }
+    stop.run_until_cancelled(console.clone().serve(listener)).await;
+
+    // The runs of these rollouts are in this process, and would be cut off with it.
+    if !executor.is_server() {
+        for id in console.continued_rollouts().await {
+            rollout::bring_to_rest(executor, &id, screen, stop).await?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Fails if the executor would refuse every page, or would check no user's token.
+async fn check_access(executor: &Executor, login: Login) -> Result<(), Error> {
+    match (executor.has_feature("callers").await, login) {
+        (Err(Error::Refused(status)), Login::Token) if status.code() == Code::Unauthenticated => {
+            Ok(())
+        }
+        (Ok(false), Login::Token) => Err(Error::Usage(
+            "--proxy-url: the executor would let every user do everything; start it with \
+             --auth-cluster"
+                .into(),
+        )),
+        (checked, _) => checked.map(drop),
+    }
+}
+
+/// Returns the clusters to show; none for all. Only those are contacted, since each context may ask
+/// for a login.
+async fn contexts(
+    args: &ConsoleArgs,
+    executor: &Executor,
+    login: Login,
+) -> Result<Vec<String>, Error> {
+    match &args.fleet {
+        Some(_) if login == Login::Token => Err(Error::Usage(
+            "--fleet: with --proxy-url, each user sees the clusters that they may read; narrow \
+             them with --context"
+                .into(),
+        )),
+        Some(path) => members(path, executor).await,
+        None if args.all_contexts || (executor.is_server() && args.contexts.is_empty()) => {
+            Ok(Vec::new())
+        }
+        None => {
+            let mut named = executor.contexts(&args.contexts)?;
+            let mut seen = std::collections::HashSet::new();
+            named.retain(|name| seen.insert(name.clone()));
+            Ok(named)
+        }
+    }
+}
+
+async fn members(path: &Path, executor: &Executor) -> Result<Vec<String>, Error> {
+    let fleet = Fleet::of(input::one_file(path).await?, path)?;
+    given::contexts_of(&fleet, executor).await
+}
+
+/// Opens the URL if there is a browser. A failure needs no message, since the URL is on the screen.
+fn open_browser(url: &str) {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+    let program: OsString = if let Some(named) = variable("BROWSER") {
+        named
+    } else if cfg!(target_os = "macos") {
+        "open".into()
+    } else if variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some() {
+        "xdg-open".into()
+    } else {
+        return;
+    };
+
+    let mut browser = Command::new(program);
+    browser.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    // Ctrl-C is meant for the console, and must not close the browser too.
+    std::os::unix::process::CommandExt::process_group(&mut browser, 0);
+    tokio::process::Command::from(browser).spawn().ok();
+}

@@ -1,0 +1,224 @@
+//! What the page of a rollout offers to do, and what a person has to see before doing it.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use askama::Template;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{
+    ExecuteResponse, GetDeniedActionsRequest, GetStageDiffRequest, RolloutAction, RolloutCluster,
+    RolloutStage, RolloutState,
+};
+use tonic::Status;
+
+use super::{
+    problem::Problem,
+    readings::Pace,
+    run::RunSoFar,
+    viewer::{OF_STORE, Viewer},
+};
+use crate::{
+    connect::Executor,
+    model::{
+        names::some_of,
+        reversal::{self, Reversal},
+        rollout::{View, stage_name},
+        run::Run,
+    },
+    report::{address::Address, diff::DryRunDiff, page::Live, rollout::SharedDiff},
+};
+
+/// For what is read under a key that changes with it, and again only to check the permission.
+const SLOW: Pace = Pace { pause: Duration::from_secs(5), ..OF_STORE };
+/// Number of objects that an approval shows, over all its diffs. Links lead to the rest.
+const OBJECTS: usize = 1_000;
+/// Number of clusters or objects that a sentence names.
+const NAMED: usize = 20;
+/// Number of runs that are read at the same time.
+const AT_ONCE: usize = 16;
+
+pub(super) struct Controls {
+    pub(super) html: String,
+    /// The ids of the diffs that it shows.
+    pub(super) diff_ids: HashSet<String>,
+}
+
+/// The diffs of a stage with the digest that approves them, both from one call.
+#[derive(Default)]
+struct StageDiffs {
+    digest: String,
+    diffs: Vec<StageDiff>,
+}
+
+struct StageDiff {
+    id: String,
+    clusters: Vec<String>,
+    run_id: String,
+    found: DryRunDiff,
+}
+
+/// What going back does, with the clusters on which it does that.
+type Reversals = Vec<(Reversal, Vec<String>)>;
+
+#[derive(Template)]
+#[template(path = "console/controls.html")]
+struct Section<'a> {
+    view: &'a View,
+    /// The page in its first view, to which the forms are sent.
+    address: Address,
+    allows_actions: bool,
+    denied: Vec<RolloutAction>,
+    approval: Option<Approval<'a>>,
+    /// Why the diffs of the stage that waits cannot be shown.
+    no_approval: Option<String>,
+    /// What an abort would do, once somebody has asked to abort.
+    abort: Option<Result<Arc<Reversals>, String>>,
+}
+
+struct Approval<'a> {
+    stage: &'a str,
+    digest: &'a str,
+    diffs: Vec<SharedDiff<'a>>,
+    objects_per_diff: usize,
+}
+
+pub(super) async fn of(
+    viewer: &Viewer,
+    view: &View,
+    live: Live<'_>,
+    allows_actions: bool,
+) -> Result<Controls, Problem> {
+    let awaited = if view.has_ended() { None } else { view.awaited() };
+    let diffs = match awaited {
+        Some(stage) => Some((stage_name(stage), stage_diffs(viewer, view, stage).await)),
+        None => None,
+    };
+
+    let mut section = Section {
+        view,
+        address: live.address.page(),
+        allows_actions,
+        denied: if allows_actions { denied(viewer, view).await } else { Vec::new() },
+        approval: None,
+        no_approval: None,
+        abort: None,
+    };
+    let mut diff_ids = HashSet::new();
+    match &diffs {
+        // Without a digest, the stage has ceased to wait since the rollout was read.
+        Some((stage, Ok(diffs))) if !diffs.digest.is_empty() => {
+            section.approval = Some(diffs.approval(stage));
+            diff_ids.extend(diffs.diffs.iter().map(|diff| diff.id.clone()));
+        }
+        Some((_, Err(problem))) => section.no_approval = Some(problem.text()),
+        Some((_, Ok(_))) | None => {}
+    }
+
+    if section.offers(RolloutAction::Abort) && live.address.get("confirm") == "abort" {
+        section.abort = Some(reversals(viewer, view).await.map_err(|problem| problem.text()));
+    }
+    Ok(Controls { html: section.render()?, diff_ids })
+}
+
+impl Section<'_> {
+    fn offers(&self, action: RolloutAction) -> bool {
+        let view = self.view;
+        let is_paused = view.info.state() == RolloutState::Paused;
+        let has_an_effect = match action {
+            RolloutAction::Pause => !is_paused,
+            RolloutAction::Resume => is_paused || view.is_unattended,
+            RolloutAction::Approve | RolloutAction::Abort => true,
+            RolloutAction::Unspecified => false,
+        };
+        self.allows_actions && !view.has_ended() && has_an_effect && !self.denied.contains(&action)
+    }
+}
+
+/// Returns none if the executor does not tell, as one of an earlier release. It still refuses an
+/// order that the user may not give.
+async fn denied(viewer: &Viewer, view: &View) -> Vec<RolloutAction> {
+    if view.has_ended() || !viewer.has_feature("callers") {
+        return Vec::new();
+    }
+
+    let request = GetDeniedActionsRequest { rollout_id: view.info.rollout_id.clone() };
+    let read = |executor: Arc<Executor>, _| async move {
+        Ok(executor.rollouts.clone().get_denied_actions(request).await?.into_inner())
+    };
+    let denied = viewer.read(&[&view.info.rollout_id, &view.info.stage], SLOW, read).await;
+    denied.map(|denied| denied.actions().collect()).unwrap_or_default()
+}
+
+async fn stage_diffs(
+    viewer: &Viewer,
+    view: &View,
+    stage: &RolloutStage,
+) -> Result<Arc<StageDiffs>, Problem> {
+    let rollout_id = &view.info.rollout_id;
+    let request =
+        GetStageDiffRequest { rollout_id: rollout_id.clone(), stage: stage_name(stage).into() };
+    let key = [rollout_id, stage_name(stage), &stage.digest];
+    viewer.read(&key, SLOW, |executor, _| StageDiffs::read(executor, request)).await
+}
+
+impl StageDiffs {
+    async fn read(executor: Arc<Executor>, request: GetStageDiffRequest) -> Result<Self, Status> {
+        let responses = executor.rollouts.clone().get_stage_diff(request).await?;
+        let mut responses: Vec<_> = responses.into_inner().try_collect().await?;
+
+        let mut all = Self::default();
+        for parts in responses.chunk_by_mut(|one, next| one.diff_id == next.diff_id) {
+            let events: Vec<ExecuteResponse> =
+                parts.iter_mut().filter_map(|part| part.event.take()).collect();
+            let dry_run = Run::read(&[], &events);
+
+            all.digest.clone_from(&parts[0].digest);
+            all.diffs.push(StageDiff {
+                id: parts[0].diff_id.clone(),
+                clusters: parts[0].clusters.clone(),
+                run_id: dry_run.started.run_id.clone(),
+                found: DryRunDiff::of(&dry_run),
+            });
+        }
+        Ok(all)
+    }
+
+    fn approval<'a>(&'a self, stage: &'a str) -> Approval<'a> {
+        let diffs = self.diffs.iter().map(|diff| SharedDiff {
+            clusters: diff.clusters.iter().map(String::as_str).collect(),
+            link: Some(Address::of_run(&diff.run_id)),
+            found: Ok(&diff.found),
+        });
+        Approval {
+            stage,
+            digest: &self.digest,
+            diffs: diffs.collect(),
+            objects_per_diff: OBJECTS / self.diffs.len().max(1),
+        }
+    }
+}
+
+async fn reversals(viewer: &Viewer, view: &View) -> Result<Arc<Reversals>, Problem> {
+    let runs = reversal::runs_to_revert(view);
+    let key: Vec<_> = runs.iter().map(|(_, run_id)| *run_id).collect();
+    let read = |executor, _| {
+        let owned = runs.iter().map(|&(cluster, run_id)| (cluster.clone(), run_id.to_owned()));
+        read_reversals(executor, owned.collect())
+    };
+    viewer.read(&key, SLOW, read).await
+}
+
+async fn read_reversals(
+    executor: Arc<Executor>,
+    runs: Vec<(RolloutCluster, String)>,
+) -> Result<Reversals, Status> {
+    let reading = stream::iter(runs).map(move |(cluster, run_id)| {
+        let reading = RunSoFar::read(executor.clone(), run_id, None);
+        async move { Ok::<_, Status>((Reversal::of(&cluster, &reading.await?.run()), cluster.name)) }
+    });
+    Ok(reversal::grouped(reading.buffered(AT_ONCE).try_collect().await?))
+}
+
+/// Joins the first names, and counts the others.
+fn named(names: &[String]) -> String {
+    some_of(names, NAMED)
+}
