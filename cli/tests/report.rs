@@ -575,6 +575,51 @@ fn markup_in_names_creates_no_element_and_runs_no_script() {
 }
 
 #[test]
+fn boxes_and_bars_have_whole_names_and_the_header_has_the_app_version() {
+    let name = "prometheus-adapter-resource-metrics-reader";
+    let mut run = Run::new("shop", &["east"], |started| {
+        started.options = Some(RunOptions { app_version: "1.4.2".into(), ..Default::default() });
+    });
+    run.ran("Namespace shop", &[], (0, 10), &[done(Change::Created)]);
+    run.ran(&format!("Role {name}"), &[], (10, 20), &[done(Change::Created)]);
+    run.end(20, Verdict::Succeeded, &[]);
+    let page = run.page();
+    assert_says(&page, "header", "Version 1.4.2");
+
+    let script = r##"
+        const [box, bar] = [".node", "#timeline .item .object"].map((all) => shown(all)[1]);
+        const label = box.querySelector("text:nth-of-type(2)");
+        const right = (element) => element.getBoundingClientRect().right;
+        const fits = right(label) < right(box.querySelector("rect"));
+        return [label.textContent, fits, bar.innerText, bar.scrollWidth <= bar.clientWidth];"##;
+    let Some(seen) = in_browser("names", &page, script) else { return };
+    assert_eq!(seen, json!([name, true, format!("{name} Role"), true]));
+}
+
+#[test]
+fn log_of_a_hook_is_shown_once_and_stays_text() {
+    let mut run = Run::new("shop", &["east"], |_| {});
+    for line in ["migrating", "<img src=x>"] {
+        let output = ContainerOutput {
+            step_id: "Job migrate".into(),
+            cluster: "east".into(),
+            pod: "migrate-1".into(),
+            container: "main".into(),
+            lines: strings(&[line]),
+            ..Default::default()
+        };
+        run.event(5, Event::ContainerOutput(output));
+    }
+    run.ran("Job migrate", &[], (0, 10), &[done(Change::Created)]);
+    run.end(10, Verdict::Succeeded, &[]);
+
+    let page = run.page();
+
+    assert_says(&page, "logs", "Logs 1 Job migrate on east: migrate-1/main migrating");
+    assert!(page.contains("migrating\n&#60;img src=x&#62;"), "{page}");
+}
+
+#[test]
 fn control_characters_are_spelled_out() {
     let page = page_with("a\u{1b}\u{202e}\0b");
     assert!(!page.contains(['\u{1b}', '\u{202e}', '\0']));

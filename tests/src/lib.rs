@@ -8,9 +8,11 @@
 //! own behaviour uses a [`ScriptedCluster`](scripted::ScriptedCluster) instead.
 
 pub mod adapter;
+pub mod browser;
 pub mod chart;
 pub mod client;
 pub mod clients;
+pub mod console;
 pub mod embedded;
 pub mod fault;
 pub mod fleet;

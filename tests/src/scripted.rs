@@ -211,3 +211,20 @@ impl ScriptedCluster {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Gives a Deployment the status of one whose pod is ready, unless its image has the tag `fails`.
+pub fn make_ready(object: &mut Value) {
+    if object["kind"] != "Deployment" {
+        return;
+    }
+
+    let image = object["spec"]["template"]["spec"]["containers"][0]["image"].as_str();
+    let ready = u32::from(!image.unwrap_or_default().ends_with(":fails"));
+    object["status"] = json!({
+        "observedGeneration": object["metadata"]["generation"],
+        "replicas": 1,
+        "updatedReplicas": 1,
+        "readyReplicas": ready,
+        "availableReplicas": ready,
+    });
+}

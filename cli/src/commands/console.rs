@@ -68,6 +68,9 @@ async fn serve(
         own_screen.note(&format!("a browser has used the code; for another one, open {url}"));
     });
 
+    if login == Login::Token {
+        screen.say(&format!("the proxy finds the console at {address}"));
+    }
     screen.result(&console.url());
     screen.say(if args.flags.allow_actions {
         "the console can steer rollouts; Ctrl-C ends it"

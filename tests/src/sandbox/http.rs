@@ -1,4 +1,4 @@
-//! Plain HTTP on loopback, for requests to etcd, Jaeger and the planner.
+//! Plain HTTP on loopback, for requests to etcd, Jaeger, the planner and the console.
 
 use std::time::Duration;
 
@@ -23,13 +23,21 @@ pub(crate) async fn get(url: &str) -> anyhow::Result<Bytes> {
 pub(crate) async fn send(
     request: http::Request<Full<Bytes>>,
 ) -> anyhow::Result<(http::StatusCode, Bytes)> {
+    let response = exchange(request).await?;
+    Ok((response.status(), response.into_body()))
+}
+
+/// Returns the whole response.
+pub(crate) async fn exchange(
+    request: http::Request<Full<Bytes>>,
+) -> anyhow::Result<http::Response<Bytes>> {
     // A new client for each request, since a shared one would be tied to the runtime of the first
     // test.
     let client = Client::builder(TokioExecutor::new()).build_http();
     let url = request.uri().clone();
     let exchange = async {
-        let response = client.request(request).await?;
-        Ok((response.status(), response.into_body().collect().await?.to_bytes()))
+        let (parts, body) = client.request(request).await?.into_parts();
+        Ok(http::Response::from_parts(parts, body.collect().await?.to_bytes()))
     };
     tokio::time::timeout(LIMIT, exchange)
         .await

@@ -26,7 +26,7 @@ mod metrics;
 mod node;
 mod ports;
 mod postgres;
-mod process;
+pub(crate) mod process;
 pub(crate) mod progress;
 mod prometheus;
 pub mod sops;

@@ -1,5 +1,6 @@
 //! Services that know their callers: real ServiceAccount tokens, and real RBAC on the auth cluster.
 
+mod console;
 mod follow_up;
 mod guarantees;
 mod identity;

@@ -300,6 +300,7 @@ async fn demo_shows_what_a_failure_withholds_and_ends_at_once_on_a_second_interr
         ],
     );
 
+    line(&text, "The console shows", &["http://127.0.0.1:", "/?code="]);
     assert_eq!(status.code(), Some(130), "{text}");
     assert!(
         !text.contains("The summary of the undeploy") && !text.contains("stopped and removed"),

@@ -12,6 +12,7 @@ mod charts;
 mod clients;
 mod command;
 mod compare;
+mod console;
 mod crash;
 mod deletion;
 mod demo;

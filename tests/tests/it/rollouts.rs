@@ -24,7 +24,7 @@ use switchyard_tests::{
     fault::Proxy,
     pods,
     sandbox::{Cluster, ControlPlane, Kubeconfig, Tool},
-    scripted::ScriptedCluster,
+    scripted::{ScriptedCluster, make_ready},
 };
 use tokio::task::JoinSet;
 
@@ -37,12 +37,12 @@ const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
 /// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the
 /// name of the namespace.
-struct Site {
+pub(crate) struct Site {
     name: &'static str,
     /// `None` if the clusters are scripted.
     plane: Option<Arc<ControlPlane>>,
-    user: User,
-    proxies: Vec<Proxy>,
+    pub(crate) user: User,
+    pub(crate) proxies: Vec<Proxy>,
     _kubelets: JoinSet<()>,
 }
 
@@ -75,7 +75,7 @@ impl Site {
     }
 
     /// Creates a site on scripted clusters, which have no pods.
-    async fn scripted(name: &'static str) -> Self {
+    pub(crate) async fn scripted(name: &'static str) -> Self {
         let mut proxies = Vec::new();
         for cluster in CLUSTERS.map(ScriptedCluster::new) {
             cluster.add_namespace(name);
@@ -92,7 +92,7 @@ impl Site {
     }
 
     /// Writes the files, and returns the line that deploys them.
-    fn line(&self, manifests: &str, fleet: &str) -> String {
+    pub(crate) fn line(&self, manifests: &str, fleet: &str) -> String {
         self.user.write("app.yaml", manifests);
         self.user.write("fleet.yaml", fleet);
         format!(
@@ -102,12 +102,12 @@ impl Site {
         )
     }
 
-    async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
+    pub(crate) async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
         self.user.run(&format!("{} --yes", self.line(manifests, fleet))).await
     }
 
     /// Deploys with an ordinary run.
-    async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
+    pub(crate) async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
         self.user.write("plain.yaml", manifests);
         self.user
             .run(&format!(
@@ -117,7 +117,7 @@ impl Site {
             .await
     }
 
-    async fn rollout(&self, words: &str) -> Ran {
+    pub(crate) async fn rollout(&self, words: &str) -> Ran {
         self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
     }
 
@@ -142,7 +142,7 @@ impl Site {
 
     /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments,
     /// such as `one=1 web=shop:1`.
-    async fn contents(&self) -> Vec<String> {
+    pub(crate) async fn contents(&self) -> Vec<String> {
         let mut all = Vec::new();
         for proxy in &self.proxies {
             let mut found = Vec::new();
@@ -180,25 +180,8 @@ fn kubeconfig<'a>(proxies: impl IntoIterator<Item = &'a Proxy>) -> String {
     contexts.fold(Kubeconfig::new(), Kubeconfig::merge).to_string()
 }
 
-/// Gives a Deployment the status of one whose pod is ready, unless its image has the tag `fails`.
-fn make_ready(object: &mut Value) {
-    if object["kind"] != "Deployment" {
-        return;
-    }
-
-    let image = object["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
-    let ready = u32::from(!image.ends_with(":fails"));
-    object["status"] = json!({
-        "observedGeneration": object["metadata"]["generation"],
-        "replicas": 1,
-        "updatedReplicas": 1,
-        "readyReplicas": ready,
-        "availableReplicas": ready,
-    });
-}
-
 /// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
-fn fleet(settings: [&str; 3], rest: &str) -> String {
+pub(crate) fn fleet(settings: [&str; 3], rest: &str) -> String {
     let clusters = CLUSTERS
         .map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n"))
         .concat();
@@ -213,7 +196,7 @@ fn fleet(settings: [&str; 3], rest: &str) -> String {
     format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
 }
 
-fn web(tag: &str) -> String {
+pub(crate) fn web(tag: &str) -> String {
     // Without a probe, each run of each stage would wait two seconds for the report of an early
     // crash.
     let container = json!({

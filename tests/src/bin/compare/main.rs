@@ -22,6 +22,7 @@ mod callers;
 mod charts;
 mod checks;
 mod command;
+mod console;
 mod contestant;
 mod distance;
 mod drift;
@@ -94,6 +95,9 @@ pub(crate) enum Named {
     Charts(charts::Args),
     /// What `list`, `status` and revisions cost, for one application.
     Records(records::Args),
+    /// The console with 1,000 deployments on 200 scripted clusters beside `list`, and with a run of
+    /// 10,000 objects.
+    Console(console::Args),
     /// `diff --all` of 200 deployments, beside `kubectl diff` of their files.
     Drift(drift::Args),
     /// A project of 24 charts beside `helmfile sync`, and one of 240.
@@ -221,6 +225,11 @@ async fn run(args: Args) -> anyhow::Result<()> {
         let text = one_call::measure(deploy).await?;
         println!("{text}");
         return Ok(fs::write(out.join("deploy.md"), text)?);
+    }
+    if let Some(Named::Console(console)) = &args.named {
+        let text = console::measure(console).await?;
+        println!("{text}");
+        return Ok(fs::write(out.join("console.md"), text)?);
     }
     if let Some(Named::Lists(lists)) = &args.named {
         let text = lists::measure(lists).await?;

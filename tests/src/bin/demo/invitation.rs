@@ -18,6 +18,7 @@ const REQUEST: &str = "tests/examples/shop-request.json";
 pub(crate) fn show(
     world: &World,
     run_id: &str,
+    console_url: &str,
     goes_down: bool,
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
@@ -45,6 +46,10 @@ pub(crate) fn show(
     } else {
         ""
     };
+    screen.heading("The console shows the clusters and the run in a browser")?;
+    screen.line("")?;
+    copy(screen, console_url)?;
+
     screen.heading(&format!(
         "Everything stays up until Ctrl-C{and_then}. Commands to try in another terminal:"
     ))?;

@@ -152,7 +152,8 @@ async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
     let code = match shown {
         Some(Ok(Shown { run_id, as_expected })) => {
             if !once {
-                invitation::show(&world, &run_id, goes_down, screen)?;
+                let (_console, url) = world.start_console().await?;
+                invitation::show(&world, &run_id, &url, goes_down, screen)?;
                 signals.next().await;
                 screen.line("")?;
             }

@@ -1,6 +1,6 @@
 //! Everything that runs during the demo: clusters, planner and executor.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, process::Command};
 
 use super::{
     ground::Ground,
@@ -11,8 +11,9 @@ use super::{
     wait::wait,
 };
 use switchyard_tests::{
+    console,
     programs::{self, Program, Running},
-    sandbox::{Folder, Jaeger, Tool, Toolbox},
+    sandbox::{Folder, Jaeger, Process, Tool, Toolbox},
 };
 
 /// Everything that has been started.
@@ -92,6 +93,17 @@ impl World {
             ground,
             receiver,
         })
+    }
+
+    /// Starts a console for the executor, and returns it with its URL.
+    pub(crate) async fn start_console(&self) -> anyhow::Result<(Process, String)> {
+        let mut command = Command::new(programs::build_product().await?);
+        command.args(["console", "--no-browser", "--listen", "127.0.0.1:0"]);
+        command.arg("--executor").arg(self.executor.url()).env_remove("SWITCHYARD_TOKEN_FILE");
+        if let Some(jaeger) = &self.receiver.jaeger {
+            command.arg("--jaeger").arg(jaeger.query_url());
+        }
+        console::start(&command, &self.folder.path().join("console.log")).await
     }
 
     /// Stops everything: first planner and executor, then the clusters.

@@ -1,6 +1,6 @@
 //! The TypeScript example in Chromium: Deploy by gRPC-Web.
 
-use std::{convert::Infallible, fs, os::unix::fs::MetadataExt as _, path::Path, process::Command};
+use std::{convert::Infallible, fs, path::Path, process::Command};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -8,6 +8,7 @@ use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use switchyard_tests::{
+    browser::flags,
     clients::{Client, Language},
     prerequisites::{Prerequisite, chromium},
     sandbox::{Folder, Process, certs::Authority},
@@ -71,15 +72,7 @@ async fn page_shows_a_refusal_and_deploys() {
         AbortOnDropHandle::new(tokio::spawn(serve(listener, page.into(), script.into(), posted)));
 
     let mut browser = Command::new(chromium);
-    browser.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"]);
-    browser.args(["--disable-sync", "--disable-background-networking", "--no-proxy-server"]);
-    browser.args(["--disable-component-update", "--ignore-certificate-errors"]);
-    browser.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1");
-    // Chromium does not start as root with its sandbox.
-    if folder.path().metadata().unwrap().uid() == 0 {
-        browser.arg("--no-sandbox");
-    }
-    browser.arg(format!("--user-data-dir={}/profile", folder.path().display())).arg(origin);
+    browser.args(flags(folder.path()).unwrap()).arg("--ignore-certificate-errors").arg(origin);
     let _browser = Process::start("chromium", &browser, &folder.path().join("log")).unwrap();
 
     let refused = within(outputs.recv()).await.unwrap();

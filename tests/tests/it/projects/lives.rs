@@ -62,6 +62,7 @@ async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_l
         .ends(0, &["ID-issuers | created Issuer", "3 installed"]);
     assert_eq!(team.modes(0, "seen").await, "true");
     team.given("grep -q 'class=\"arrow\"' all.html && test $(ls all-runs | wc -l) = 3").await;
+    team.given("grep -q '>created<' all.html && ! grep -q '>to create<' all.html").await;
     team.run("diff -o markdown")
         .await
         .ends(0, &["### Diff of `ID` in `prod`", "nothing to change; 3 unchanged"]);

@@ -1,0 +1,133 @@
+//! What the pages say, with real API servers.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+use switchyard_tests::sandbox::Sandbox;
+
+use super::{all_pages, link, page_with, visit};
+use crate::{
+    command::{NEVER_READY, User, config_map},
+    rollouts::{Site, fleet},
+};
+
+const MARKUP: &str = r#""><img src=x>"#;
+
+#[tokio::test]
+async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
+    let cluster = Sandbox::shared().await.unwrap().east();
+    let (user, namespace) = User::of(cluster, "console").await;
+    for (version, value) in [("1.0", "first"), ("1.1", "second")] {
+        user.write("app.yaml", &(config_map("one", value) + NEVER_READY));
+        let line = format!("switchyard deploy pages -f app.yaml --yes --app-version {version}");
+        user.run(&line).await.ends(0, &[]);
+    }
+    let path = format!("/api/v1/namespaces/{namespace}/configmaps/one?fieldManager=by-hand");
+    let edit = http::Request::patch(path).header("content-type", "application/merge-patch+json");
+    let edit = edit.body(json!({"data": {"mode": "edited"}}).to_string().into_bytes()).unwrap();
+    cluster.client().await.unwrap().request::<serde_json::Value>(edit).await.unwrap();
+
+    let flags = format!("-n {namespace} --jaeger http://127.0.0.1:1/jaeger/");
+    let (_console, visitor) = visit(&user, &flags).await;
+    let first = page_with(&visitor, "/", "1.1 deployed nginx").await;
+    let health = page_with(&visitor, &link(&first, "/deployment"), "unhealthy").await;
+    let text = health.text();
+    let not_ready = text.find(&format!("Deployment {namespace}/web not ready")).expect(&text);
+    assert!(not_ready < text.find("ready changed by by-hand").expect(&text), "{text}");
+
+    let drift = r#"data.mode changed by by-hand &#34;edited&#34; &#34;second&#34;"#;
+    page_with(&visitor, &link(&health, "view=drift"), drift).await;
+    let history = link(&health, "view=history");
+    let history = page_with(&visitor, &history, "mode: first mode: second").await;
+    assert!(!history.text().contains("/web changed"), "{}", history.text());
+
+    let run = page_with(&visitor, &link(&health, "/runs/"), "Version 1.1").await;
+    link(&run, "http://127.0.0.1:1/jaeger/trace/");
+    page_with(&visitor, &link(&run, "/deployment"), "unhealthy").await;
+    page_with(&visitor, &link(&health, "/runs?"), "pages succeeded").await;
+}
+
+#[tokio::test]
+async fn no_page_has_a_secret_value_or_the_markup_of_a_user() {
+    let site = Site::scripted("marked").await;
+    let values = ["canary-of-the-first", "canary-of-the-second", "canary-of-the-third"];
+    let manifests = |value: &str| {
+        let secret = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "login"},
+            "stringData": {"password": value},
+        });
+        let settings = json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "one"},
+            "data": {"url": format!("postgres://shop:{value}@db"), "mode": MARKUP},
+        });
+        format!("---\n{secret}\n---\n{settings}\n")
+    };
+    let flags = format!("--app-version '{MARKUP}' --labels 'note={MARKUP}' --show-diff");
+    for value in &values[..2] {
+        site.deploy(&manifests(value), &format!("--context a {flags}")).await.ends(0, &[]);
+    }
+    let line = site.line(&manifests(values[2]), &fleet(["approval: true", "", ""], ""));
+    site.user.run(&format!("{line} --yes --context a,b {flags}")).await.ends(6, &[]);
+    site.rollout(&format!("pause --reason '{MARKUP}'")).await.ends(0, &[]);
+    site.proxies[0].scripted().edit("/api/v1/namespaces/marked/secrets/login", |secret| {
+        secret["data"]["password"] = STANDARD.encode("canary-by-hand").into();
+    });
+
+    let (_console, visitor) = visit(&site.user, "--allow-actions").await;
+    let pages = all_pages(&visitor).await;
+
+    let secrets = values.into_iter().chain(["canary-by-hand"]);
+    let encoded: Vec<_> = secrets.map(|value| STANDARD.encode(value)).collect();
+    for (path, page) in &pages {
+        assert_eq!(page.status, 200, "{path}: {}", page.body);
+        assert!(
+            !page.body.contains("canary") && !page.body.contains("<img src=x"),
+            "{}",
+            page.body
+        );
+        assert!(!encoded.iter().any(|value| page.body.contains(value)), "{}", page.body);
+    }
+    for (part, wanted) in [
+        ("/", "&#60;img src=x"),
+        ("view=drift", "Secret marked/login to change"),
+        ("view=history", "differ in nothing that is not masked"),
+        ("/runs/", "[redacted]"),
+        ("/rollouts/", "Stage first waits for an approval"),
+    ] {
+        let mut of_kind = pages.iter().filter(|(path, _)| path.contains(part));
+        assert!(of_kind.any(|(_, page)| page.text().contains(wanted)), "{part}: no `{wanted}`");
+    }
+}
+
+#[tokio::test]
+async fn project_is_a_group_in_the_order_of_its_needs_and_filters_are_in_the_url() {
+    let site = Site::scripted("grouped").await;
+    site.deploy(&config_map("alone", "1"), "--context a,b,c --app-version 1").await.ends(0, &[]);
+    site.deploy(&config_map("alone", "2"), "--context c --app-version 2").await.ends(0, &[]);
+    site.user.write("api.yaml", &config_map("api", "1"));
+    site.user.write("db.yaml", &config_map("db", "1"));
+    site.user.write(
+        "switchyard.yaml",
+        "name: shop
+environments: {prod: {clusters: [{name: a}, {name: b}, {name: c}]}}
+deployments:
+- {name: api, namespace: grouped, needs: [db], manifests: [api.yaml]}
+- {name: db, namespace: grouped, manifests: [db.yaml]}
+",
+    );
+    site.user.run("switchyard deploy -e prod --yes").await.ends(0, &[]);
+    let (_console, visitor) = visit(&site.user, "").await;
+
+    let text = page_with(&visitor, "/", "Deployment a, b c Project shop prod db").await.text();
+    let rest = text.split_once(" api grouped ").expect(&text).1;
+    assert!(rest.contains("Without a project grouped grouped 1 deployed"), "{text}");
+    assert_eq!(text.matches("deployed differs").count(), 1, "{text}");
+
+    page_with(&visitor, "/?attention=on", "Deployment a, b c grouped grouped").await;
+    let text = page_with(&visitor, "/?q=API", "Deployment a, b, c Project shop prod api").await;
+    assert!(!text.text().contains("Without a project"));
+    page_with(&visitor, "/?cluster=c&q=nothing", "1 cluster").await;
+}
