@@ -239,6 +239,10 @@ impl Console {
 
         match ordering.await.unwrap_or_else(|error| Err(Problem::Internal(error.to_string()))) {
             Ok(outcome) => http1::plain(StatusCode::OK, outcome),
+            Err(problem) if problem.status().is_server_error() => {
+                let text = problem.text() + " The page shows whether the action has taken effect.";
+                http1::plain(problem.status(), &text)
+            }
             Err(problem) => http1::plain(problem.status(), &problem.text()),
         }
     }

@@ -1,6 +1,6 @@
 //! What the page of a rollout offers to do, and what a person has to see before doing it.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc};
 
 use askama::Template;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -10,12 +10,7 @@ use switchyard_proto::v1::{
 };
 use tonic::Status;
 
-use super::{
-    problem::Problem,
-    readings::Pace,
-    run::RunSoFar,
-    viewer::{OF_STORE, Viewer},
-};
+use super::{problem::Problem, run::RunSoFar, viewer::Viewer};
 use crate::{
     connect::Executor,
     model::{
@@ -27,8 +22,6 @@ use crate::{
     report::{address::Address, diff::DryRunDiff, page::Live, rollout::SharedDiff},
 };
 
-/// For what is read under a key that changes with it, and again only to check the permission.
-const SLOW: Pace = Pace { pause: Duration::from_secs(5), ..OF_STORE };
 /// Number of objects that an approval shows, over all its diffs. Links lead to the rest.
 const OBJECTS: usize = 1_000;
 /// Number of clusters or objects that a sentence names.
@@ -141,10 +134,10 @@ async fn denied(viewer: &Viewer, view: &View) -> Vec<RolloutAction> {
     }
 
     let request = GetDeniedActionsRequest { rollout_id: view.info.rollout_id.clone() };
-    let read = |executor: Arc<Executor>, _| async move {
+    let read = |executor: Arc<Executor>| async move {
         Ok(executor.rollouts.clone().get_denied_actions(request).await?.into_inner())
     };
-    let denied = viewer.read(&[&view.info.rollout_id, &view.info.stage], SLOW, read).await;
+    let denied = viewer.read_constant(&[&view.info.rollout_id, &view.info.stage], read).await;
     denied.map(|denied| denied.actions().collect()).unwrap_or_default()
 }
 
@@ -157,7 +150,7 @@ async fn stage_diffs(
     let request =
         GetStageDiffRequest { rollout_id: rollout_id.clone(), stage: stage_name(stage).into() };
     let key = [rollout_id, stage_name(stage), &stage.digest];
-    viewer.read(&key, SLOW, |executor, _| StageDiffs::read(executor, request)).await
+    viewer.read_constant(&key, |executor| StageDiffs::read(executor, request)).await
 }
 
 impl StageDiffs {
@@ -200,11 +193,11 @@ impl StageDiffs {
 async fn reversals(viewer: &Viewer, view: &View) -> Result<Arc<Reversals>, Problem> {
     let runs = reversal::runs_to_revert(view);
     let key: Vec<_> = runs.iter().map(|(_, run_id)| *run_id).collect();
-    let read = |executor, _| {
+    let read = |executor| {
         let owned = runs.iter().map(|&(cluster, run_id)| (cluster.clone(), run_id.to_owned()));
         read_reversals(executor, owned.collect())
     };
-    viewer.read(&key, SLOW, read).await
+    viewer.read_constant(&key, read).await
 }
 
 async fn read_reversals(

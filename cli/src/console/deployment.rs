@@ -4,7 +4,7 @@ mod drift;
 mod health;
 mod history;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use askama::Template;
 use futures::{TryStreamExt as _, future::join_all};
@@ -79,7 +79,9 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
         return Err(Problem::NotFound([vec![absence], notices].concat().join(" ")));
     };
     if !asked.is_empty() && asked != cluster {
-        notices.push(format!("The deployment was not found on {asked}, so {cluster} is shown."));
+        notices.push(format!(
+            "{asked} lacks the deployment or has not answered, so {cluster} is shown."
+        ));
     }
 
     let has_many_clusters = places.len() > CLUSTERS;
@@ -124,7 +126,8 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
     Ok(Page::new(&format!("{} on {cluster}: {}", record.name, page.health.text), &page)?)
 }
 
-/// Returns the clusters that have the deployment of an address, first those where it has failed.
+/// Returns the clusters that have the deployment of an address, first those where it has failed, and
+/// then those with a rare version.
 fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a Record)> {
     let id = address.get("id");
     let namespace = address.get("namespace");
@@ -141,7 +144,11 @@ fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a 
         places.extend(found.map(|record| (*name, record)));
     }
 
-    places.sort_by_key(|(_, record)| record.deployed.state.tone);
+    let mut counts = BTreeMap::<_, usize>::new();
+    for (_, record) in &places {
+        *counts.entry(&record.deployed).or_default() += 1;
+    }
+    places.sort_by_key(|(_, record)| (record.deployed.state.tone, counts[&record.deployed]));
     places
 }
 

@@ -74,6 +74,9 @@ struct Entry<'a> {
     /// The names of the clusters, unless the heading of the column has them.
     clusters: String,
     link: Address,
+    /// The version, or the images if there is none.
+    version: String,
+    /// The images, if they say more than `version`.
     images: String,
     time: Moment,
     /// The words for a deployment that was not found.
@@ -140,18 +143,14 @@ fn counts(rows: &[Row], clusters: usize, known: usize) -> Vec<(StateLabel, usize
         (StateLabel::new(if count == 1 { one } else { several }, Tone::Idle), count)
     };
 
-    let mut counts = vec![
+    let deployments = noun(rows.len(), "deployment", "deployments");
+    let counts = [
         (StateLabel::new("failed", Tone::Bad), with_tone(Tone::Bad)),
         (StateLabel::RUNNING, with_tone(Tone::Info)),
+        noun(clusters, "cluster", "clusters"),
         (StateLabel::new("not answering", Tone::Warn), clusters - known),
     ];
-    counts.retain(|(_, count)| *count > 0);
-    counts.insert(0, noun(rows.len(), "deployment", "deployments"));
-    counts.insert(
-        counts.len() - usize::from(known < clusters),
-        noun(clusters, "cluster", "clusters"),
-    );
-    counts
+    [deployments].into_iter().chain(counts.into_iter().filter(|(_, count)| *count > 0)).collect()
 }
 
 /// Returns what the page says in place of a table without rows. `rows` are not filtered yet.
@@ -226,6 +225,20 @@ impl<'a> Heading<'a> {
         let names = column.clusters.iter().map(|&position| clusters[position].name);
         Self { kind: column.kind, clusters: names.collect() }
     }
+
+    fn names_all(&self) -> bool {
+        self.clusters.len() <= NAMED && self.kind != ColumnKind::Others
+    }
+
+    fn title(&self) -> String {
+        let count = self.clusters.len();
+        match self.kind {
+            _ if self.names_all() => self.clusters.join(", "),
+            ColumnKind::Equal => format!("{count} equal clusters"),
+            ColumnKind::Others => format!("{count} other clusters"),
+            ColumnKind::Unknown => format!("{count} unknown clusters"),
+        }
+    }
 }
 
 impl<'a> Cell<'a> {
@@ -255,16 +268,32 @@ impl<'a> Entry<'a> {
             .all(|cluster| cluster.listing.is_ok_and(|listing| listing.warning.is_empty()));
 
         let Record { id, namespace, .. } = row.first();
+        let described = variant.newest.map(|record| version_and_images(record, row));
+        let (version, images) = described.unwrap_or_default();
         let has_whole_column = names.len() == column.clusters.len();
         Self {
             record: variant.newest,
             is_odd: variant.is_odd,
             clusters: if has_whole_column { String::new() } else { some_of(&names, NAMED) },
             link: Address::of_deployment(id, namespace).with("cluster", names[0]),
-            images: variant.newest.map(|record| images(record, row)).unwrap_or_default(),
+            version,
+            images,
             time: Moment::of(variant.newest.and_then(|record| record.time)),
             absence: if was_searched_in_full { "not deployed" } else { "not found" },
         }
+    }
+}
+
+fn version_and_images(record: &Record, row: &Row) -> (String, String) {
+    let version = &record.deployed.version;
+    let named = images(record, row);
+
+    if version.is_empty() {
+        (named, String::new())
+    } else if named == format!("{}:{version}", record.name) {
+        (version.clone(), String::new())
+    } else {
+        (version.clone(), named)
     }
 }
 

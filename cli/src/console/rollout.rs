@@ -1,6 +1,6 @@
 //! Reads a rollout for its page.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::future::join_all;
 use switchyard_proto::v1::{
@@ -12,7 +12,6 @@ use tonic::Status;
 use super::{
     controls,
     problem::Problem,
-    readings::Pace,
     run::RunSoFar,
     viewer::{OF_STORE, Viewer},
 };
@@ -26,9 +25,6 @@ use crate::{
         rollout::RolloutReport,
     },
 };
-
-/// A rollout lists a dry run only once it has ended, so its diff stays as it is.
-const OF_DRY_RUN: Pace = Pace { pause: Duration::from_secs(10), ..OF_STORE };
 
 /// A rollout as far as it has got.
 pub(super) struct RolloutSoFar {
@@ -65,12 +61,13 @@ pub(super) async fn page(
     Ok(report.page(Some(live))?)
 }
 
+/// A rollout lists a dry run only once it has ended, so its diff stays as it is.
 async fn diff_of(viewer: &Viewer, run_id: &str) -> Result<Arc<DryRunDiff>, Problem> {
-    let read = |executor, _| {
+    let read = |executor| {
         let reading = RunSoFar::read(executor, run_id.to_owned(), None);
         async move { Ok(DryRunDiff::of(&reading.await?.run())) }
     };
-    viewer.read(&[run_id], OF_DRY_RUN, read).await
+    viewer.read_constant(&[run_id], read).await
 }
 
 impl RolloutSoFar {

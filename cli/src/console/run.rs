@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use switchyard_proto::v1::{ExecuteResponse, GetRunRequest, PlanStep, WatchRunRequest};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{
     problem::Problem,
@@ -31,7 +31,14 @@ pub(super) struct RunSoFar {
 
 pub(super) async fn page(viewer: &Viewer, id: &str, live: Live<'_>) -> Result<Page, Problem> {
     let read = |executor, before| RunSoFar::read(executor, id.to_owned(), before);
-    let so_far = viewer.read(&[id], OF_STORE, read).await?;
+    let so_far = viewer.read(&[id], OF_STORE, read).await.map_err(|problem| match problem {
+        Problem::Refused(status) if status.code() == Code::NotFound => Problem::NotFound(
+            "the run is not known here. It may have expired, or be in the store of another \
+             machine or executor, or you may not read it"
+                .into(),
+        ),
+        other => other,
+    })?;
     Ok(report::run::page(&so_far.run(), &Run::default(), Some(live))?)
 }
 

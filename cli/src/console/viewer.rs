@@ -33,6 +33,8 @@ pub(super) const OF_STORE: Pace =
 /// For what takes requests to a cluster.
 pub(super) const OF_CLUSTER: Pace =
     Pace { pause: Duration::from_secs(5), patience: Duration::from_millis(400) };
+const OF_CONSTANT: Pace =
+    Pace { pause: Duration::from_secs(10), patience: Duration::from_millis(800) };
 /// In a large fleet, the pause between two lists of a cluster is this long for each cluster.
 const PAUSE_PER_CLUSTER: Duration = Duration::from_millis(50);
 
@@ -132,15 +134,26 @@ impl Viewer {
         F: Future<Output = Result<T, Status>> + Send + 'static,
     {
         let read = |before| read(self.executor.clone(), before);
-        match self.source.readings.get(self.key(key), pace, read).await {
-            Answer::Ready { value, age } => {
-                let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-                self.age.fetch_max(millis, Ordering::Relaxed);
-                Ok(value)
-            }
-            Answer::Failed(status) => Err(Problem::Refused(status)),
-            Answer::Pending => Err(Problem::Pending),
-        }
+        let (value, age) = ready(self.source.readings.get(self.key(key), pace, read).await)?;
+
+        let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        self.age.fetch_max(millis, Ordering::Relaxed);
+        Ok(value)
+    }
+
+    /// Does the same for a value that has another key once it changes, such as the diff of a dry
+    /// run. It has no age, and is read again only to check the permission.
+    pub(super) async fn read_constant<T, F>(
+        &self,
+        key: &[&str],
+        read: impl FnOnce(Arc<Executor>) -> F,
+    ) -> Result<Arc<T>, Problem>
+    where
+        T: Send + Sync + 'static,
+        F: Future<Output = Result<T, Status>> + Send + 'static,
+    {
+        let read = |_| read(self.executor.clone());
+        Ok(ready(self.source.readings.get(self.key(key), OF_CONSTANT, read).await)?.0)
     }
 
     /// Has the next [`read`](Self::read) of this type and key ask the executor.
@@ -218,6 +231,15 @@ impl ListedCluster {
     pub(super) fn as_cluster(&self) -> Cluster<'_> {
         let listing = self.listing.as_ref().map(Arc::as_ref).map_err(String::as_str);
         Cluster { name: &self.name, listing }
+    }
+}
+
+/// Returns the value of an answer, and its age.
+fn ready<T>(answer: Answer<T>) -> Result<(Arc<T>, Duration), Problem> {
+    match answer {
+        Answer::Ready { value, age } => Ok((value, age)),
+        Answer::Failed(status) => Err(Problem::Refused(status)),
+        Answer::Pending => Err(Problem::Pending),
     }
 }
 

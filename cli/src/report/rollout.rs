@@ -71,6 +71,8 @@ struct RolloutPage<'a> {
     live: Option<Live<'a>>,
     controls: &'a str,
     links: Vec<Link>,
+    /// What happens if a stage fails; empty once the rollout has ended.
+    on_failure: &'static str,
     title: String,
     state: Badge,
     facts: Vec<(&'static str, String)>,
@@ -132,11 +134,10 @@ impl RolloutReport {
         let view = &self.view;
         let info = &view.info;
         let mut notices = vec![info.message.clone()];
-        if !view.has_ended() {
-            notices.push(format!(
-                "the rollout has not ended. {}",
-                on_failure(info.on_failure()).trim_end_matches('.')
-            ));
+        let on_failure = if view.has_ended() { "" } else { on_failure(info.on_failure()) };
+        if !view.has_ended() && live.is_none() {
+            notices
+                .push(format!("the rollout has not ended. {}", on_failure.trim_end_matches('.')));
         }
         notices.extend(view.without_stage());
 
@@ -162,6 +163,7 @@ impl RolloutReport {
             live,
             controls: &self.controls,
             links,
+            on_failure,
             title: format!("Rollout of {}", subject(info)),
             state: rollout_badge(info),
             facts: known([

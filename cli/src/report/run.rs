@@ -18,7 +18,7 @@ use super::{
     timeline::{self, TimelineTarget},
 };
 use crate::model::{
-    names::{Label, date_and_time, design_name},
+    names::{Label, date_and_time, design_name, some_of},
     run::Run,
     states::{StateLabel, Tone, clusters_by_state, ending_of_rollback, state_name, state_of},
 };
@@ -31,6 +31,7 @@ const LOGS: usize = 5;
 const LOG_LINES: usize = 200;
 const TIMELINES: usize = 3;
 const BOXES: usize = 300;
+const CLUSTERS: usize = 12;
 
 #[derive(Template)]
 #[template(path = "run.html")]
@@ -94,7 +95,10 @@ pub(crate) fn page(run: &Run, preview: &Run, live: Option<Live>) -> Result<Page,
     changes.retain(|changed| selection.has(&changed.component));
     let mut logs = progress::logs(run, most_lines);
     logs.retain(|log| selection.has_item(log.component, &[&log.title]));
-    let timeline = timeline::of(run, |ix| selection.has(&ix), most_named);
+    let mut timeline = timeline::of(run, |ix| selection.has(&ix), most_named);
+    if let Some(live) = live {
+        put_notable_first(&mut timeline.targets, &live.words());
+    }
 
     let section = |table: Table| TableSection::of(table, &selection, live);
     let waits = if run.is_in_progress { section(progress::waits(run)) } else { None };
@@ -106,7 +110,7 @@ pub(crate) fn page(run: &Run, preview: &Run, live: Option<Live>) -> Result<Page,
         title: &title,
         verdict: verdict(run),
         state: state(run),
-        facts: facts(run),
+        facts: facts(run, if live.is_some() { CLUSTERS } else { usize::MAX }),
         links: live.map(|live| links(run, live)).unwrap_or_default(),
         notices: notices(run),
         counts: counts(run),
@@ -128,6 +132,15 @@ pub(crate) fn page(run: &Run, preview: &Run, live: Option<Live>) -> Result<Page,
 
     let state = body.state.map(|state| format!(", {state}")).unwrap_or_default();
     Page::new(&format!("{title}: {}{state}", body.verdict.text), &body)
+}
+
+/// Brings the timelines of the clusters that the filter names to the first page, and then those with
+/// a failure.
+fn put_notable_first(targets: &mut [TimelineTarget], words: &Words) {
+    targets.sort_by_cached_key(|target| {
+        let has_failure = target.bars.iter().any(|bar| bar.state.tone <= Tone::Warn);
+        (!words.are_in([&target.name]), !has_failure)
+    });
 }
 
 impl RunPage<'_> {
@@ -170,8 +183,9 @@ impl Selection {
         let matching = rows.iter().filter(|row| {
             let component = &run.components[row.component];
             let label = component.label.text();
-            let changes = row.changes.iter().flat_map(|(change, targets)| [*change, targets]);
-            words.are_in([&label, component.state.text, &row.text].into_iter().chain(changes))
+            let changes = row.changes.iter().map(|(change, _)| *change);
+            let texts = [&label, component.state.text, &row.text].into_iter().chain(changes);
+            words.are_in(texts.chain(component.units.keys().copied()))
         });
         let matching = matching.map(|row| row.component).collect();
         Self::Matching(words, matching)
@@ -299,23 +313,17 @@ fn has_differences(run: &Run) -> bool {
         || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
 }
 
-fn facts(run: &Run) -> Vec<(&'static str, String)> {
+/// `most` is the number of clusters that a fact names.
+fn facts(run: &Run, most: usize) -> Vec<(&'static str, String)> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let mut labels: Vec<_> =
         started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.sort();
+    let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
 
     let facts = [
-        (
-            "Clusters",
-            started
-                .clusters
-                .iter()
-                .map(|cluster| cluster.name.as_str())
-                .collect::<Vec<_>>()
-                .join(", "),
-        ),
+        ("Clusters", some_of(&clusters, most)),
         ("Started", run.began.map(date_and_time).unwrap_or_default()),
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
@@ -329,7 +337,7 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
         .summary
         .into_iter()
         .flat_map(clusters_by_state)
-        .map(|(state, names)| (state, names.join(", ")));
+        .map(|(state, names)| (state, some_of(&names, most)));
     states.chain(facts).filter(|(_, value)| !value.is_empty()).collect()
 }
 

@@ -1,6 +1,6 @@
 //! The revisions of a deployment, and the diff between two of them.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use askama::Template;
 use switchyard_proto::v1::{self, GetRevisionRequest};
@@ -11,7 +11,6 @@ use crate::{
     console::{
         moment::Moment,
         problem::Problem,
-        readings::Pace,
         viewer::{Viewer, cause},
     },
     model::{
@@ -28,8 +27,6 @@ use crate::{
     },
 };
 
-/// A revision does not change. It is read again only to check the permission.
-const PACE: Pace = Pace { pause: Duration::from_secs(10), patience: Duration::from_secs(1) };
 /// Number of objects on a page.
 const ROWS: usize = 20;
 
@@ -111,7 +108,7 @@ async fn diff(
     // After an undeploy, the numbers begin again and stand for other revisions.
     let numbers = format!("{from} {to} {}", deployment.run_id);
     let key = [cluster, &deployment.design_id, &deployment.namespace, &numbers];
-    viewer.read(&key, PACE, |executor, _| read_diff(executor, requests)).await
+    viewer.read_constant(&key, |executor| read_diff(executor, requests)).await
 }
 
 async fn read_diff(

@@ -45,11 +45,11 @@ async fn run_is_followed_while_it_fails_and_goes_back_and_the_page_stays_as_the_
     assert!(is_true(&tab, "document.querySelector('.node.info') !== null").await);
 
     tab.press("#timeline > summary").await.unwrap();
-    let in_view = "document.querySelector('#components tr:nth-child(20)')";
+    let in_view = "document.querySelector('#components tr:nth-child(5)')";
     let top = format!("Math.round({in_view}.getBoundingClientRect().top)");
     tab.type_into("#search input", "e").await.unwrap();
     tab.until("location.search === '?q=e' && document.querySelector('output')").await.unwrap();
-    tab.evaluate(&format!("{in_view}.scrollIntoView({{block: 'center'}})")).await.unwrap();
+    tab.evaluate(&format!("{in_view}.scrollIntoView()")).await.unwrap();
     let top_before = tab.evaluate(&top).await.unwrap().as_i64().unwrap();
 
     site.proxies[0].scripted().edit("/apis/apps/v1/namespaces/followed/deployments/web", |web| {

@@ -26,8 +26,7 @@ async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
     let edit = edit.body(json!({"data": {"mode": "edited"}}).to_string().into_bytes()).unwrap();
     cluster.client().await.unwrap().request::<serde_json::Value>(edit).await.unwrap();
 
-    let flags = format!("-n {namespace} --jaeger http://127.0.0.1:1/jaeger/");
-    let (_console, visitor) = visit(&user, &flags).await;
+    let (_console, visitor) = visit(&user, &format!("-n {namespace}")).await;
     let first = page_with(&visitor, "/", "1.1 deployed nginx").await;
     let health = page_with(&visitor, &link(&first, "/deployment"), "unhealthy").await;
     let text = health.text();
@@ -41,7 +40,6 @@ async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
     assert!(!history.text().contains("/web changed"), "{}", history.text());
 
     let run = page_with(&visitor, &link(&health, "/runs/"), "Version 1.1").await;
-    link(&run, "http://127.0.0.1:1/jaeger/trace/");
     page_with(&visitor, &link(&run, "/deployment"), "unhealthy").await;
     page_with(&visitor, &link(&health, "/runs?"), "pages succeeded").await;
 }

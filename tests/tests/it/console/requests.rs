@@ -69,7 +69,7 @@ async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_
     let tabs = (0..10).map(|_| page_with(&visitor, "/", "Deployment b, c a hanging"));
     for page in join_all(tabs).await {
         let text = page.text();
-        assert!(text.contains("1.0 deployed just now unknown"), "{text}");
+        assert!(text.contains("1.0 deployed just now by sandbox-admin unknown"), "{text}");
         assert!(text.contains("a: The cluster has not answered yet"), "{text}");
     }
     site.proxies[0].wait_for(1, is_list_of_records).await.unwrap();
@@ -110,7 +110,7 @@ async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
     page_with(&visitor, &asking, "On a, going back DELETES ConfigMap steered/one").await;
     assert_eq!(site.contents().await, ["one=1", "", ""]);
     order(&visitor, "order=abort").await;
-    page_with(&visitor, "/rollouts", "aborted").await;
+    page_with(&visitor, "/rollouts", "steered aborted").await;
     assert_eq!(site.contents().await, [""; 3]);
 }
 
@@ -118,17 +118,19 @@ async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
 async fn server_has_a_console_and_one_beside_it_says_when_the_server_is_gone() {
     let site = Site::scripted("served").await;
     let serve = programs::serve(site.user.folder.path());
-    let serve = serve.arg("--console").arg("--console-listen=127.0.0.1:0");
+    let jaeger = "--jaeger=http://127.0.0.1:1/jaeger/";
+    let serve = serve.arg("--console").arg("--console-listen=127.0.0.1:0").arg(jaeger);
     let mut server = serve.start_serving().await.unwrap();
     let url = console::printed_url(server.process()).await.unwrap();
     let executor = format!("--executor {}", server.url());
     site.deploy(&config_map("one", "1"), &format!("--context b {executor}")).await.ends(0, &[]);
 
-    let (_console, beside) = visit(&site.user, &executor).await;
+    let (_console, beside) = visit(&site.user, &format!("{executor} {jaeger}")).await;
     for visitor in [&Visitor::sign_in(&url).await.unwrap(), &beside] {
         page_with(visitor, "/", "Deployment b a, c served").await;
         let run = link(&page_with(visitor, "/runs", "served succeeded").await, "/runs/");
-        page_with(visitor, &run, "Deploy served succeeded").await;
+        let page = page_with(visitor, &run, "Deploy served succeeded").await;
+        link(&page, "http://127.0.0.1:1/jaeger/trace/");
     }
 
     let (status, _) = server.stop().await;
