@@ -28,7 +28,7 @@ use std::{
 
 use http::{HeaderValue, Method, StatusCode};
 use switchyard_service::http1::{self, Request, Response};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, time::timeout};
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::guard::Login;
@@ -53,6 +53,8 @@ const LISTEN: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7003);
 /// Maximum number of open connections. A browser opens several ahead of its requests.
 const CONNECTIONS: usize = 256;
+/// Time after which the executor counts as lost. A page has to say so within five seconds.
+const EXECUTOR_LIMIT: Duration = Duration::from_millis(2500);
 /// Pause between two searches for readings that nobody looks at any more.
 const SWEEP: Duration = Duration::from_secs(30);
 
@@ -190,9 +192,12 @@ impl Console {
         headers: &http::HeaderMap,
     ) -> Response {
         let live = Live { address, jaeger: self.flags.jaeger.as_deref() };
-        let (page, age) = match self.source.viewer(token).await {
-            Ok(viewer) => (self.page(&viewer, live).await, viewer.age()),
-            Err(problem) => (Err(problem), Duration::ZERO),
+        let viewer = timeout(EXECUTOR_LIMIT, self.source.viewer(token)).await;
+
+        let mut age = Duration::ZERO;
+        let page = match viewer.unwrap_or(Err(Problem::Pending)) {
+            Ok(viewer) => self.page(&viewer, live).await.inspect(|_| age = viewer.age()),
+            Err(problem) => Err(problem),
         };
 
         let section = address.path.first().map_or("", String::as_str);
@@ -231,7 +236,7 @@ impl Console {
         let ordering = self.orders.spawn(async move {
             let viewer = console.source.viewer(token).await?;
             let outcome = order.give(&viewer, &id).await?;
-            if order.makes_it_go_on() {
+            if order.continues_the_rollout() {
                 console.continued.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
             }
             Ok(outcome)

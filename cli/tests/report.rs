@@ -597,6 +597,17 @@ fn boxes_and_bars_have_whole_names_and_the_header_has_the_app_version() {
 }
 
 #[test]
+fn failure_that_differs_only_in_its_cluster_is_shown_once() {
+    let clusters = ["a", "b", "c", "d"];
+    let mut run = Run::new("shop", &clusters, |_| {});
+    let results = clusters.map(|name| failed("INVALID", &format!("web on cluster {name} is bad")));
+    run.ran("Service web", &[], (0, 10), &results);
+    run.end(10, Verdict::Failed, &[]);
+
+    assert_says(&run.page(), "failures", "INVALID on all 4 clusters web is bad");
+}
+
+#[test]
 fn log_of_a_hook_is_shown_once_and_stays_text() {
     let mut run = Run::new("shop", &["east"], |_| {});
     for line in ["migrating", "<img src=x>"] {

@@ -47,8 +47,8 @@ const CLOSING: Duration = Duration::from_secs(1);
 const LAST_CALL_SHARE: u32 = 4;
 const LONGEST_LAST_CALL: Duration = Duration::from_secs(5);
 
-/// The services of a server for calls from its own process. Such a call is authenticated and limited
-/// like any other.
+/// The services of a server for calls from its own process. Such a call is authenticated and
+/// limited like any other.
 #[doc(hidden)]
 pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 

@@ -28,7 +28,7 @@ use crate::sandbox::{Folder, Process};
 /// Limit for a call, and for a condition. Only what hangs should reach it.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Returns the flags for a Chromium that reaches nothing but loopback, with its profile in `folder`.
+/// Returns the flags for a Chromium that reaches only loopback, with its profile in `folder`.
 pub fn flags(folder: &Path) -> anyhow::Result<Vec<String>> {
     let fixed = "--headless --disable-gpu --disable-quic --no-first-run --disable-sync \
                  --disable-background-networking --no-proxy-server --disable-component-update";

@@ -1,12 +1,15 @@
 //! `switchyard console`.
 
 use std::{
+    collections::HashSet,
     env,
     ffi::OsString,
+    os::unix::process::CommandExt as _,
     path::Path,
     process::{Command, Stdio},
 };
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -28,10 +31,22 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
+    allow_more_files();
     let executor = interruptible(stop, executor_for(args, screen)).await?;
     let ended = serve(args, &executor, screen, stop).await;
     executor.send_events(screen).await;
     executor.finish(ended).await
+}
+
+/// The console connects to hundreds of clusters at once, and a shell may allow only 256 open files.
+fn allow_more_files() {
+    const WANTED: u64 = 4_096;
+    let limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < WANTED) {
+        let current = Some(limit.maximum.unwrap_or(WANTED).min(WANTED));
+        // If that fails, the pages name the clusters that could not be reached.
+        setrlimit(Resource::Nofile, Rlimit { current, ..limit }).ok();
+    }
 }
 
 async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor, Error> {
@@ -125,7 +140,7 @@ async fn contexts(
         }
         None => {
             let mut named = executor.contexts(&args.contexts)?;
-            let mut seen = std::collections::HashSet::new();
+            let mut seen = HashSet::new();
             named.retain(|name| seen.insert(name.clone()));
             Ok(named)
         }
@@ -153,6 +168,6 @@ fn open_browser(url: &str) {
     let mut browser = Command::new(program);
     browser.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Ctrl-C is meant for the console, and must not close the browser too.
-    std::os::unix::process::CommandExt::process_group(&mut browser, 0);
+    browser.process_group(0);
     tokio::process::Command::from(browser).spawn().ok();
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use askama::Template;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{
     ExecuteResponse, GetDeniedActionsRequest, GetStageDiffRequest, RolloutAction, RolloutCluster,
     RolloutStage, RolloutState,
@@ -59,7 +59,8 @@ struct Section<'a> {
     /// The page in its first view, to which the forms are sent.
     address: Address,
     allows_actions: bool,
-    denied: Vec<RolloutAction>,
+    /// What the user may not do; `None` if the console only reads, or that is not known yet.
+    denied: Option<Vec<RolloutAction>>,
     approval: Option<Approval<'a>>,
     /// Why the diffs of the stage that waits cannot be shown.
     no_approval: Option<String>,
@@ -90,7 +91,7 @@ pub(super) async fn of(
         view,
         address: live.address.page(),
         allows_actions,
-        denied: if allows_actions { denied(viewer, view).await } else { Vec::new() },
+        denied: if allows_actions { denied(viewer, view).await } else { None },
         approval: None,
         no_approval: None,
         abort: None,
@@ -122,23 +123,27 @@ impl Section<'_> {
             RolloutAction::Approve | RolloutAction::Abort => true,
             RolloutAction::Unspecified => false,
         };
-        self.allows_actions && !view.has_ended() && has_an_effect && !self.denied.contains(&action)
+        let is_permitted = self.denied.as_ref().is_some_and(|denied| !denied.contains(&action));
+        is_permitted && has_an_effect && !view.has_ended()
     }
 }
 
-/// Returns none if the executor does not tell, as one of an earlier release. It still refuses an
-/// order that the user may not give.
-async fn denied(viewer: &Viewer, view: &View) -> Vec<RolloutAction> {
+/// Returns `None` until the executor has answered.
+async fn denied(viewer: &Viewer, view: &View) -> Option<Vec<RolloutAction>> {
     if view.has_ended() || !viewer.has_feature("callers") {
-        return Vec::new();
+        return Some(Vec::new());
     }
 
     let request = GetDeniedActionsRequest { rollout_id: view.info.rollout_id.clone() };
     let read = |executor: Arc<Executor>| async move {
         Ok(executor.rollouts.clone().get_denied_actions(request).await?.into_inner())
     };
-    let denied = viewer.read_constant(&[&view.info.rollout_id, &view.info.stage], read).await;
-    denied.map(|denied| denied.actions().collect()).unwrap_or_default()
+    match viewer.read_constant(&[&view.info.rollout_id, &view.info.stage], read).await {
+        Ok(denied) => Some(denied.actions().collect()),
+        Err(Problem::Pending) => None,
+        // An executor of an earlier release does not tell. It still refuses what is not permitted.
+        Err(_) => Some(Vec::new()),
+    }
 }
 
 async fn stage_diffs(
@@ -206,7 +211,7 @@ async fn read_reversals(
 ) -> Result<Reversals, Status> {
     let reading = stream::iter(runs).map(move |(cluster, run_id)| {
         let reading = RunSoFar::read(executor.clone(), run_id, None);
-        async move { Ok::<_, Status>((Reversal::of(&cluster, &reading.await?.run()), cluster.name)) }
+        reading.map_ok(move |so_far| (Reversal::of(&cluster, &so_far.run()), cluster.name))
     });
     Ok(reversal::grouped(reading.buffered(AT_ONCE).try_collect().await?))
 }

@@ -126,8 +126,8 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
     Ok(Page::new(&format!("{} on {cluster}: {}", record.name, page.health.text), &page)?)
 }
 
-/// Returns the clusters that have the deployment of an address, first those where it has failed, and
-/// then those with a rare version.
+/// Returns the clusters that have the deployment of an address, first those where it has failed,
+/// and then those with a rare version.
 fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a Record)> {
     let id = address.get("id");
     let namespace = address.get("namespace");

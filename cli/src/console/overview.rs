@@ -136,8 +136,9 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
 
 fn counts(rows: &[Row], clusters: usize, known: usize) -> Vec<(StateLabel, usize)> {
     let with_tone = |tone| {
-        let has_it = |row: &&Row| row.records.iter().any(|(_, on)| on.deployed.state.tone == tone);
-        rows.iter().filter(has_it).count()
+        let has_tone =
+            |row: &&Row| row.records.iter().any(|(_, on)| on.deployed.state.tone == tone);
+        rows.iter().filter(has_tone).count()
     };
     let noun = |count, one, several| {
         (StateLabel::new(if count == 1 { one } else { several }, Tone::Idle), count)

@@ -52,7 +52,7 @@ impl Order {
     }
 
     /// Reports whether the executor that takes the order then works on the rollout.
-    pub(super) fn makes_it_go_on(&self) -> bool {
+    pub(super) fn continues_the_rollout(&self) -> bool {
         !matches!(self, Self::Pause { .. })
     }
 

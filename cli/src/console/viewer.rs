@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{
     DeploymentFilter, ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::{
@@ -38,8 +38,6 @@ const OF_CONSTANT: Pace =
 /// In a large fleet, the pause between two lists of a cluster is this long for each cluster.
 const PAUSE_PER_CLUSTER: Duration = Duration::from_millis(50);
 
-/// Time after which the executor counts as lost. A page has to say so within five seconds.
-const EXECUTOR_LIMIT: Duration = Duration::from_millis(2500);
 /// Number of clusters that are listed at the same time. A connection to a server carries 256 calls,
 /// and clusters that hang must leave some for the other pages.
 const LISTS_AT_ONCE: usize = 224;
@@ -91,8 +89,7 @@ impl Source {
         let executor = self.executor.with_token(token);
 
         let mut client = executor.client.clone();
-        let asking = client.get_capabilities(ExecutorServiceGetCapabilitiesRequest {});
-        let answered = timeout(EXECUTOR_LIMIT, asking).await.map_err(|_| Problem::Pending)?;
+        let answered = client.get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
 
         let viewer = Viewer {
             source: self.clone(),

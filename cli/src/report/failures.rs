@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use switchyard_proto::v1::{Failure, Outcome};
 
 use crate::model::{
+    changes::without_cluster,
     names::{LOG, LOG_WITHHELD},
     run::Run,
     states::{StateLabel, Tone},
@@ -91,6 +92,10 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
         let (withheld, root_error) = roots.remove(component.id).unwrap_or_default();
         if causes.is_empty() && component.state != StateLabel::DIFFERS {
             causes.extend(root_error.map(|error| (error.into(), "")));
+        }
+
+        for (Cause { message, .. }, target) in &mut causes {
+            *message = without_cluster(message, target);
         }
 
         if !causes.is_empty() || component.state.tone == Tone::Bad {

@@ -1,6 +1,9 @@
 //! The diff between two revisions, line by line.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde_json::Value;
 use similar::TextDiff;
@@ -60,23 +63,24 @@ fn identity(object: &Value) -> (String, String) {
 
 /// Returns the parts that differ: first the removed ones, then the changed ones, then the new ones.
 pub(crate) fn diff(before: &Content, after: &Content) -> Vec<ChangedObject> {
-    let removed = before.0.iter().filter(|(key, _)| !after.0.contains_key(key));
-    let mut changed: Vec<_> =
-        removed.map(|(key, old)| (key, Tone::Bad, "removed", &**old, "")).collect();
+    let keys: BTreeSet<_> = before.0.keys().chain(after.0.keys()).collect();
 
-    for (key, new) in &after.0 {
-        match before.0.get(key) {
-            Some(old) if old == new => {}
-            Some(old) => changed.push((key, Tone::Info, "changed", old, new)),
-            None => changed.push((key, Tone::Good, "added", "", new)),
-        }
+    let mut objects = Vec::new();
+    for key @ (label, _) in keys {
+        let old = before.0.get(key).map(String::as_str);
+        let new = after.0.get(key).map(String::as_str);
+        let action = match (old, new) {
+            _ if old == new => continue,
+            (_, None) => Badge::new(Tone::Bad, "removed"),
+            (None, _) => Badge::new(Tone::Good, "added"),
+            _ => Badge::new(Tone::Info, "changed"),
+        };
+        let lines = lines(old.unwrap_or_default(), new.unwrap_or_default());
+        objects.push(ChangedObject::of_lines(label.clone(), action, lines));
     }
-    changed.sort_by_key(|(_, tone, ..)| *tone);
 
-    let objects = changed.into_iter().map(|((label, _), tone, word, old, new)| {
-        ChangedObject::of_lines(label.clone(), Badge::new(tone, word), lines(old, new))
-    });
-    objects.collect()
+    objects.sort_by_key(|object| object.action.tone);
+    objects
 }
 
 fn lines(before: &str, after: &str) -> Vec<(Sign, String)> {

@@ -22,7 +22,7 @@ async fn start(user: &User, flags: &str) -> (Going, String) {
 }
 
 /// Does the same, and signs in.
-async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
+pub(crate) async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
     let (console, url) = start(user, flags).await;
     (console, Visitor::sign_in(&url).await.unwrap())
 }

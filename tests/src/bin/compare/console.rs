@@ -134,7 +134,12 @@ impl Fleet {
             items.extend(list["items"].as_array().context("Leases are a list")?.iter().cloned());
         }
 
-        let response = Canned::status(200).json(&json!({"metadata": {}, "items": items}));
+        let response = Canned::status(200).json(&json!({
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "LeaseList",
+            "metadata": {"resourceVersion": "1"},
+            "items": items,
+        }));
         for proxy in &self.proxies {
             proxy.add(Rule::get(LEASES, Fault::Respond(response.clone())));
         }
@@ -221,7 +226,8 @@ async fn load_overview(url: &str, deployments: usize) -> anyhow::Result<[f64; 4]
     let mut largest = page.body.len();
 
     while page.body.contains(INCOMPLETE) {
-        ensure!(began.elapsed() < LIMIT, "the page stays incomplete:\n{}", page.text());
+        let may_complete = page.body.contains("has not answered yet") && began.elapsed() < LIMIT;
+        ensure!(may_complete, "the page stays incomplete:\n{}", page.text());
         tokio::time::sleep(Duration::from_secs(1)).await;
         page = timed(&visitor, "/").await?.1;
         largest = largest.max(page.body.len());

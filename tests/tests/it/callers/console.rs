@@ -80,7 +80,7 @@ async fn user_sees_and_does_what_their_token_allows() {
         ] {
             assert_eq!(visitor.post(&path, form).await.unwrap().status, status, "{form}");
             if status == 401 {
-                assert_eq!(visitor.get(run_of_east).await.unwrap().status, 401);
+                assert_eq!(page_with(&visitor, run_of_east, "token").await.status, 401);
             }
         }
     }

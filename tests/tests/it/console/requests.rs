@@ -52,7 +52,7 @@ async fn nothing_is_shown_or_done_without_the_code_the_own_host_and_origin_and_t
     for form in [&*approval, "order=pause", "order=abort"] {
         assert_eq!(reader.post(&path, form).await.unwrap().status, 403);
     }
-    assert_eq!(owner.get(&format!("{path}?{approval}")).await.unwrap().status, 200);
+    page_with(&owner, &format!("{path}?{approval}"), "Approve stage first").await;
     site.rollout("status").await.ends(0, &["awaiting approval"]);
     assert_eq!(site.contents().await, [""; 3]);
 }

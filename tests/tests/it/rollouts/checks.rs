@@ -207,6 +207,12 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
         .ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
     let series = ["<g class=\"good\"><title>a: 0, 0", "<g class=\"bad\"><title>b: 1, 1, 1<"];
     site.user.run("cat page.html").await.ends(0, &series);
+
+    let flags = format!("--executor {}", executor.url());
+    let (_console, visitor) = crate::console::visit(&site.user, &flags).await;
+    let path = format!("/rollouts/{}", rollout.id);
+    let page = crate::console::page_with(&visitor, &path, "check errors: 1, failed").await;
+    assert!(series.iter().all(|line| page.body.contains(line)), "{}", page.body);
 }
 
 #[tokio::test]
