@@ -173,6 +173,9 @@ impl Fleet {
         let file = self.home.write("large.yaml", &Vec::from_iter(manifests).join("\n---\n"))?;
         let deploy = format!("deploy large --yes --context edge-000 -f {}", file.display());
 
+        // Without a delay, the run would end before its page is updated twice.
+        self.proxies[0].add(Rule::patch("/configmaps/", Fault::Delay(Duration::from_millis(100))));
+
         let chromium = prerequisites::chromium().context("the benchmark needs Chromium")?;
         let browser = Browser::start(&chromium)?;
         let (_process, url) = self.console().await?;
@@ -188,7 +191,7 @@ impl Fleet {
             tab.until_text("#verdict", "succeeded").await?;
             anyhow::Ok((link, tab.evaluate("window.longestStall").await?))
         };
-        let (_, (link, stall)) = tokio::try_join!(self.run(&deploy), following)?;
+        let (took, (link, stall)) = tokio::try_join!(self.run(&deploy), following)?;
 
         let began = Instant::now();
         tab.type_into("#search input", &format!("settings-{:05}", objects / 2)).await?;
@@ -202,8 +205,8 @@ impl Fleet {
         let (update, _) = timed(&visitor, path).await?;
 
         Ok(format!(
-            "run of {objects} objects: first page {first:.0} ms, {} KB; update {update:.0} ms; in \
-             Chromium, longest stall while following {:.0} ms, filter {filtering:.0} ms\n",
+            "run of {objects} objects in {took:.0} ms: first page {first:.0} ms, {} KB; update \
+             {update:.0} ms; in Chromium, longest stall {:.0} ms, filter {filtering:.0} ms\n",
             page.body.len() / 1_000,
             stall.as_f64().unwrap_or_default(),
         ))

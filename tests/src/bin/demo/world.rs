@@ -74,6 +74,9 @@ impl World {
         )
         .await?;
         let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig);
+        // The console gets the graph of a run from the store.
+        let executor =
+            executor.arg(format!("--store=sqlite://{}/runs.db", folder.path().display()));
         let executor = match ground.adapter() {
             Some(adapter) => executor.arg("--adapter-allow").arg(adapter.address().to_string()),
             None => executor,
