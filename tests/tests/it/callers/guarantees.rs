@@ -89,6 +89,7 @@ const WITHOUT_GUARANTEE: [(&str, &[&str]); 3] = [
             "DeploymentService/GetRevision",
             "DeploymentService/GetStatus",
             "DeploymentService/ListDeployments",
+            "RolloutService/GetDeniedActions",
             "RolloutService/GetStageDiff",
             "RolloutService/ListRollouts",
             "RolloutService/WatchRollout",
