@@ -57,21 +57,19 @@ pub(super) struct ListRow {
 
 pub(super) async fn runs(viewer: &Viewer, live: Live<'_>) -> Result<Page, Problem> {
     let address = live.address;
-    let key = ["name", "cluster", "dry-runs", "page"].map(|parameter| address.get(parameter));
-    let [name, cluster, with_dry_runs, page_token] = key.map(String::from);
-    let dry_run = if with_dry_runs.is_empty() { Some(false) } else { None };
     let request = ListRunsRequest {
         page_size: ROWS,
-        page_token,
-        name,
-        cluster,
-        dry_run,
+        page_token: address.get("page").into(),
+        name: address.get("name").into(),
+        cluster: address.get("cluster").into(),
+        dry_run: if address.get("dry-runs").is_empty() { Some(false) } else { None },
         ..Default::default()
     };
+    let key = format!("{request:?}");
     let read = |executor: Arc<Executor>, _| async move {
         Ok(executor.client.clone().list_runs(request).await?.into_inner())
     };
-    let listed = viewer.read(&key, OF_STORE, read).await?;
+    let listed = viewer.read(&[&key], OF_STORE, read).await?;
 
     let page = ListPage {
         title: "Runs",
@@ -115,20 +113,19 @@ pub(super) async fn listed_rollouts(
         return Err(Problem::NoStore);
     }
 
-    let key = ["name", "cluster", "open", "page"].map(|parameter| address.get(parameter));
-    let [name, cluster, only_open, page_token] = key.map(String::from);
     let request = ListRolloutsRequest {
         page_size: ROWS,
-        page_token,
-        name,
-        cluster,
-        open: !only_open.is_empty(),
+        page_token: address.get("page").into(),
+        name: address.get("name").into(),
+        cluster: address.get("cluster").into(),
+        open: !address.get("open").is_empty(),
         ..Default::default()
     };
+    let key = format!("{request:?}");
     let read = |executor: Arc<Executor>, _| async move {
         Ok(executor.rollouts.clone().list_rollouts(request).await?.into_inner())
     };
-    viewer.read(&key, OF_STORE, read).await
+    viewer.read(&[&key], OF_STORE, read).await
 }
 
 impl ListRow {

@@ -52,6 +52,16 @@ struct Fleet {
     proxies: Vec<Proxy>,
 }
 
+/// How the first page of a new console has loaded. Times are in milliseconds.
+struct Load {
+    first: f64,
+    /// The time until a page had all clusters.
+    complete: f64,
+    /// The size of the largest page until then.
+    kilobytes: f64,
+    update: f64,
+}
+
 pub(super) async fn measure(args: &Args) -> anyhow::Result<String> {
     let fleet = Fleet::start(args).await?;
     if args.stay {
@@ -148,32 +158,36 @@ impl Fleet {
 
     /// Returns a row of the table with the medians of all rounds.
     async fn first_page(&self, name: &str, args: &Args) -> anyhow::Result<[String; 6]> {
-        let mut samples: [Vec<f64>; 5] = Default::default();
+        let mut loads = Vec::new();
+        let mut lists = Vec::new();
         for _ in 0..args.rounds {
             let (process, url) = self.console().await?;
-            let [first, complete, size, update] = load_overview(&url, args.deployments).await?;
+            loads.push(load_overview(&url, args.deployments).await?);
             drop(process);
 
-            let list = self.run("list --all-contexts").await?;
-            for (all, sample) in samples.iter_mut().zip([first, complete, size, update, list]) {
-                all.push(sample);
-            }
+            lists.push(self.run("list --all-contexts").await?);
             self.proxies.iter().for_each(Proxy::forget);
         }
 
-        let [first, complete, size, update, list] = samples.map(|all| {
-            Spread::of(all).map_or(String::new(), |spread| format!("{:.0}", spread.median))
-        });
-        Ok([name.to_owned(), first, complete, size, update, list])
+        let of_loads = |figure: fn(&Load) -> f64| median(loads.iter().map(figure).collect());
+        Ok([
+            name.to_owned(),
+            of_loads(|load| load.first),
+            of_loads(|load| load.complete),
+            of_loads(|load| load.kilobytes),
+            of_loads(|load| load.update),
+            median(lists),
+        ])
     }
 
     /// Follows a run in Chromium from its start, and then loads its page afresh.
     async fn large_run(&self, objects: usize) -> anyhow::Result<String> {
         let manifests = (0..objects).map(|number| config_map(&format!("settings-{number:05}")));
         let file = self.home.write("large.yaml", &Vec::from_iter(manifests).join("\n---\n"))?;
-        let deploy = format!("deploy large --yes --context edge-000 -f {}", file.display());
+        let deploy =
+            format!("deploy large -y --context edge-000 --max-in-flight 50 -f {}", file.display());
 
-        // Without a delay, the run would end before its page is updated twice.
+        // Without the delay and the limit, the run would end before its page is updated twice.
         self.proxies[0].add(Rule::patch("/configmaps/", Fault::Delay(Duration::from_millis(100))));
 
         let chromium = prerequisites::chromium().context("the benchmark needs Chromium")?;
@@ -220,9 +234,8 @@ const WATCH_STALLS: &str = "window.longestStall = 0; window.lastTick = performan
         lastTick = performance.now();
     }, 10)";
 
-/// Asks a new console for its first page until all clusters are known. Returns the milliseconds to
-/// the first and to the complete page, the kilobytes of the largest, and the time of an update.
-async fn load_overview(url: &str, deployments: usize) -> anyhow::Result<[f64; 4]> {
+/// Asks a new console for its first page until all clusters are known.
+async fn load_overview(url: &str, deployments: usize) -> anyhow::Result<Load> {
     let visitor = Visitor::sign_in(url).await?;
     let began = Instant::now();
     let (first, mut page) = timed(&visitor, "/").await?;
@@ -240,7 +253,7 @@ async fn load_overview(url: &str, deployments: usize) -> anyhow::Result<[f64; 4]
     ensure!(text.contains(&format!("{deployments} deployments")), "some are missing:\n{text}");
 
     let (update, _) = timed(&visitor, "/").await?;
-    Ok([first, complete, largest as f64 / 1e3, update])
+    Ok(Load { first, complete, kilobytes: largest as f64 / 1e3, update })
 }
 
 async fn timed(visitor: &Visitor, path: &str) -> anyhow::Result<(f64, Reply)> {
@@ -248,6 +261,10 @@ async fn timed(visitor: &Visitor, path: &str) -> anyhow::Result<(f64, Reply)> {
     let reply = visitor.get(path).await?;
     ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     Ok((milliseconds(began), reply))
+}
+
+fn median(samples: Vec<f64>) -> String {
+    Spread::of(samples).map_or(String::new(), |spread| format!("{:.0}", spread.median))
 }
 
 fn milliseconds(since: Instant) -> f64 {

@@ -52,7 +52,9 @@ async fn user_sees_and_does_what_their_token_allows() {
     };
     let mut approval = String::new();
     for door in [&Visitor::stranger(&own_url), &through_proxy] {
-        let [author, lead, of_west] = [&author, &lead, &of_west].map(|user| with_token(door, user));
+        let author = with_token(door, &author);
+        let lead = with_token(door, &lead);
+        let of_west = with_token(door, &of_west);
         let (list_of_east, run_of_east) = &runs[0];
         let (list_of_west, run_of_west) = &runs[1];
 
