@@ -98,12 +98,16 @@ async fn serve(
     stop.run_until_cancelled(console.clone().serve(listener)).await;
 
     // The runs of these rollouts are in this process, and would be cut off with it.
+    let mut ended = Ok(Exit::Done);
     if !executor.is_server() {
         for id in console.continued_rollouts().await {
-            rollout::bring_to_rest(executor, &id, screen, stop).await?;
+            // One rollout that cannot be read must not leave the others running.
+            if let Err(error) = rollout::bring_to_rest(executor, &id, screen, stop).await {
+                ended = Err(error);
+            }
         }
     }
-    Ok(Exit::Done)
+    ended
 }
 
 /// Fails if the executor would refuse every page, or would check no user's token.
