@@ -192,16 +192,17 @@ impl Console {
         headers: &http::HeaderMap,
     ) -> Response {
         let live = Live { address, jaeger: self.flags.jaeger.as_deref() };
-        let viewer = timeout(EXECUTOR_LIMIT, self.source.viewer(token)).await;
-
-        let mut age = Duration::ZERO;
-        let page = match viewer.unwrap_or(Err(Problem::Pending)) {
-            Ok(viewer) => self.page(&viewer, live).await.inspect(|_| age = viewer.age()),
-            Err(problem) => Err(problem),
-        };
-
         let section = address.path.first().map_or("", String::as_str);
-        Frame { section, age, is_read_only: !self.flags.allow_actions }.around(page, headers)
+        let frame = |age| Frame { section, age, is_read_only: !self.flags.allow_actions };
+
+        let viewer = timeout(EXECUTOR_LIMIT, self.source.viewer(token)).await;
+        match viewer.unwrap_or(Err(Problem::Pending)) {
+            Ok(viewer) => {
+                let page = self.page(&viewer, live).await;
+                frame(viewer.age()).around(page, headers)
+            }
+            Err(problem) => frame(Duration::ZERO).around(Err(problem), headers),
+        }
     }
 
     async fn page(&self, viewer: &Viewer, live: Live<'_>) -> Result<Page, Problem> {
