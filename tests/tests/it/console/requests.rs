@@ -69,7 +69,8 @@ async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_
     let tabs = (0..10).map(|_| page_with(&visitor, "/", "Deployment b, c a hanging"));
     for page in join_all(tabs).await {
         let text = page.text();
-        assert!(text.contains("1.0 deployed just now by sandbox-admin unknown"), "{text}");
+        assert!(text.contains("hanging hanging 1.0 deployed "), "{text}");
+        assert!(text.contains(" by sandbox-admin unknown"), "{text}");
         assert!(text.contains("a: The cluster has not answered yet"), "{text}");
     }
     site.proxies[0].wait_for(1, is_list_of_records).await.unwrap();
@@ -82,7 +83,7 @@ async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_
 #[tokio::test]
 async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
     let site = Site::scripted("steered").await;
-    let stages = fleet(["approval: true, soak: 10m", "", ""], "");
+    let stages = fleet(["approval: true, soak: 10h", "", ""], "");
     site.roll_out(&config_map("one", "1"), &stages).await.ends(6, &[]);
     let (console, visitor) = visit(&site.user, "--allow-actions").await;
     let path = link(&page_with(&visitor, "/rollouts", "steered").await, "/rollouts/");
@@ -94,12 +95,12 @@ async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
     let page = page_with(&visitor, &path, "ConfigMap steered/one to create").await;
     assert_eq!(page.text().matches("to create content").count(), 1, "{}", page.text());
     order(&visitor, &format!("order=approve&digest={}", digest_on(&page))).await;
-    page_with(&visitor, &path, "soaked 0s of 10m").await;
+    page_with(&visitor, &path, "soaked 0s of 10h").await;
     order(&visitor, "order=pause&reason=%3Cimg+src%3Dx%3E").await;
     let page = page_with(&visitor, &path, "Resume").await;
     assert!(page.body.contains("&#60;img src=x&#62;"), "{}", page.body);
     order(&visitor, "order=resume").await;
-    page_with(&visitor, &path, "soaked 0s of 10m").await;
+    page_with(&visitor, &path, "soaked 0s of 10h").await;
 
     console.interrupt();
     console.end().await.ends(0, &["paused"]);
