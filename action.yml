@@ -25,7 +25,8 @@ inputs:
     description: With false, the command on PATH is used, as in Switchyard's own image.
     default: "true"
   version:
-    description: Version to install, or `latest`. The default is the action's own tag if that is a whole version, and else the latest.
+    description: >-
+      Version to install, or `latest`. The default is the action's own if it is pinned to a whole version or a commit, and else the latest.
     default: ""
   releases-url:
     description: Page of the releases to install from. The default is that of the action's own repository.

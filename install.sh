@@ -23,6 +23,14 @@ fail() { printf 'install.sh: %s\n' "$1" >&2; exit 1; }
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
+# Usage: download_with_wget URL FILE. wget cannot be kept from following a redirect away from TLS, but it can show one.
+download_with_wget() {
+  responses=$(wget -q -S -O "$2" "$1" 2>&1) || return 1
+  case $1 in https://*) ;; *) return 0 ;; esac
+  printf '%s\n' "$responses" | awk 'tolower($0) ~ /^ *location: *(http|ftp):/ { exit 1 }' \
+    || fail "$1 redirects to an address without TLS; nothing was installed"
+}
+
 # Usage: download URL FILE
 download() {
   if has curl; then
@@ -30,7 +38,7 @@ download() {
     case $1 in https://*) redirects='=https' ;; *) redirects='=http,https' ;; esac
     curl --fail --silent --show-error --location --proto-redir "$redirects" --connect-timeout 30 --output "$2" "$1"
   else
-    wget -q -O "$2" "$1"
+    download_with_wget "$1" "$2"
   fi || fail "cannot download $1: check the address, and that the release exists"
 }
 

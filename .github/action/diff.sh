@@ -9,17 +9,32 @@ if ! xargs printf '%s\0' <<<"$INPUT_DIFF" >"$folder/arguments"; then
   echo "::error::The input diff cannot be split into arguments: check its quotes."
   exit 1
 fi
-command=(switchyard diff -o markdown)
+arguments=()
 while IFS= read -r -d '' argument; do
-  command+=("$argument")
+  arguments+=("$argument")
 done <"$folder/arguments"
+
+# The other steps of the job run in the workspace, so a relative path is meant from there, and not from working-directory.
+if [ -n "${KUBECONFIG:-}" ] && [ -n "${GITHUB_WORKSPACE:-}" ]; then
+  IFS=: read -r -a paths <<<"$KUBECONFIG"
+  KUBECONFIG=''
+  for path in "${paths[@]}"; do
+    [[ -z $path || $path == /* || -e $path ]] || path=$GITHUB_WORKSPACE/$path
+    KUBECONFIG+=${KUBECONFIG:+:}$path
+  done
+fi
 
 # The output quotes manifests. The runner would obey a line of them that looks like one of its commands.
 resume=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
 echo "::stop-commands::$resume"
 exit_code=0
-"${command[@]}" 2>&1 >"$folder/diff.md" </dev/null || exit_code=$?
+switchyard diff -o markdown "${arguments[@]}" 2>&1 >"$folder/diff.md" </dev/null || exit_code=$?
 cat "$folder/diff.md"
+# The Markdown is cut to the size of a comment.
+if grep -q 'not shown' "$folder/diff.md"; then
+  printf '\nThe text output, from a second comparison:\n'
+  switchyard diff "${arguments[@]}" 2>&1 </dev/null || true
+fi
 printf '\n::%s::\n' "$resume"
 
 printf 'file=%s\nexit-code=%s\n' "$folder/diff.md" "$exit_code" >>"$GITHUB_OUTPUT"

@@ -8,10 +8,13 @@ if [ -z "$url" ]; then
   exit 1
 fi
 # Whoever pins the action to a release of Switchyard gets the command of that release.
-case $ACTION_REF in
-  v[0-9]*.[0-9]*.[0-9]*) own_version=$ACTION_REF ;;
-  *) own_version=latest ;;
-esac
+if [[ $ACTION_REF == v[0-9]*.[0-9]*.[0-9]* ]]; then
+  own_version=$ACTION_REF
+elif [[ $ACTION_REF =~ ^[0-9a-f]{40}$ ]]; then
+  own_version=$(sed -n '/^\[workspace\.package\]/,/^version = /s/^version = "\(.*\)"$/\1/p' "$GITHUB_ACTION_PATH/Cargo.toml")
+else
+  own_version=latest
+fi
 
 folder=$RUNNER_TEMP/switchyard-bin
 PATH=$folder:$PATH sh "$GITHUB_ACTION_PATH/install.sh" --url "$url" --version "${INPUT_VERSION:-$own_version}" --dir "$folder"

@@ -1,12 +1,13 @@
 """The steps of action.yml against stand-ins for GitHub."""
 
 import re
+import tomllib
 from pathlib import Path
 
 from comments import BOT, MOST_CHARACTERS, PULL_REQUEST, TOKEN, Comment, Comments, as_json
 from releases import REPOSITORY, Releases
 from runner import ACTION, Job, run_action
-from support import Case
+from support import ROOT, Case
 
 # Records how it was called, and answers as the test has decided.
 FAKE_COMMAND = """
@@ -60,6 +61,13 @@ class Install(ActionCase):
             self.assert_ends(job, 0)
             self.assert_ends(self.execute("sh", "-c", "switchyard", env={"PATH": job.path}), 0, installed)
         self.assertEqual(self.comments.all, [])
+
+    def test_action_that_is_pinned_by_commit_installs_its_own_version(self) -> None:
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        self.releases.add(f"v{version}")
+        self.releases.add("v99.0.0")
+        self.github["action_ref"] = "0a" * 20
+        self.assert_ends(self.action({}), 0, f"Installed v{version} ")
 
     def test_action_without_a_repository_needs_the_address(self) -> None:
         self.releases.add("v0.1.0")
@@ -141,6 +149,20 @@ class Diff(ActionCase):
             self.assert_ends(self.diff(beginning + line * (100_000 // len(line)) + "````\n\n</details>\n"), 0)
             end = r"````\n\n</details>\n\n\*\*\d+ more lines are not shown"
             self.assertRegex(self.only_comment(), f"\n{re.escape(beginning)}({re.escape(line)})*{end}")
+
+    def test_log_gets_the_text_output_if_the_markdown_is_cut(self) -> None:
+        for page, format_flags in [("all of it\n", "[-o][markdown]"), ("**7 more lines are not shown.**\n", "")]:
+            self.assert_ends(self.diff(page), 0)
+            last_call = (self.folder / "call").read_text().splitlines()[1]
+            self.assertEqual(last_call, f"[diff]{format_flags}[web][-f][manifests/]")
+
+    def test_relative_kubeconfig_is_found_from_another_working_directory(self) -> None:
+        (self.folder / "app").mkdir()
+        (self.folder / "app/own").touch()
+        self.env |= {"GITHUB_WORKSPACE": str(self.folder), "KUBECONFIG": "ci.kubeconfig:own:/absolute"}
+        self.assert_ends(self.diff("", inputs={"working-directory": "app"}), 0)
+        variables = (self.folder / "call").read_text().splitlines()
+        self.assertIn(f"KUBECONFIG={self.folder}/ci.kubeconfig:own:/absolute", variables)
 
     def test_token_without_the_right_to_write_gives_a_warning(self) -> None:
         self.comments.answer_to_writes = as_json(403, {"message": "Resource not accessible by integration"})

@@ -4,7 +4,7 @@ import unittest
 from pathlib import Path
 
 from releases import REPOSITORY, Releases, archive_of
-from support import ROOT, Case, Ran, find_program
+from support import ROOT, Case, Ran, find_program, write_script
 
 INSTALLER = ROOT / "install.sh"
 ARCHIVE = "switchyard-linux-x86_64.tar.gz"
@@ -98,6 +98,14 @@ class Busybox(Installer):
 
 
 class Dash(Installer):
+    def test_wget_may_not_be_led_away_from_tls(self) -> None:
+        (self.fakes / "curl").unlink()
+        self.url = self.url.replace("http:", "https:")
+        for wget in [[find_program("busybox"), "wget"], [find_program("wget")]]:
+            # The server has no TLS, and redirects from `latest` to an address with http://.
+            write_script(self.fakes / "wget", f'exec {" ".join(map(str, wget))} "$1" "$2" "$3" "$4" "http${{5#https}}"')
+            self.assert_refused("redirects to an address without TLS")
+
     def test_each_machine_gets_its_archive_also_with_shasum(self) -> None:
         (self.fakes / "sha256sum").unlink()
         self.provide("shasum")

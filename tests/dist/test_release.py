@@ -97,6 +97,13 @@ class Release(Case):
         self.assertEqual((edit, self.releases.files["v0.1.0"]), ("release edit v0.1.0 --draft=false", first))
         self.assertIn("--prerelease=true", self.publish("v1.0.0-rc.1")[0])
 
+    def test_workflows_pin_each_action_to_a_commit(self) -> None:
+        text = "".join(file.read_text() for file in (ROOT / ".github/workflows").iterdir())
+        references = re.findall(r"uses: \S+@(\S+)", text)
+        self.assertTrue(references)
+        for reference in references:
+            self.assertRegex(reference, "^[0-9a-f]{40}$")
+
     def test_workflow_publishes_only_the_tag_of_the_version_and_after_the_gate(self) -> None:
         jobs = block_yaml.load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
         needs = {name: job.get("needs") for name, job in jobs.items()}

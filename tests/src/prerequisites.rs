@@ -43,9 +43,10 @@ pub fn chromium() -> Option<std::path::PathBuf> {
     let on_path =
         |name| env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
 
+    // Ubuntu 24.04 lets Chrome set up its sandbox, but not a Chromium from elsewhere.
     let named = env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").map(Into::into);
     named
-        .or_else(|| ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(on_path))
+        .or_else(|| ["google-chrome", "chromium", "chromium-browser"].into_iter().find_map(on_path))
 }
 
 impl Prerequisite {
