@@ -19,6 +19,9 @@ use switchyard_service::budget::{self, Exceeded, Share};
 const BASE: u64 = 60_000_000;
 /// Further bytes that a request may take for each of its own bytes.
 const PER_BYTE: u64 = 28;
+/// The same for a request of the process's own user. An object of 50 bytes takes some 5 kB, and
+/// nobody else needs the memory.
+const PER_OWN_BYTE: u64 = 150;
 /// Bytes drawn from the share at once.
 const CHUNK: u64 = 64 << 10;
 
@@ -73,6 +76,12 @@ impl Budget {
         let budget = Self { share: Some(Mutex::new(share)), limit, ..of_document };
         let _ = budget.spend(bytes.saturating_mul(3));
         budget
+    }
+
+    /// Creates the budget of a request that the user of this process makes. It still stops a
+    /// downloaded file that expands without end.
+    pub(crate) fn of_own_request(bytes: usize) -> Self {
+        Self::new(BASE.saturating_add(PER_OWN_BYTE.saturating_mul(bytes as u64)))
     }
 
     /// Creates the budget for planning a document of `bytes` bytes that does not come from a

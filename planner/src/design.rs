@@ -26,6 +26,8 @@ pub use self::fields::{Field, Keys, Location};
 use self::typos::ComponentFormat;
 pub(crate) use self::typos::{Typo, TypoImpact};
 
+use switchyard_service::wording::by_client;
+
 use crate::budget::Budget;
 use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
 use crate::problem::{Kind, Problem, Problems, Subject};
@@ -361,6 +363,10 @@ fn not_a_design(root: &Node<'_>) -> Problem {
              one, or fetch it by its id",
             designs.len()
         );
+        return Problem::new(Kind::NotADesign, "", root.at, message);
+    }
+    let advice_for_manifests = by_client(None, foreign::among_manifests(root, ""));
+    if let Some(message) = advice_for_manifests {
         return Problem::new(Kind::NotADesign, "", root.at, message);
     }
     let found = match &root.value {

@@ -553,7 +553,14 @@ fn planned(
         budget,
     )?;
     if options.check_schemas {
-        schemas::check(&drafts.semantic, options.strict, &mut problems, &mut warnings, budget)?;
+        schemas::check(
+            &drafts.semantic,
+            text,
+            options.strict,
+            &mut problems,
+            &mut warnings,
+            budget,
+        )?;
     }
     if options.operation == Operation::Deploy {
         masks::check(&drafts.semantic, &mut problems);

@@ -176,7 +176,7 @@ impl Kind {
             Self::ApiVersionMissing => "Set `apiVersion`, such as `v1` or `apps/v1`.",
             Self::ListKind => "Put the objects under `items`, or each into a document of its own.",
             Self::SelectionInvalid => {
-                "Select each object by its id, or by a name that no other object has."
+                "Select each object as KIND/NAME, or by a name that no other object has."
             }
             _ => self.hint(),
         }

@@ -106,7 +106,7 @@ impl Planner {
     /// Plans a request of this process.
     pub(crate) async fn plan_decoded(&self, request: PlanRequest) -> Result<PlanStream, Status> {
         let bytes = request.encoded_len();
-        let budget = Arc::new(Budget::of_request(bytes, &self.all_requests));
+        let budget = Arc::new(Budget::of_own_request(bytes));
         // A short fleet file can give each of many clusters its own copy of a large object, and
         // nobody else needs the memory.
         self.plan(Request::new(request), bytes, budget, Arc::new(Budget::unlimited()))

@@ -75,6 +75,9 @@ pub const DEFAULT_HISTORY: u32 = 10;
 /// Highest value of `RunOptions.history_max`.
 pub const MAX_HISTORY: u32 = 100;
 
+/// Maximum number of steps in a plan, and so of objects in its input.
+pub const MAX_STEPS: usize = 200_000;
+
 /// Maximum length of `RunOptions.fleet_name`, in bytes.
 pub const MAX_FLEET_NAME: usize = 253;
 

@@ -36,6 +36,8 @@ mod places;
 pub mod program;
 pub mod received;
 #[doc(hidden)]
+pub mod removed_apis;
+#[doc(hidden)]
 pub mod rollout;
 pub mod rpc;
 pub mod serve;

@@ -1,7 +1,9 @@
 //! Recognises documents that are easily taken for a design or a manifest, and says what to do with
 //! them.
 
-use switchyard_service::wording::phrases::{USE_A_CHART, USE_A_KUSTOMIZATION, USE_VALUES};
+use switchyard_service::wording::phrases::{
+    USE_A_CHART, USE_A_FLEET, USE_A_KUBECONFIG, USE_A_KUSTOMIZATION, USE_A_PROJECT, USE_VALUES,
+};
 
 use crate::document::{Node, Value};
 
@@ -45,7 +47,18 @@ pub(super) fn is_kustomization(node: &Node<'_>) -> bool {
     }
 }
 
-/// Returns what to do with a document that is input for Kustomize or Helm, or `None` if it is not.
+fn is_kubeconfig(node: &Node<'_>) -> bool {
+    let text = |key| node.get(&[key]).and_then(Node::as_str);
+    text("kind") == Some("Config") && text("apiVersion") == Some("v1")
+}
+
+pub(crate) fn is_project(node: &Node<'_>) -> bool {
+    let has = |key| node.get(&[key]).is_some();
+    has("deployments") && has("environments") && !has("kind") && !is_design(node)
+}
+
+/// Returns what to do with a document that is input for Kustomize, Helm or another flag of the
+/// command, or `None` if it is not.
 pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<String> {
     let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
     let stem = name.split('.').next().unwrap_or(name);
@@ -61,6 +74,12 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<String> {
         && (stem == "values" || stem.starts_with("values-") || stem.ends_with("-values"))
     {
         Some(format!("these are values for a Helm chart, not an object; {USE_VALUES}"))
+    } else if is_kubeconfig(node) {
+        Some(format!("this is a kubeconfig, not an object; {USE_A_KUBECONFIG}"))
+    } else if is_project(node) {
+        Some(format!("this is a project file, not an object; {USE_A_PROJECT}"))
+    } else if !has("kind") && has("clusters") && !is_design(node) {
+        Some(format!("this is a fleet file, not an object; {USE_A_FLEET}"))
     } else {
         None
     }

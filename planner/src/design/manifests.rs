@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
+use switchyard_proto::MAX_STEPS;
 use switchyard_proto::hooks::{self, Role};
 
 use super::fields::{Context, Field, Location};
@@ -37,6 +38,14 @@ pub(super) const LAYOUT: Layout = Layout {
     annotations: &["metadata", "annotations"],
 };
 
+fn too_many_objects(at: At) -> Problem {
+    let message = format!(
+        "the input has more than {MAX_STEPS} objects, which is the limit; split it into several \
+         deployments"
+    );
+    Problem::new(Kind::LimitExceeded, "", at, message)
+}
+
 /// Reads the objects in some documents.
 pub(crate) struct ManifestReader<'r, 't> {
     pub(crate) source: Option<Text<'t>>,
@@ -55,13 +64,13 @@ pub(crate) struct LeftOut<'t> {
 }
 
 impl<'t> ManifestReader<'_, 't> {
-    /// Returns the objects as a design without id and name. `name` is the one that the request
-    /// gives it.
-    pub(crate) fn read(
-        &mut self,
-        documents: Vec<Node<'t>>,
-        name: &str,
-    ) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
+    /// Returns the objects of the documents and of their lists; none if there are too many.
+    fn objects_of(&mut self, documents: Vec<Node<'t>>) -> Result<Vec<Component<'t>>, Spent> {
+        if let Some(beyond) = documents.get(MAX_STEPS) {
+            self.problems.push(too_many_objects(beyond.at));
+            return Ok(Vec::new());
+        }
+
         let mut objects = Vec::new();
         for document in documents {
             match foreign::among_manifests(&document, self.origins.name(document.at)) {
@@ -71,6 +80,22 @@ impl<'t> ManifestReader<'_, 't> {
                 None => self.flatten(document, &mut objects)?,
             }
         }
+
+        if let Some(beyond) = objects.get(MAX_STEPS) {
+            self.problems.push(too_many_objects(beyond.at));
+            return Ok(Vec::new());
+        }
+        Ok(objects)
+    }
+
+    /// Returns the objects as a design without id and name. `name` is the one that the request
+    /// gives it.
+    pub(crate) fn read(
+        &mut self,
+        documents: Vec<Node<'t>>,
+        name: &str,
+    ) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
+        let mut objects = self.objects_of(documents)?;
         objects.iter_mut().for_each(name_if_generated);
         for object in &mut objects {
             let handling = self.origins.handling(object.at);

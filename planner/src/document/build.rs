@@ -56,6 +56,8 @@ struct Frame {
 
 /// Maximum number of duplicate keys reported for one document.
 const MOST_DUPLICATES: usize = 1_000;
+/// Keys that every object has at its top.
+const HEAD: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 /// Limit for the texts of these problems in bytes: a path can be as long as a hundred of the
 /// longest keys.
@@ -234,7 +236,13 @@ impl<'t, 'l> Builder<'t, 'l> {
             let earlier = self.places[first + earlier];
             let at = self.places[first + second];
             let field = path.clone().key(key);
-            let message = format!("the key {} appears twice; remove one of the two", quoted(key));
+            let is_of_next_object = path.to_string().is_empty() && HEAD.contains(&&**key);
+            let advice = if is_of_next_object {
+                "put a line with `---` before each further object"
+            } else {
+                "remove one of the two"
+            };
+            let message = format!("the key {} appears twice; {advice}", quoted(key));
             let problem = Problem::new(Kind::DuplicateKey, field, at, message).repeats(earlier);
             self.reported_bytes += problem.field.len() + problem.message.len();
             self.problems.push(problem);

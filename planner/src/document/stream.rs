@@ -22,6 +22,8 @@ pub(crate) struct Stream<'t> {
     pub(crate) is_whole: bool,
     /// Whether the manifests that are read next are read as Helm reads them.
     pub(crate) is_rendered: bool,
+    /// Reading stops once there are more documents than this, for a caller that refuses them.
+    pub(crate) most_documents: Option<usize>,
 }
 
 type ParsedDocument<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
@@ -44,6 +46,10 @@ impl<'t> Stream<'t> {
         budget: &Budget,
     ) -> Result<(), Spent> {
         for (offset, part) in yaml_documents(&text[range.clone()]) {
+            if self.most_documents.is_some_and(|most| self.documents.len() > most) {
+                break;
+            }
+
             let start = range.start + offset;
             let before = budget.checkpoint();
             let looks_like_json = Text::new(part).looks_like_json();

@@ -160,9 +160,12 @@ impl<'f> Changes<'f> {
         for Tried { change, advice, .. } in self.all.into_iter().filter(|tried| !tried.has_hit) {
             problems.push(match &change.what {
                 What::Patch(patch) => {
-                    let advice = advice
-                        .as_deref()
-                        .unwrap_or("correct its `target`, which is KIND/NAME or a kind");
+                    let correction = if change.field.is_empty() {
+                        "correct the kind and the name that it is for"
+                    } else {
+                        "correct its `target`, which is KIND/NAME or a kind"
+                    };
+                    let advice = advice.as_deref().unwrap_or(correction);
                     let message = format!(
                         "the patch for {} hits no object; {advice}",
                         patch.target.describe()
@@ -202,13 +205,17 @@ impl Tried<'_> {
         if &*object.component.kind == "CustomResourceDefinition" {
             return count;
         }
-        image::for_each(&mut object.component.configuration, &mut |node| {
+        image::for_each(&mut object.component.configuration, &mut |container, node| {
             let old = node.as_str().unwrap_or_default();
             let name = Reference::parse(old).name;
             if let Some(new) = image::replaced(old, by) {
                 *node = Node::string(node.at, new);
                 count += 1;
             } else if name.rsplit('/').next() == by.name.rsplit('/').next() {
+                self.advice = Some(format!("did you mean {}?", quoted(name)));
+            } else if container == by.name {
+                self.advice = Some(image::instead_of_container(name, by));
+            } else if self.advice.is_none() && strsim::osa_distance(name, &by.name) == 1 {
                 self.advice = Some(format!("did you mean {}?", quoted(name)));
             }
         });

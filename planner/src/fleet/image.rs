@@ -3,7 +3,7 @@
 use switchyard_proto::v1;
 
 use crate::document::{Map, Node, Value};
-use crate::problem::quoted;
+use crate::problem::{quoted, shortened};
 
 /// The parts of an image, each empty if it has none.
 pub(super) struct Reference<'t> {
@@ -100,8 +100,25 @@ pub(super) fn replaced(image: &str, by: &v1::Image) -> Option<String> {
     Some(text)
 }
 
-/// Calls `visit` for the images of all containers and volumes in an object, at any depth.
-pub(super) fn for_each<'t>(object: &mut Map<'t>, visit: &mut impl FnMut(&mut Node<'t>)) {
+/// Returns the advice for an override that names a container, as `kubectl set image` does, where
+/// the name of that container's image is needed.
+pub(super) fn instead_of_container(image_name: &str, by: &v1::Image) -> String {
+    let for_image = v1::Image { name: image_name.into(), ..by.clone() };
+    let new_image = replaced(image_name, &for_image).unwrap_or_default();
+    let form = if Reference::parse(&new_image).name == image_name {
+        new_image
+    } else {
+        format!("{image_name}={new_image}")
+    };
+    format!(
+        "that is the name of a container, so name its image instead, as in {}",
+        shortened(&form)
+    )
+}
+
+/// Calls `visit` for the images of all containers and volumes in an object, at any depth, with the
+/// name of the container or volume.
+pub(super) fn for_each<'t>(object: &mut Map<'t>, visit: &mut impl FnMut(&str, &mut Node<'t>)) {
     for entry in &mut object.0 {
         let keys: &[&str] = match &*entry.key {
             "containers" | "initContainers" => &["image"],
@@ -117,15 +134,20 @@ pub(super) fn for_each<'t>(object: &mut Map<'t>, visit: &mut impl FnMut(&mut Nod
 }
 
 /// `keys` lead from the item of a list to its image; none if it has no image of its own.
-fn in_item<'t>(item: &mut Node<'t>, keys: &[&str], visit: &mut impl FnMut(&mut Node<'t>)) {
+fn in_item<'t>(item: &mut Node<'t>, keys: &[&str], visit: &mut impl FnMut(&str, &mut Node<'t>)) {
     let Value::Map(map) = &mut item.value else { return };
     for_each(map, visit);
+    if keys.is_empty() {
+        return;
+    }
+
+    let name = map.get("name").and_then(Node::as_str).unwrap_or_default().to_owned();
     let image = keys.iter().try_fold(item, |node, key| match &mut node.value {
         Value::Map(map) => map.get_mut(key),
         _ => None,
     });
     if let Some(image) = image.filter(|image| image.as_str().is_some()) {
-        visit(image);
+        visit(&name, image);
     }
 }
 

@@ -14,9 +14,12 @@ use std::time::Duration;
 use switchyard_proto::LONGEST_SOAK;
 
 use self::selectors::{Labels, labels_of};
+use switchyard_service::wording::phrases::USE_A_PROJECT;
+
 use super::selector::is_word;
 use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
 use crate::budget::Budget;
+use crate::design::foreign;
 use crate::document::form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting};
 use crate::document::{self, At, Limits, Node, Path, Stream, Value};
 use crate::encoding;
@@ -46,8 +49,13 @@ impl Fleet {
     pub fn read(name: &str, content: &[u8], budget: &Budget) -> Result<Self, Invalid> {
         let mut reader = FleetReader::new(name, content, At::FLEET, budget);
         let documents = reader.documents_of_file();
-        if let Some(root) = reader.only_document(documents, At::FLEET, 0) {
-            reader.root(&root);
+        match reader.only_document(documents, At::FLEET, 0) {
+            Some(root) if foreign::is_project(&root) => {
+                let message = format!("this is a project file, not a fleet; {USE_A_PROJECT}");
+                reader.problems.push(problem("", root.at, message));
+            }
+            Some(root) => _ = reader.root(&root),
+            None => {}
         }
         reader.fleet.check(reader.problems).map(|()| reader.fleet)
     }

@@ -6,7 +6,9 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::{values, versions};
+use switchyard_service::removed_apis;
+
+use super::values;
 use crate::document::{self, At, Limits, Map, Node, Path, Text, Value};
 use crate::problem::{Subcode, quoted, shortened};
 
@@ -135,12 +137,8 @@ impl<'d, 't> Schemas<'d, 't> {
             return Ok(Some(schema));
         }
 
-        if let Some(release) = versions::removed_in(api_version, kind) {
-            let advice = find_stable_version(group, kind)
-                .map_or("it has no successor".into(), |successor| format!("use {successor}"));
-            return Err(format!(
-                "{kind} in {api_version} was removed in Kubernetes {release}; {advice}"
-            ));
+        if let Some(advice) = removed_apis::advice(api_version, kind) {
+            return Err(advice);
         }
 
         // Alpha and beta versions gain and lose kinds with each release.

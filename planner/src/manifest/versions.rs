@@ -1,4 +1,4 @@
-//! Recognises API versions that never existed, and those that were removed.
+//! Recognises API versions that never existed.
 
 /// Returns all versions that a Kubernetes API group ever had, from 1.0 to 1.37, if this apiVersion
 /// is not among them.
@@ -42,35 +42,6 @@ fn of_group(group: &str) -> Option<&'static [&'static str]> {
         "extensions" => &["v1beta1"],
         "flowcontrol.apiserver.k8s.io" => &["v1", "v1beta3", "v1beta2", "v1beta1"],
         "resource.k8s.io" => &["v1", "v1beta2", "v1beta1"],
-        _ => return None,
-    })
-}
-
-/// Returns the release of Kubernetes since which a kind is no longer served in this version
-/// (<https://kubernetes.io/docs/reference/using-api/deprecation-guide/>).
-pub(super) fn removed_in(api_version: &str, kind: &str) -> Option<&'static str> {
-    let (group, version) = api_version.split_once('/')?;
-    Some(match (group.trim_end_matches(".k8s.io"), version, kind) {
-        ("extensions" | "networking", "v1beta1", "Ingress" | "IngressClass") => "1.22",
-        ("extensions", "v1beta1", _) | ("apps", "v1beta1" | "v1beta2", _) => "1.16",
-        ("apiextensions" | "apiregistration" | "rbac.authorization", "v1beta1", _)
-        | (
-            "admissionregistration",
-            "v1beta1",
-            "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration",
-        )
-        | ("certificates", "v1beta1", "CertificateSigningRequest")
-        | ("coordination", "v1beta1", "Lease")
-        | ("scheduling", "v1beta1", "PriorityClass")
-        | ("storage", "v1beta1", "CSIDriver" | "CSINode" | "StorageClass" | "VolumeAttachment") => {
-            "1.22"
-        }
-        ("batch" | "discovery" | "events" | "node" | "policy", "v1beta1", _)
-        | ("autoscaling", "v2beta1", _) => "1.25",
-        ("autoscaling", "v2beta2", _) | ("flowcontrol.apiserver", "v1beta1", _) => "1.26",
-        ("storage", "v1beta1", "CSIStorageCapacity") => "1.27",
-        ("flowcontrol.apiserver", "v1beta2", _) => "1.29",
-        ("flowcontrol.apiserver", "v1beta3", _) => "1.32",
         _ => return None,
     })
 }

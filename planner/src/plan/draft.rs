@@ -501,7 +501,7 @@ impl Draft<'_, '_> {
 
     fn copy_of(&self, first: &Component<'_>) -> Warning {
         let message = if first.is_manifest() {
-            format!("{} is written twice, with the same content; the two become one step", first.id)
+            format!("{} is written twice, with the same content; it is applied once", first.id)
         } else {
             format!("is identical to {COMPONENT} {}; the two become one step", first.id)
         };

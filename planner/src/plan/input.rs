@@ -1,5 +1,6 @@
 //! Decides whether the input is a Meshery design or Kubernetes manifests, and reads it.
 
+use switchyard_proto::MAX_STEPS;
 use switchyard_proto::hooks::{Phase, Role};
 use switchyard_service::wording::phrases::SET_NAME;
 
@@ -37,7 +38,7 @@ fn is_description(
         return Ok(false);
     }
 
-    let mut stream = Stream::default();
+    let mut stream = Stream { most_documents: Some(MAX_STEPS), ..Stream::default() };
     stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
     Ok(!stream.documents.iter().any(foreign::is_manifest))
 }
@@ -107,8 +108,8 @@ impl<'t> ParsedInput<'t> {
         let text = joined.text.as_str();
         let origins = std::mem::take(&mut joined.origins);
         let before = budget.checkpoint();
-        let mut stream =
-            Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
+        let problems = std::mem::take(&mut joined.problems);
+        let mut stream = Stream { problems, most_documents: Some(MAX_STEPS), ..Stream::default() };
         let are_decoded = stream.problems.is_empty();
 
         let mut filled = Vec::new();

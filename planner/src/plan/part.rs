@@ -11,6 +11,7 @@ use super::{Code, Operation, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::document::At;
 use crate::graph::{Graph, Names, Resolution, Slips};
+use crate::manifest;
 use crate::problem::{Kind, Problem, Problems, quoted, shortened};
 
 /// The part of a design to plan. Components are given by id or name; an id takes precedence.
@@ -180,37 +181,75 @@ impl<'a> Table<'a> {
             return Ok(*number);
         }
 
-        match self.names.resolve(entry) {
-            Resolution::Edge(number) => Ok(Some(number)),
-            Resolution::Satisfied => Ok(None),
-            Resolution::Ambiguous(several) => {
-                const MOST: usize = 5;
-                let ids = several
-                    .iter()
-                    .take(MOST)
-                    .map(|&number| shortened(&self.semantic[number as usize].component.id));
-                let more = if several.len() > MOST { ", …" } else { "" };
-                Err(format!(
-                    "{} {COMPONENT}s are named {}: {}{more}; use the id of the one you mean",
-                    several.len(),
-                    quoted(entry),
-                    ids.collect::<Vec<_>>().join(", ")
-                ))
-            }
-            Resolution::Unknown => {
-                let slips = self.slips.get_or_insert_with(|| {
-                    Slips::new(self.semantic.iter().map(|draft| &*draft.component.name).collect())
-                });
-                let meant = slips.find(entry);
-                let meant = meant
-                    .map(|meant| format!("; did you mean {}?", quoted(meant)))
-                    .unwrap_or_default();
-                Err(format!(
-                    "{} is not the id or name of {A_COMPONENT} of this {DESIGN}{meant}",
-                    quoted(entry)
-                ))
-            }
+        let found = match self.names.resolve(entry) {
+            Resolution::Edge(number) => vec![number],
+            Resolution::Satisfied => return Ok(None),
+            Resolution::Ambiguous(several) => several.to_vec(),
+            Resolution::Unknown => self.with_kind(entry),
+        };
+        match found[..] {
+            [] => Err(self.unknown(entry)),
+            [number] => Ok(Some(number)),
+            _ => Err(format!(
+                "{} {COMPONENT}s are named {}: {}; use the id of the one you mean",
+                found.len(),
+                quoted(entry),
+                self.some_ids(&found)
+            )),
         }
+    }
+
+    fn with_name(&self, name: &str) -> Vec<u32> {
+        match self.names.resolve(name) {
+            Resolution::Edge(number) => vec![number],
+            Resolution::Ambiguous(several) => several.to_vec(),
+            Resolution::Satisfied | Resolution::Unknown => Vec::new(),
+        }
+    }
+
+    /// Returns the components that `KIND/NAME` or `KIND/NAMESPACE/NAME` means. As with kubectl, the
+    /// kind may be in any case, and may be followed by its group.
+    fn with_kind(&self, entry: &str) -> Vec<u32> {
+        let Some((kind, path)) = entry.split_once('/') else { return Vec::new() };
+        let (kind, group) = kind.split_once('.').unwrap_or((kind, ""));
+        let (namespace, name) = path.split_once('/').unwrap_or(("", path));
+
+        let mut found = self.with_name(name);
+        found.retain(|&number| {
+            let component = &self.semantic[number as usize].component;
+            component.kind.eq_ignore_ascii_case(kind)
+                && (group.is_empty() || manifest::group(&component.api_version) == group)
+                && (namespace.is_empty() || component.id.ends_with(&format!("/{path}")))
+        });
+        found
+    }
+
+    /// Returns the message for an entry that means no component.
+    fn unknown(&mut self, entry: &str) -> String {
+        let name = entry.rsplit('/').next().unwrap_or(entry);
+        let namesakes = self.with_name(name);
+        let advice = if namesakes.is_empty() {
+            let slips = self.slips.get_or_insert_with(|| {
+                Slips::new(self.semantic.iter().map(|draft| &*draft.component.name).collect())
+            });
+            slips.find(name).map(|meant| format!("; did you mean {}?", quoted(meant)))
+        } else {
+            Some(format!("; those named {} are {}", quoted(name), self.some_ids(&namesakes)))
+        };
+
+        format!(
+            "{} is not the id or name of {A_COMPONENT} of this {DESIGN}{}",
+            quoted(entry),
+            advice.unwrap_or_default()
+        )
+    }
+
+    fn some_ids(&self, numbers: &[u32]) -> String {
+        const MOST: usize = 5;
+        let id = |&number: &u32| shortened(&self.semantic[number as usize].component.id);
+        let ids: Vec<_> = numbers.iter().take(MOST).map(id).collect();
+        let more = if numbers.len() > MOST { ", …" } else { "" };
+        format!("{}{more}", ids.join(", "))
     }
 }
 

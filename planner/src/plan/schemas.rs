@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::draft::Draft;
 use super::{Code, Warning, Warnings};
 use crate::budget::{Budget, Spent};
-use crate::document::At;
+use crate::document::{At, Text, form};
 use crate::manifest::schema::{SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
@@ -15,6 +15,7 @@ use crate::route::Route;
 /// the request is `strict`.
 pub(super) fn check(
     drafts: &[Draft<'_, '_>],
+    text: Option<Text<'_>>,
     strict: bool,
     problems: &mut Problems,
     warnings: &mut Warnings,
@@ -67,6 +68,10 @@ pub(super) fn check(
             } else {
                 Kind::WrongType
             };
+            let at = match text {
+                Some(text) if kind == Kind::NotADesign => start_of_key(text, &field, at),
+                _ => at,
+            };
             if strict {
                 problems.add(|| Problem::new(kind, field, at, message).of(component.subject()));
             } else {
@@ -83,4 +88,11 @@ pub(super) fn check(
     }
 
     Ok(())
+}
+
+/// Returns the position of the last key of `field`, whose value is at `value`.
+fn start_of_key(text: Text<'_>, field: &str, value: At) -> At {
+    let key = field.rsplit('.').next().unwrap_or(field);
+    let before = text.as_str().get(..value.offset()).unwrap_or_default();
+    At::new(value.offset() - form::distance_of_key(before, key))
 }

@@ -57,7 +57,6 @@ options! {
     CLUSTERS = "`clusters`", "--context";
     DEFAULT_NAMESPACE = "`default_namespace`", "--namespace";
     HISTORY_MAX = "history_max", "--history-max";
-    INSTANCE = "`instance`", "--instance";
     PRUNE_AT_MOST = "`prune_at_most`", "--prune-at-most";
     PRUNE_DELETE = "PRUNE_DELETE", "--prune";
     RECREATE_IMMUTABLE = "recreate_immutable", "--recreate-immutable";
@@ -65,7 +64,7 @@ options! {
     TAKE_OVER_MANAGERS = "take_over_managers", "--take-over-managers";
 
     SET_ADAPTER_ALLOW = "start the executor with --adapter-allow", "add --adapter-allow";
-    SET_ALLOW_PRUNE_ALL = "set `allow_prune_all`", "add --allow-prune-all";
+    SET_ALLOW_PRUNE_ALL = "set `allow_prune_all`", "use --prune with --allow-prune-all";
     SET_CREATE_NAMESPACES = "set create_namespaces", "add --create-namespace";
     SET_DEFAULT_NAMESPACE = "set `default_namespace`", "add --namespace";
     SET_DEFAULT_REGISTRANT = "start the planner with `--default-registrant kubernetes`",
@@ -76,7 +75,8 @@ options! {
     SET_FORCE_CONFLICTS = "set force_conflicts", "add --force-conflicts";
     SET_HOOKS_NEVER = "set `hooks` to HOOKS_NEVER", "add --no-hooks";
     SET_INSTANCE = "set `instance`", "add --instance";
-    SET_NAME = "set `name` in the request (`--name` on the command line)", "give one with --name";
+    SET_NAME = "set `name` in the request (`--name` on the command line)",
+        "put one after the subcommand, as in `switchyard deploy shop --filename web.yaml`";
     SET_NAMESPACE_OF_FILTER = "name the deployment's namespace",
         "name the deployment's namespace with --namespace";
     SET_PRUNE_DELETE = "set `prune` to PRUNE_DELETE", "add --prune";
@@ -86,6 +86,9 @@ options! {
 
     USE_A_CHART = "run `helm template` on its folder and use the output instead",
         "use --chart FOLDER instead";
+    USE_A_FLEET = "send it in `fleet` instead", "give it to --fleet instead";
+    USE_A_KUBECONFIG = "leave it out", "give it to --kubeconfig instead";
+    USE_A_PROJECT = "only the switchyard command reads projects", "give it to --project instead";
     USE_A_KUSTOMIZATION = "run `kustomize build` on its folder and use the output instead",
         "use --kustomize FOLDER or -k FOLDER instead";
     USE_A_TEMPLATE = "render the chart with `helm template` first",
