@@ -194,7 +194,40 @@ impl<'a> Pruner<'a> {
             .lock()
             .expect("nothing panics while it holds the lock");
         search.found.splice(..0, ahead.drain(..));
+        search.warnings.extend(self.about_other_namespaces());
         search
+    }
+
+    /// Returns a warning for each cluster that has the deployment of an undeploy with files only
+    /// with other default namespaces. The run finds its objects absent, and would pass for the
+    /// removal that the caller has meant.
+    fn about_other_namespaces(&self) -> Vec<String> {
+        let plan = &self.cx.plan;
+        if !plan.undeploys() || plan.removes_by_name() {
+            return Vec::new();
+        }
+
+        let warning = |(at, name): (ClusterIx, &String)| {
+            let cluster = self.cx.cluster(at);
+            let copies = Vec::from_iter(cluster.copies.get()?.iter().map(String::as_str));
+            if cluster.record.get().is_some() || copies.is_empty() {
+                return None;
+            }
+            Some(capped(&format!(
+                "the deployment stays on cluster {name}: {}",
+                self.deployed_with(&copies)
+            )))
+        };
+        plan.clusters.iter_enumerated().filter_map(warning).collect()
+    }
+
+    fn deployed_with(&self, namespaces: &[&str]) -> String {
+        format!(
+            "it was deployed there with namespace {}, not {}; run again with {DEFAULT_NAMESPACE} {}",
+            namespaces.join(" and "),
+            self.cx.plan.options.default_namespace,
+            namespaces.join(" or "),
+        )
     }
 
     async fn rest(&self, verdict: RunVerdict) -> LeftOverResults {
@@ -298,13 +331,8 @@ impl<'a> Pruner<'a> {
         for &(at, dropped) in all.iter().filter(|(_, dropped)| !dropped.objects.is_empty()) {
             let namespaces: BTreeSet<_> =
                 dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
-            let warning = format!(
-                "nothing was deleted on cluster {}: it was deployed there with namespace {}, not \
-                 {}; run again with that {DEFAULT_NAMESPACE}",
-                plan.clusters[at],
-                Vec::from_iter(namespaces).join(" and "),
-                plan.options.default_namespace
-            );
+            let advice = self.deployed_with(&Vec::from_iter(namespaces.iter().map(String::as_str)));
+            let warning = format!("nothing was deleted on cluster {}: {advice}", plan.clusters[at]);
             elsewhere.push((at, capped(&warning)));
         }
         elsewhere

@@ -20,9 +20,9 @@ use crate::{
 };
 
 const MAY_HAVE_APPLIED: &str =
-    "it was found as planned after a takeover; the run's earlier executor may have changed it";
+    "it was found as planned after a takeover; the run may have changed it before that";
 const MAY_HAVE_REMOVED: &str =
-    "it was found absent after a takeover; the run's earlier executor may have removed it";
+    "it was found absent after a takeover; the run may have removed it before that";
 
 /// Corrects the result of a unit that an earlier owner may have written.
 pub(super) async fn correct(

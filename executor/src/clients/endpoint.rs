@@ -45,15 +45,32 @@ pub(super) struct Endpoint {
     bearer: Bearer,
 }
 
-/// Reads the items of a file. `keys` says which they have. The error quotes nothing of the file,
+/// Reads the items of a file. `keys` says which they have. The error quotes no value of the file,
 /// which holds secrets.
 pub(super) fn read_items<T: DeserializeOwned>(path: &Path, keys: &str) -> Result<Vec<T>, String> {
     let text = file::text(path).map_err(|error| format!("it cannot be read: {error}"))?;
     let lists: Vec<Vec<T>> =
         file::documents(&text, serde_saphyr::Options::default()).map_err(|error| {
-            format!("{}; it must be a list whose items have {keys}", file::unparsed(&error))
+            let why = unknown_key(&error, &text).unwrap_or_else(|| file::unparsed(&error));
+            format!("{why}; it must be a list whose items have {keys}")
         })?;
     Ok(lists.into_iter().flatten().collect())
+}
+
+/// Names the key that an error is about. Within `{}`, YAML takes what follows a comma in a secret
+/// for a key, so only a short word before a colon is named.
+fn unknown_key(error: &serde_saphyr::Error, text: &str) -> Option<String> {
+    const LONGEST_KEY: usize = 24;
+    let serde_saphyr::Error::SerdeUnknownField { field, location, .. } = error.without_snippet()
+    else {
+        return None;
+    };
+
+    let is_word = field.chars().all(|letter| letter.is_ascii_alphabetic() || "_-".contains(letter));
+    if !is_word || field.len() > LONGEST_KEY || !text.contains(&format!("{field}:")) {
+        return None;
+    }
+    Some(format!("line {} has the unknown key `{field}`", location.line()))
 }
 
 impl Endpoint {

@@ -220,7 +220,8 @@ mod tests {
     #[tokio::test]
     async fn mistake_in_the_file_is_named_without_its_values() {
         for (file, wanted) in [
-            ("[{url: 'http://m.test', token: planted}]", "at line 1, column 25"),
+            ("[{url: 'http://m.test', token: planted}]", "line 1 has the unknown key `token`"),
+            ("[{url: 'http://m.test', tokenFile: a,planted}]", "does not parse at line 1"),
             ("url: planted", "must be a list"),
             ("[{url: 'http://u:planted@m.test'}]", "item 1: `url` must have no credentials"),
             ("[{url: 'http://m.test'}, {url: 'http://m.test/'}]", "item 2: an earlier item"),

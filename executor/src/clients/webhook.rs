@@ -405,7 +405,7 @@ mod tests {
                     .map(drop),
                 "item 2: an earlier",
             ),
-            (with("token: planted").map(drop), "line 1, column"),
+            (with("token: planted").map(drop), "line 1 has the unknown key `token`"),
             (with("secret: planted0").map(drop), "at least 24 bytes"),
             (with("secret: null").map(drop), "at least 24 bytes"),
             (with("previousSecret: planted0").map(drop), "needs `secret`"),

@@ -214,11 +214,17 @@ impl Engine {
         namespaces.dedup();
 
         match list::all(cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
-            Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
-                "the credentials may not list leases.coordination.k8s.io in namespace {}; grant \
-                 that, or {SET_NAMESPACE_OF_FILTER}",
-                namespaces.join(" or ")
-            ))),
+            Err(ListError::Forbidden(_)) => {
+                let mut why = format!(
+                    "the credentials may not list leases.coordination.k8s.io in namespace {}; \
+                     grant that",
+                    namespaces.join(" or ")
+                );
+                if namespace.is_empty() {
+                    why += &format!(", or {SET_NAMESPACE_OF_FILTER}");
+                }
+                Err(ListError::Forbidden(why))
+            }
             listed => listed,
         }
     }

@@ -196,7 +196,7 @@ impl StartingRun {
         } else if let Some(why) = &earlier.given_up {
             run.cancel(v1::CancelledBy::ExecutorLost, why).await;
         } else if !plan.options.continues_without_client && !earlier.must_roll_back(&plan) {
-            run.cancel(v1::CancelledBy::ExecutorLost, "the run's executor was lost").await;
+            run.cancel(v1::CancelledBy::ExecutorLost, "the run's process was lost").await;
         }
         self.locks.warnings.extend(given_up);
         self.task(run, controls, Some(claim), earlier).spawn(checked, direct);

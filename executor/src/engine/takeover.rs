@@ -168,10 +168,10 @@ async fn continue_or_end(
         || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
     let rolls_back = plan.rolls_back();
     let has_caller = abandoned.caller.is_some();
-    let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
+    let too_often = format!("the run has lost its process after {MAX_TAKEOVERS} takeovers");
     match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
         TakeoverDecision::End => {
-            return end(engine, claim, info, Some(abandoned), "the run's executor was lost", false)
+            return end(engine, claim, info, Some(abandoned), "the run's process was lost", false)
                 .await;
         }
         TakeoverDecision::GiveUp => {
@@ -194,7 +194,7 @@ async fn continue_or_end(
     if let Error::AlreadyEnded(_) = error {
         abandoned.earlier.mark_rest_indeterminate(&abandoned.accepted.plan);
     }
-    let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
+    let why = format!("the run's process was lost, and the run cannot be continued: {why}");
     end(engine, claim, info, Some(abandoned), &why, gives_up).await
 }
 

@@ -109,9 +109,9 @@ pub(crate) enum Error {
     Access(#[from] access::Error),
     #[error("its credentials are not usable: {0}")]
     Credentials(&'static str),
-    #[error("{0}")]
-    NoResponse(NoResponse),
-    #[error("its API server does not accept the credentials ({0})")]
+    #[error("{}", why.at(server))]
+    NoResponse { server: String, why: NoResponse },
+    #[error("its API server does not accept the credentials ({0}); renew them, or log in again")]
     Rejected(StatusCode),
     #[error(
         "the executor may not act as the caller there; grant its credentials the verb \
@@ -263,7 +263,7 @@ impl Connection {
     /// Checks that the API server responds and accepts the credentials.
     pub(crate) async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
         let mut responses = self.prove(deadline).await;
-        if matches!(&responses.0, Err(Error::NoResponse(why)) if is_worth_retrying(why)) {
+        if matches!(&responses.0, Err(Error::NoResponse { why, .. }) if is_worth_retrying(why)) {
             // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason,
             // the second attempt fails with the real one.
             self.client = Self::dial(&self.cluster_config, Version::Http1)?;
@@ -409,7 +409,7 @@ impl Connection {
             reply = self.send_get(path, &mut deadline).await;
         }
 
-        let reply = reply.map_err(Error::NoResponse)?;
+        let reply = reply.map_err(|why| Error::NoResponse { server: self.server.clone(), why })?;
         match reply.status {
             StatusCode::OK => Ok(reply),
             StatusCode::FORBIDDEN

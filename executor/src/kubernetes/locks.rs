@@ -109,7 +109,7 @@ impl fmt::Display for LockConflict {
         )?;
         match free_in {
             Some(free_in) => {
-                write!(f, " (if its executor is gone, its lock expires in {free_in:.0?})")
+                write!(f, " (if it was killed, its lock expires in {free_in:.0?})")
             }
             None => Ok(()),
         }
@@ -772,22 +772,22 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
     if before.has_ended() {
         return None;
     }
-    let LastRun { run, operation, design_version, start, executor, .. } = before;
+    let LastRun { run, operation, design_version, start, .. } = before;
     let operation = operation.to_lowercase();
     let cluster = capped(cluster, MAX_QUOTED);
-    let [run, design_version, start, executor] =
-        [run, design_version, start, executor].map(|text| capped(text, MAX_QUOTED));
+    let [run, version, start] = [run, design_version, start].map(|text| capped(text, MAX_QUOTED));
+    let of_version =
+        if version.is_empty() { String::new() } else { format!(" of version {version}") };
     Some(format!(
-        "on cluster {cluster} the last run of this {DESIGN}, {run} ({operation} of version \
-         {design_version}, started {start} by {executor}), never recorded its end; what it did \
-         there may be incomplete"
+        "on cluster {cluster} the {operation}{of_version} that began at {start} may be incomplete: \
+         it was killed or cut off, and never recorded its end (run {run})"
     ))
 }
 
 /// Returns the warning for a cluster where the Lease cannot be written.
 fn without_lease(cluster: &str, why: &str) -> String {
     format!(
-        "on cluster {cluster} the run has no Lease, because {why}; other executors can run this \
+        "on cluster {cluster} the run has no Lease, because {why}; somebody else can run this \
          {DESIGN} there at the same time"
     )
 }
@@ -802,7 +802,7 @@ fn without_rights(cluster: &str, lock_namespace: &str, home: &str) -> String {
     };
     format!(
         "the credentials for cluster {cluster} have no rights to Leases in namespace \
-         {namespaces}, so the run is not recorded there, and other executors can run this \
+         {namespaces}, so the run is not recorded there, and somebody else can run this \
          {DESIGN} at the same time; grant get, create, patch and delete on \
          leases.coordination.k8s.io in namespace {home}, or name another with --lock-namespace"
     )

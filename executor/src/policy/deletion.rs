@@ -21,9 +21,9 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::v1::KeepReason;
 use switchyard_service::wording::{
-    by_input,
+    by_client, by_input,
     phrases::SET_DELETE_FOREIGN,
-    phrases::{DEFAULT_NAMESPACE, DESIGN, INSTANCE, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
+    phrases::{DEFAULT_NAMESPACE, DESIGN, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
 };
 
 use self::keep::DeletionTrigger;
@@ -328,7 +328,10 @@ fn relation(
         (Owner::Design(other), _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            format!("it carries the mark of {DESIGN} {other}, not of {}", instance.id),
+            by_client(
+                format!("it carries the mark of {DESIGN} {other}, not of {}", instance.id),
+                format!("it belongs to another deployment, which has the id {other}"),
+            ),
         )),
         // A deployment does not adopt the Namespace or CRD of a Helm release, so keeping it is no
         // failure of the undeploy.
@@ -398,10 +401,10 @@ fn untouchable(
     if let Some(tracking) = tracking.filter(|tracking| {
         !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace))
     }) {
+        let namespaces = tracking.namespaces();
         let text = format!(
-            "it was deployed with default namespace {}; run with that {DEFAULT_NAMESPACE} to \
-             remove it, and give each copy of the {DESIGN} its own {INSTANCE}",
-            tracking.namespaces()
+            "it was deployed with default namespace {namespaces}; to remove it, run with \
+             {DEFAULT_NAMESPACE} {namespaces}"
         );
         return Some(KeepDecision::new(KeepReason::OtherInstance, text));
     }

@@ -19,7 +19,7 @@ use switchyard_proto::{
     PROJECT_LABEL, REJECTS_LABEL, derived,
     v1::{self, DeploymentState},
 };
-use switchyard_service::wording::{by_input, phrases::DESIGN};
+use switchyard_service::wording::{by_client, by_input, phrases::DESIGN};
 
 use self::{
     acknowledged::{Acknowledged, ComponentAcknowledgement},
@@ -126,13 +126,20 @@ pub(crate) struct RemainingObjects {
     pub(crate) is_nothing: bool,
 }
 
-/// Names a deployment in a message, with the id that its objects have in their label.
+/// Names a deployment in a message, with the id that its objects have in their label. A user of the
+/// command gets that id only if it does not follow from the name.
 pub(crate) fn describe(name: &str, instance: &str, design: &str) -> String {
-    let id = by_input("design", "id");
+    let follows_from_name = derived::instance_id(&derived::id(name, ""), instance) == design;
+    let id = if by_client(false, follows_from_name) {
+        String::new()
+    } else {
+        format!(" ({} {design})", by_input("design", "id"))
+    };
+
     match (name, instance) {
         ("", _) => format!("{DESIGN} {design}"),
-        (name, "") => format!("the deployment {name} ({id} {design})"),
-        (name, instance) => format!("the deployment {name}, instance {instance} ({id} {design})"),
+        (name, "") => format!("the deployment {name}{id}"),
+        (name, instance) => format!("the deployment {name}, instance {instance}{id}"),
     }
 }
 

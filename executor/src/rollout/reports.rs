@@ -57,7 +57,7 @@ impl Machine {
             }
             if cluster.losses > MOST_LOSSES {
                 outcome = TaskOutcome::Unknown(
-                    format!("its runs have lost their executor {} times", cluster.losses),
+                    format!("its runs were cut off {} times", cluster.losses),
                     left,
                 );
             }

@@ -192,7 +192,7 @@ impl LeftOverSearch<'_> {
             if design_history.is_none() {
                 self.dropped.gap(
                     "all kinds",
-                    &format!("the executor keeps no Leases; {PRUNE_DELETE} searches without one"),
+                    &format!("the run keeps no Leases; {PRUNE_DELETE} searches without one"),
                 );
             }
             return self.dropped;

@@ -5,13 +5,14 @@
 
 use prost::Message;
 use serde::de::IgnoredAny;
-use switchyard_proto::v1::{self, execute_request::Part};
+use switchyard_proto::{
+    MAX_STEPS,
+    v1::{self, execute_request::Part},
+};
 
 use super::{Error, invalid};
 use crate::plan::{Step, Work, target::ClusterIx};
 
-/// Maximum number of steps.
-const MAX_STEPS: usize = 200_000;
 /// Maximum number of clusters.
 const MAX_CLUSTERS: usize = 10_000;
 /// Longest id of a step and name of a cluster, in bytes: as long as the longest name in Kubernetes.

@@ -67,9 +67,7 @@ pub(crate) enum PluginUser {
 /// or output.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
-    #[error(
-        "its exec plugin needs a terminal (interactiveMode: Always), and the executor has none"
-    )]
+    #[error("its exec plugin needs a terminal (interactiveMode: Always), and there is none")]
     Interactive,
     #[error("its exec plugin has no command")]
     NoCommand,
@@ -79,8 +77,12 @@ pub(crate) enum Error {
     NotInstalled { command: String, hint: String },
     #[error("its exec plugin did not finish within {} s", .0.as_secs())]
     Late(Duration),
-    #[error("its exec plugin failed ({0}); run it by hand to see why")]
-    Failed(ExitStatus),
+    /// `command` is `None` for a caller who must not learn it.
+    #[error(
+        "its exec plugin{} failed ({status}); run it by hand to see why",
+        command.as_ref().map(|command| format!(" `{command}`")).unwrap_or_default(),
+    )]
+    Failed { command: Option<String>, status: ExitStatus },
     #[error("its exec plugin did not return an ExecCredential of the requested apiVersion")]
     Unreadable,
     #[error("its exec plugin returned neither a token nor a certificate with its key")]
@@ -341,7 +343,9 @@ impl Plugin {
         if status.success() {
             return PluginCredential::of(&out, api_version.as_deref());
         }
-        Err(Error::Failed(status))
+        let command =
+            if self.user == PluginUser::Remote { None } else { self.exec.command.clone() };
+        Err(Error::Failed { command, status })
     }
 
     fn not_started(&self, command: &str, why: io::ErrorKind) -> Error {

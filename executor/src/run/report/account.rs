@@ -471,7 +471,7 @@ impl RunReport {
                 let (withheld, because) = self.causes.withheld(hold);
                 result.withheld = Some(withheld);
                 let caveat =
-                    "; the run's earlier executor may have carried it out before that failure";
+                    "; the run was taken over, and may have carried it out before that failure";
                 if self.is_indeterminate(ix) { because + caveat } else { because }
             }
         };

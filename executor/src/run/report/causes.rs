@@ -87,7 +87,7 @@ impl Causes {
         let why = why.map(|why| format!("; {why}")).unwrap_or_default();
         Failure::new(
             Reason::AnswerLost,
-            format!("an executor that recorded no result for it may have {did} it{why}"),
+            format!("the run was cut off without a result for it, and may have {did} it{why}"),
         )
     }
 

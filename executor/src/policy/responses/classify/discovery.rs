@@ -1,6 +1,6 @@
 //! Verdicts on kinds that cannot be found.
 
-use switchyard_service::wording::phrases::INPUT;
+use switchyard_service::{removed_apis, wording::phrases::INPUT};
 
 use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
 use crate::{
@@ -17,27 +17,26 @@ pub(crate) fn kind_unknown(
     near: Option<&str>,
     elsewhere: Option<&str>,
 ) -> Verdict {
+    let Subject { cluster, api_version, kind, .. } = subject;
+    let removal = removed_apis::advice(api_version, kind);
     let hint = match (subject.kind_in_design, near) {
         _ if let Some(version) = elsewhere => format!("; it serves it as {version}"),
+        _ if let Some(advice) = &removal => format!(": {advice}"),
         (true, _) => format!("; its definition is part of the {INPUT} but is not served yet"),
         (false, Some(near)) => format!("; did you mean {near}?"),
+        // The group of a CRD has a dot.
+        (false, None) if !api_version.contains('.') => "; check its apiVersion".into(),
         (false, None) => format!("; install what defines it, or add its definition to the {INPUT}"),
     };
-    let Subject { cluster, api_version, kind, .. } = subject;
     let failure = Failure::new(
         Reason::KindUnknown,
         format!("cluster {cluster} does not serve kind {kind} of {api_version}{hint}"),
     );
 
-    match elsewhere {
-        Some(_) => Verdict::Refused(failure),
-        None => Verdict::Again {
-            failure,
-            after: None,
-            retry_policy: kind_retry_policy(subject),
-            lost: false,
-        },
+    if elsewhere.is_some() || removal.is_some() {
+        return Verdict::Refused(failure);
     }
+    Verdict::Again { failure, after: None, retry_policy: kind_retry_policy(subject), lost: false }
 }
 
 /// Returns the verdict on an object whose apiVersion is invalid.

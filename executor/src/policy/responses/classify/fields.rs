@@ -35,8 +35,24 @@ fn parse_cause(line: &str) -> Option<FailureCause> {
     Some(FailureCause {
         field: field.to_owned(),
         reason: "FieldValueInvalid".into(),
-        message: message.to_owned(),
+        message: without_go_syntax(message),
     })
+}
+
+/// Rewrites a message that ends with the value as Go prints it, such as `expected string, got
+/// &value.valueUnstructured{Value:8080}`.
+fn without_go_syntax(message: &str) -> String {
+    let Some((expected, found)) = message.split_once(", got &") else { return message.into() };
+    let value = found.trim_start_matches("value.valueUnstructured{Value:").trim_start_matches('{');
+    if value.starts_with("map[") {
+        format!("{expected}, got a map")
+    } else if value.starts_with("[]interface") || value.starts_with('[') {
+        format!("{expected}, got a list")
+    } else if expected == "expected string" {
+        format!("{expected}, got {} without quotes", value.trim_end_matches('}'))
+    } else {
+        format!("{expected}, got {}", value.trim_end_matches('}'))
+    }
 }
 
 /// Returns the message for an object with these fields. `what` names the object.
@@ -98,6 +114,19 @@ mod tests {
             "{message}"
         );
         assert_eq!(fields, ["spec.replicas", "spec.x"]);
+    }
+
+    #[test]
+    fn value_is_not_shown_as_go_prints_it() {
+        for (said, wanted) in [
+            ("string, got &value.valueUnstructured{Value:8080}", "string, got 8080 without quotes"),
+            ("list, got &{map[name:m]}", "list, got a map"),
+            ("map, got &{[a b]}", "map, got a list"),
+            ("list, got &{web}", "list, got web"),
+        ] {
+            let (message, _) = failure(&format!(".spec.a: expected {said}"));
+            assert!(message.ends_with(&format!("spec.a: expected {wanted}")), "{message}");
+        }
     }
 
     #[test]

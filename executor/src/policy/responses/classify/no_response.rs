@@ -66,6 +66,18 @@ pub(crate) enum NoResponse {
     Silent(Duration),
 }
 
+impl NoResponse {
+    /// Returns the text with the address of the API server, which shows a forgotten tunnel or a
+    /// stale context.
+    pub(crate) fn at(&self, server: &str) -> String {
+        match self {
+            Self::NotSent(_, why) => format!("it cannot be reached at {server}: {why}"),
+            Self::Lost(..) | Self::Silent(_) => format!("{self} ({server})"),
+            Self::Fenced => self.to_string(),
+        }
+    }
+}
+
 /// What a request does to its object if it arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestEffect {
