@@ -35,7 +35,7 @@ pub(crate) use self::{
     named::NamedDeployment,
     objects::{ContentArg, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
-    project::{ProjectArgs, ProjectPlace},
+    project::{PROJECT_FILE, ProjectArgs, ProjectPlace},
     registry::{Import, Models, Registry},
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
 };
@@ -55,7 +55,8 @@ pub(crate) fn parse(line: &[OsString]) -> Result<clap::ArgMatches, clap::Error> 
     Args::command().try_get_matches_from(line).or_else(|_| {
         let wants_short_help = line.len() < 2 || line.iter().any(|word| word == "-h");
         let arrange = if wants_short_help { help::short } else { help::full };
-        arrange(Args::command()).try_get_matches_from(line).map_err(tips::with_own_tips)
+        let matches = arrange(Args::command()).try_get_matches_from(tips::with_own_spellings(line));
+        matches.map_err(|error| tips::with_own_tips(error, line))
     })
 }
 
@@ -186,7 +187,7 @@ pub(crate) enum Command {
     },
     /// Write the report of a run as one HTML page; the run must have ended
     Report {
-        /// Id of the run, or its first characters
+        /// Id of the run or its first characters; or the name of a deployment, for its latest run
         run: String,
         /// The file to write [default: run-ID.html]
         #[arg(short, long, alias = "report", value_name = "FILE.html")]
@@ -196,7 +197,7 @@ pub(crate) enum Command {
     },
     /// Show the events of a run from its start, until it ends
     Watch {
-        /// Id of the run, or its first characters
+        /// Id of the run or its first characters; or the name of a deployment, for its latest run
         run: String,
         #[command(flatten)]
         history: History,
@@ -208,7 +209,7 @@ pub(crate) enum Command {
     },
     /// Stop a run: writes in flight finish, nothing new starts
     Cancel {
-        /// Id of the run, or its first characters
+        /// Id of the run or its first characters; or the name of a deployment, for its latest run
         run: String,
         /// Reason, which everybody who can read the run sees
         #[arg(long, value_name = "TEXT")]
@@ -229,6 +230,7 @@ pub(crate) enum Command {
         flags: Vec<OsString>,
     },
     /// Print a completion script for a shell
+    #[command(after_help = examples::COMPLETION)]
     Completion {
         /// The shell
         shell: clap_complete::Shell,
@@ -274,11 +276,11 @@ pub(crate) struct Input {
     strict: bool,
     #[command(flatten)]
     pub(crate) chart: ChartArgs,
-    /// Only these objects or components, by name or id; of a project, these deployments
-    #[arg(long, value_name = "COMPONENT", value_delimiter = ',')]
+    /// Only these objects, by name, id or KIND/NAME; of a project, these deployments
+    #[arg(long, value_name = "OBJECT", value_delimiter = ',')]
     only: Vec<String>,
-    /// Not these objects or components, by name or id; of a project, these deployments
-    #[arg(long, value_name = "COMPONENT", value_delimiter = ',')]
+    /// Not these objects, by name, id or KIND/NAME; of a project, these deployments
+    #[arg(long, value_name = "OBJECT", value_delimiter = ',')]
     except: Vec<String>,
     /// Also what those of --only depend on
     #[arg(long, requires = "only")]
@@ -286,9 +288,8 @@ pub(crate) struct Input {
     /// Also what depends on those of --only
     #[arg(long, requires = "only")]
     with_dependents: bool,
-    /// Deploy objects or components to some of the clusters only, as in db,cache=east; can be
-    /// repeated
-    #[arg(long, value_name = "COMPONENTS=CONTEXTS", value_parser = pair)]
+    /// Deploy objects to some of the clusters only, as in db,cache=east; can be repeated
+    #[arg(long, value_name = "OBJECTS=CONTEXTS", value_parser = pair)]
     placement: Vec<(String, String)>,
     /// Model registry that routes models to adapters and names their charts [default: apply every
     /// model directly]
@@ -334,14 +335,14 @@ pub(crate) struct RunArgs {
     existing: Option<Existing>,
     #[command(flatten)]
     hooks: HookFlags,
-    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
+    /// Timeout for each object, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
     /// for a workload that makes progress]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     max_in_flight: Option<u32>,
-    /// What the other steps do once one has failed [default: continue]
+    /// What happens to the other objects once one has failed [default: continue]
     #[arg(long, value_enum, value_name = "HOW")]
     on_failure: Option<OnFailureArg>,
     /// What the executor of --executor does if the connection is lost; only `continue` can be
@@ -597,7 +598,7 @@ pub(crate) struct Rollback {
     revision: Option<String>,
     /// Revision to go back to [default: the last good one]; without a name, the id of a run or its
     /// first characters
-    #[arg(long, value_name = "REVISION|RUN", required_unless_present = "deployment-name")]
+    #[arg(long, value_name = "REVISION|RUN")]
     to: Option<String>,
     /// Instance of the deployment
     #[arg(long, value_name = "NAME", requires = "deployment-name")]
@@ -652,10 +653,10 @@ pub(crate) struct Rollback {
         default_missing_value = "true",
     )]
     wait: Option<bool>,
-    /// Timeout of each step, such as 5m [default: as in that run]
+    /// Timeout for each object, such as 5m [default: as in that run]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// What the other steps do once one has failed [default: as in that run]
+    /// What happens to the other objects once one has failed [default: as in that run]
     #[arg(long, value_enum, value_name = "HOW")]
     on_failure: Option<OnFailureArg>,
     /// Write a report of the run as one HTML page

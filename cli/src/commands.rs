@@ -16,12 +16,12 @@ mod rollout;
 mod runs;
 mod session;
 
-use clap::CommandFactory as _;
 use tokio_util::sync::CancellationToken;
 
 use self::deploy::{DeployVerb, Subcommand};
 use crate::{
-    args::{self, Apply, Args, Command, Remove},
+    args::{self, Apply, Command, Remove},
+    completion,
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -114,9 +114,7 @@ pub(crate) async fn run(
         }
         Command::Serve { .. } => unreachable!("`main` has started the server instead"),
         Command::Completion { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Args::command(), "switchyard", &mut script);
-            screen.result(&String::from_utf8_lossy(&script));
+            screen.result(&completion::script(shell));
             Ok(Exit::Done)
         }
     }

@@ -30,6 +30,7 @@ use crate::{
     args,
     error::{Error, reason},
     limits::MAX_BYTES,
+    model::names::some_of,
     render::{self, Screen},
     sources::home::{IN_CLUSTER, find_kubeconfig},
     store::{self, Need},
@@ -187,6 +188,13 @@ impl Executor {
         Self::embed(settings_for_reading(kubeconfig, None)?).await
     }
 
+    /// Does the same, and lets no login plugin ask a question.
+    pub(crate) async fn without_terminal(kubeconfig: Option<PathBuf>) -> Result<Self, Error> {
+        let mut settings = settings_for_reading(kubeconfig.as_deref(), None)?;
+        settings.interactive = false;
+        Self::embed(settings).await
+    }
+
     pub(crate) async fn start(
         flags: &args::ExecutorArgs,
         credentials: &args::Credentials,
@@ -293,11 +301,21 @@ impl Executor {
             };
             let current = self.embedded.as_ref().ok_or_else(no_default)?.current_context();
             let in_pod = || env::var_os("KUBERNETES_SERVICE_HOST").map(|_| IN_CLUSTER.to_owned());
-            let none = "there is no current context; name a kubeconfig with --kubeconfig or \
-                        KUBECONFIG, or a context with --context";
-            contexts.push(current.or_else(in_pod).ok_or_else(|| Error::Usage(none.into()))?);
+            contexts.push(current.or_else(in_pod).ok_or_else(|| self.no_current_context())?);
         }
         Ok(contexts)
+    }
+
+    fn no_current_context(&self) -> Error {
+        const NAMED: usize = 8;
+        let known: Vec<_> = self.embedded.iter().flat_map(Embedded::contexts).collect();
+        Error::Usage(if known.is_empty() {
+            "there is no current context, since the kubeconfig is missing or has no contexts; name \
+             one with --kubeconfig or KUBECONFIG"
+                .into()
+        } else {
+            format!("there is no current context; give --context one of {}", some_of(&known, NAMED))
+        })
     }
 
     /// Returns the clusters and the default namespace, as kubectl finds them.

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use switchyard_service::status::ExtendedReason;
+use switchyard_service::status::{ExtendedReason, Reason};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -172,18 +172,23 @@ impl Error {
         }
     }
 
-    /// Returns what to do about a service that does not let the caller in.
-    pub(crate) fn hint(&self) -> Option<&'static str> {
+    /// Returns what to do about a refusal whose message cannot say so in the words of the command.
+    pub(crate) fn hint(&self) -> Option<String> {
         let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };
         if status.code() == Code::Aborted
-            && status.get_details_error_info()?.metadata.contains_key("rollout_id")
+            && let Some(id) = status.get_details_error_info()?.metadata.get("rollout_id")
         {
-            return Some(
-                "`switchyard rollout status ID` shows that rollout, and `switchyard rollout abort \
-                 ID` ends it",
-            );
+            return Some(format!(
+                "`switchyard rollout status {id}` shows that rollout, and `switchyard rollout abort \
+                 {id}` ends it"
+            ));
         }
-        match reason(status)? {
+
+        if status.get_details_error_info()?.reason == Reason::RunUnknown.as_str() {
+            return Some("`switchyard runs` lists the runs, with their ids and names".into());
+        }
+
+        let hint = match reason(status)? {
             ExtendedReason::Unauthenticated => Some(
                 "pass a current token for the service's audience with --token-file, or a client \
                  certificate with --tls-cert; `kubectl create token SERVICEACCOUNT --audience \
@@ -198,7 +203,8 @@ impl Error {
                 Some("the service cannot check callers at the moment; try again later")
             }
             _ => None,
-        }
+        };
+        hint.map(String::from)
     }
 
     /// Keeps a refusal from claiming that nothing was written, if `--from-helm` `has_written`

@@ -11,6 +11,28 @@ use crate::{args::Filters, connect::Executor, error::Error};
 /// Number of runs that are named if a prefix matches several.
 const NAMED: usize = 4;
 
+/// Returns the id of the latest run of a deployment with this name that is no preview, or else what
+/// [`resolve`] does. The name comes first, since one such as `db` may also be the beginning of any
+/// run's id.
+pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<String, Error> {
+    if name.is_empty() || uuid::Uuid::try_parse(name).is_ok() {
+        return resolve(executor, name).await;
+    }
+
+    let request = ListRunsRequest { name: name.to_owned(), page_size: 1, ..Default::default() };
+    let is_meant = |run: &RunInfo| has_name(run, name) && !run.dry_run && !run.comparison;
+    let mut runs = pin!(all(executor, request).try_filter(|run| ready(is_meant(run))));
+    match runs.try_next().await {
+        Ok(Some(latest)) => Ok(latest.run_id),
+        // A caller who may not list runs may still name one by its id.
+        Ok(None) | Err(_) => resolve(executor, name).await,
+    }
+}
+
+fn has_name(run: &RunInfo, name: &str) -> bool {
+    run.design.as_ref().is_some_and(|design| design.name == name || design.id == name)
+}
+
 /// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the
 /// executor to refuse.
 pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
@@ -76,10 +98,7 @@ pub(crate) async fn list(
             .is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
     };
     let is_wanted = |run: &RunInfo| {
-        let is_named = |name: &str| {
-            run.design.as_ref().is_some_and(|design| design.name == name || design.id == name)
-        };
-        filters.name.get().is_none_or(is_named)
+        filters.name.get().is_none_or(|name| has_name(run, name))
             && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
     };
     let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));

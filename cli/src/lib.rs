@@ -4,6 +4,7 @@
 mod approval;
 mod args;
 mod commands;
+mod completion;
 mod connect;
 mod console;
 mod deployment;
@@ -35,7 +36,10 @@ pub mod report;
 use std::{ffi::OsString, process::ExitCode};
 
 use clap::FromArgMatches as _;
-use switchyard_service::telemetry;
+use switchyard_service::{
+    telemetry,
+    wording::{Client, Wording},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -46,6 +50,8 @@ use crate::{
 
 /// Runs the command with the arguments of this process.
 pub fn main() -> ExitCode {
+    completion::answer_if_asked();
+
     let line: Vec<OsString> = std::env::args_os().collect();
     let matches = args::parse(&line).unwrap_or_else(|error| error.exit());
     let Args { command } = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -54,6 +60,7 @@ pub fn main() -> ExitCode {
         return serve::main(flags);
     }
 
+    limits::allow_more_files();
     let screen = Screen::new();
     screen.know_as_public(&names_in(&matches));
     let is_json = command.is_json();
@@ -74,7 +81,7 @@ pub fn main() -> ExitCode {
                 ended = telemetry::trace_command(
                     "switchyard",
                     env!("CARGO_PKG_VERSION"),
-                    Box::pin(work),
+                    Box::pin(Wording::of_client(Client::Command).scope(work)),
                 ) => {
                     ended
                 }

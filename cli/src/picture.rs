@@ -6,7 +6,7 @@ use switchyard_proto::v1::PlanStep;
 
 use crate::model::names::Label;
 
-const LEGEND: &str = "An arrow leads to the later step. Solid: it depends on the other. Dashed: \
+const LEGEND: &str = "An arrow leads to what comes later. Solid: it depends on the other. Dashed: \
                       it only runs after it.";
 
 /// Returns the steps and their order as a Mermaid flowchart.

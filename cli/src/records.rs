@@ -1,5 +1,7 @@
 //! Finds deployments in the records of their clusters.
 
+use std::collections::BTreeSet;
+
 use futures::TryStreamExt as _;
 use serde_json::json;
 use switchyard_proto::{
@@ -88,7 +90,7 @@ pub(crate) fn only_one<'a>(
             let each: Vec<_> = several
                 .iter()
                 .map(|deployment| {
-                    format!("design {} in namespace {}", deployment.design_id, deployment.namespace)
+                    format!("id {} in namespace {}", deployment.design_id, deployment.namespace)
                 })
                 .collect();
             Err(Error::Usage(format!(
@@ -101,9 +103,32 @@ pub(crate) fn only_one<'a>(
     }
 }
 
-pub(crate) fn not_found(
-    DeploymentFilter { name, clusters, namespace, .. }: &DeploymentFilter,
-) -> Error {
+/// Does the same as [`not_found`], and names the namespaces that have a deployment of this name.
+pub(crate) async fn not_in_namespace(executor: &Executor, filter: &DeploymentFilter) -> Error {
+    let missing = not_found(filter);
+    if filter.namespace.is_empty() {
+        return missing;
+    }
+
+    let anywhere = DeploymentFilter { namespace: String::new(), ..filter.clone() };
+    let listed = responses(executor, anywhere).await.unwrap_or_default();
+    let deployments = listed.into_iter().filter_map(|response| response.deployment);
+    let namespaces: BTreeSet<_> = deployments.map(|deployment| deployment.namespace).collect();
+    if namespaces.is_empty() {
+        return missing;
+    }
+
+    let namespaces = Vec::from_iter(namespaces);
+    Error::NotFound(format!(
+        "there is no deployment {} in namespace {}, only in {}; use --namespace {}",
+        filter.name,
+        filter.namespace,
+        namespaces.join(" and "),
+        namespaces.join(" or ")
+    ))
+}
+
+fn not_found(DeploymentFilter { name, clusters, namespace, .. }: &DeploymentFilter) -> Error {
     let clusters = if clusters.is_empty() { "any cluster".to_owned() } else { clusters.join(", ") };
     let within =
         if namespace.is_empty() { String::new() } else { format!(" in namespace {namespace}") };

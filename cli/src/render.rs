@@ -7,6 +7,7 @@ mod board;
 mod changes;
 mod deployments;
 mod drift;
+mod excerpts;
 mod findings;
 mod hidden;
 pub(crate) mod json;
@@ -29,6 +30,7 @@ pub(crate) use self::{
     changes::{RolloutDryRuns, changes_of, question},
     deployments::{deployments, history, status},
     drift::DriftReport,
+    excerpts::Excerpts,
     findings::{caution, error, quotation, remark, valid, valid_on_clusters, warning},
     live_rollout::{Attendance, UNATTENDED},
     models::models,
@@ -41,8 +43,8 @@ pub use self::{
 use self::{markdown::markdown, summary::summary_of};
 use crate::{
     args::Format,
-    error::Error,
-    model::{project::Outcome, run::Run},
+    error::{Error, Exit},
+    model::{changes::MergedChanges, project::Outcome, run::Run},
 };
 
 /// Masks the values that were encrypted in an error that quotes a file or another program. The
@@ -93,7 +95,9 @@ pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
         Format::Markdown => screen.result(&markdown(run)),
         Format::Text if run.changes_nothing() => {
             screen.result(&changes_of(run));
-            if let Some(digest) = run.digest() {
+            if let Some(digest) = run.digest()
+                && MergedChanges::of(run).exit() != Exit::Failed
+            {
                 conclude_with_digest(screen, format, digest);
             }
         }

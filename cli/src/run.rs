@@ -119,11 +119,8 @@ pub(crate) async fn follow(
         }
         if !outage.has_begun() {
             let has_reason = is_passing(&status) || has_expired;
-            let why = if has_reason {
-                status.message()
-            } else {
-                "the connection to the executor was lost"
-            };
+            let why =
+                if has_reason { status.message() } else { "the connection to the server was lost" };
             screen.note(&render::remark(&format!("{why}; connecting again")));
         }
         outage.wait().await;

@@ -107,9 +107,12 @@ pub(crate) struct Tls {
     pub(crate) insecure_skip_tls_verify: bool,
 }
 
-/// How a chart is rendered without a cluster.
+/// What a command needs to plan without a cluster.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Offline {
+    /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) kubeconfig: Option<PathBuf>,
     /// The helm program for charts [default: the one on PATH]
     #[arg(long, value_name = "PATH")]
     pub(crate) helm: Option<PathBuf>,

@@ -119,3 +119,9 @@ Examples:
   switchyard serve
   switchyard serve --console
   switchyard serve --registry registry.yaml --adapter-allow localhost:10000";
+
+pub(super) const COMPLETION: &str = "\
+Examples:
+  echo 'source <(switchyard completion bash)' >> ~/.bashrc
+  echo 'source <(switchyard completion zsh)' >> ~/.zshrc
+  echo 'switchyard completion fish | source' >> ~/.config/fish/config.fish";

@@ -16,9 +16,6 @@ pub(crate) struct Render {
     pub(crate) offline: bool,
     #[command(flatten)]
     pub(crate) without_cluster: Offline,
-    /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]
-    #[arg(long, value_name = "PATH")]
-    pub(crate) kubeconfig: Option<PathBuf>,
     /// Namespace of the Leases, if you may not list them in all namespaces [default: kube-system]
     #[arg(long, value_name = "NAME")]
     pub(crate) lock_namespace: Option<String>,

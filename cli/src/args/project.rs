@@ -6,7 +6,7 @@ use super::{Command, Input, Render, given_flags, help, pair};
 use crate::sources::project::{EnvironmentChoice, order::Selection};
 
 /// The project that a command without other input takes.
-const FILE: &str = "switchyard.yaml";
+pub(crate) const PROJECT_FILE: &str = "switchyard.yaml";
 
 /// The flags that the project file replaces, each with its key there. The flags for charts are not
 /// listed.
@@ -70,7 +70,7 @@ impl From<&ProjectPlace> for ProjectArgs {
 
 impl ProjectArgs {
     pub(crate) fn file(&self) -> &Path {
-        self.file.as_deref().unwrap_or(Path::new(FILE))
+        self.file.as_deref().unwrap_or(Path::new(PROJECT_FILE))
     }
 
     /// An executor takes 64 runs at once, and the default leaves room for other callers.

@@ -9,7 +9,6 @@ use std::{
     process::{Command, Stdio},
 };
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -31,22 +30,10 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    allow_more_files();
     let executor = interruptible(stop, executor_for(args, screen)).await?;
     let ended = serve(args, &executor, screen, stop).await;
     executor.send_events(screen).await;
     executor.finish(ended).await
-}
-
-/// The console connects to hundreds of clusters at once, and a shell may allow only 256 open files.
-fn allow_more_files() {
-    const WANTED: u64 = 4_096;
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_some_and(|current| current < WANTED) {
-        let current = Some(limit.maximum.unwrap_or(WANTED).min(WANTED));
-        // If that fails, the pages name the clusters that could not be reached.
-        setrlimit(Resource::Nofile, Rlimit { current, ..limit }).ok();
-    }
 }
 
 async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor, Error> {

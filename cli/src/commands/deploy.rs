@@ -215,8 +215,8 @@ impl Subcommand {
         let input = &flags.input;
         if given::chart_reference(input)?.is_some() && !input.has_name() {
             return usage(
-                "name the deployment, as an argument or with --name; the chart sees it as the \
-                 name of its release",
+                "name the deployment, as in `switchyard deploy NAME --chart CHART`; the chart sees \
+                 that as the name of its release",
             );
         }
         if let Some(mut chart) = given::chart(input, sops).await? {
@@ -235,10 +235,10 @@ impl Subcommand {
                 Ok(DeploymentSource::Name)
             }
             DeployVerb::Undeploy(_) if input.is_empty() => {
-                usage("name what to undeploy, with --name or -f")
+                usage("name what to undeploy, as in `switchyard undeploy NAME`")
             }
             DeployVerb::Test(_) if input.is_empty() => {
-                usage("name what to test, with --name or -f")
+                usage("name what to test, as in `switchyard test NAME`")
             }
             _ => given::files(input, sops).await,
         }

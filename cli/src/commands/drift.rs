@@ -77,7 +77,7 @@ impl DriftCheck<'_> {
         let (comparisons, others) = sort(&listed, &filter);
         if comparisons.is_empty() && others.is_empty() {
             if !drift.all {
-                return Err(records::not_found(&filter));
+                return Err(records::not_in_namespace(self.executor, &filter).await);
             }
             // With a misspelled filter, a scheduled job would watch nothing and succeed for ever.
             if !filter.namespace.is_empty()

@@ -95,7 +95,7 @@ fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String
         _ if kept.is_empty() => Err("keeps no revisions; deploy it with --history-max above 0 \
                                      (`historyMax` in the API)"
             .into()),
-        Some(_) => Err(format!("has no revision {number}; give --revision one of {listed}")),
+        Some(_) => Err(format!("has no revision {number}, only {listed}")),
         None if revisions::is_without_revision(deployment) => Err(format!(
             "keeps no revisions of its current version, since its last run stored none; deploy it \
              with --history-max above 0 (`historyMax` in the API), or give --revision one of \

@@ -25,10 +25,10 @@ use crate::{
 
 /// What a plan without clusters is for.
 #[derive(Clone, Copy)]
-pub(super) enum PlanPurpose<'a> {
+pub(super) enum PlanPurpose {
     Validate,
     Plan,
-    Render { kubeconfig: Option<&'a Path> },
+    Render,
 }
 
 pub(super) async fn validate(
@@ -45,9 +45,9 @@ pub(super) async fn validate(
     if output.is_json() {
         screen.result(&json::line("header", &plan.header));
     } else if input.fleet.is_some() {
-        screen.result(&render::valid_on_clusters(&plan.header));
+        screen.result(&render::valid_on_clusters(&plan.header, &plan.steps));
     } else {
-        screen.result(&render::valid(&plan.header));
+        screen.result(&render::valid(&plan.header, &plan.steps));
     }
     Ok(Exit::Done)
 }
@@ -135,14 +135,15 @@ pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen
 pub(super) async fn planned(
     input: &Input,
     offline: &Offline,
-    purpose: PlanPurpose<'_>,
+    purpose: PlanPurpose,
     is_json: bool,
     screen: &Screen,
 ) -> Result<(Plan, Option<v1::Strategy>), Error> {
-    let (without_key, kubeconfig) = match purpose {
-        PlanPurpose::Validate | PlanPurpose::Plan => (WithoutKey::UsePlaceholders, None),
-        PlanPurpose::Render { kubeconfig } => (WithoutKey::Fail, kubeconfig),
+    let without_key = match purpose {
+        PlanPurpose::Validate | PlanPurpose::Plan => WithoutKey::UsePlaceholders,
+        PlanPurpose::Render => WithoutKey::Fail,
     };
+    let kubeconfig = offline.kubeconfig.as_deref();
     let mut sops = Sops::new(without_key, screen);
     let source = match given::chart(input, &mut sops).await? {
         Some(chart) => DeploymentSource::Chart(chart),
@@ -164,7 +165,7 @@ pub(super) async fn planned(
         // The target of a patch may name the namespace that `deploy` takes from the context.
         None if fleet.is_some()
             || !input.patches.is_empty()
-            || matches!(purpose, PlanPurpose::Render { .. }) =>
+            || matches!(purpose, PlanPurpose::Render) =>
         {
             namespace_of_context(input, fleet.as_ref(), kubeconfig).await.unwrap_or_default()
         }

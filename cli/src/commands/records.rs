@@ -13,7 +13,7 @@ use crate::{
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    records::{self, not_found, refused},
+    records::{self, not_in_namespace, refused},
     render::{self, Screen, json},
 };
 
@@ -118,7 +118,7 @@ async fn history(
     let responses = records::list(executor, filter.clone()).await?;
     let exit = note(&responses, flags, screen);
     if responses.iter().all(|response| !response.warning.is_empty()) {
-        return Err(not_found(&filter));
+        return Err(not_in_namespace(executor, &filter).await);
     }
     if !flags.output.is_json() {
         screen.result(&render::history(&responses));
@@ -186,7 +186,7 @@ async fn status(
                     )));
                 }
             }
-            return Err(not_found(&filter));
+            return Err(not_in_namespace(executor, &filter).await);
         }
         // Nobody expects a deployment on every cluster of a kubeconfig.
         if filter.clusters.is_empty() && !responses.iter().all(is_absent) {

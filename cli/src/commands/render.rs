@@ -33,14 +33,14 @@ pub(super) async fn run(
     let Render { input, without_cluster, output, .. } = flags;
     let is_offline = flags.offline || without_cluster.describes_cluster();
     let plan = if is_offline || given::chart_reference(input)?.is_none() {
-        let purpose = PlanPurpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
+        let purpose = PlanPurpose::Render;
         interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen))
             .await?
             .0
     } else {
         let starting = Executor::for_revisions(
             None,
-            flags.kubeconfig.as_deref(),
+            flags.without_cluster.kubeconfig.as_deref(),
             flags.lock_namespace.as_deref(),
         );
         let executor = interruptible(stop, starting).await?;
@@ -70,7 +70,7 @@ async fn of_chart(
     let source = match given::chart(input, &mut sops).await? {
         Some(mut chart) => {
             chart.helm.clone_from(&flags.without_cluster.helm);
-            chart.kubeconfig.clone_from(&flags.kubeconfig);
+            chart.kubeconfig.clone_from(&flags.without_cluster.kubeconfig);
             DeploymentSource::Chart(chart)
         }
         None => given::files(input, &mut sops).await?,

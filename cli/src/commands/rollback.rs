@@ -28,6 +28,10 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
+    if flags.name.get().is_none() && flags.to().is_none() {
+        return Err(Error::Usage("name the deployment, as in `switchyard rollback NAME`".into()));
+    }
+
     let mode = Mode::of(&flags.approval, Stdin::Free)?;
     let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let need = match (flags.name.get(), &mode) {
@@ -84,7 +88,7 @@ async fn of_run(
         caution("has not succeeded, so the clusters may never have been as its plan says");
     }
     if header.partial {
-        caution("deployed only some components; the others stay as they are");
+        caution("deployed only a part; the other objects stay as they are");
     }
     Ok((Origin::Stored(flags.stored(run.run_id.clone()), header), run.run_id))
 }
@@ -166,7 +170,10 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
                                     (`historyMax` in the API); `switchyard runs` lists the runs \
                                     that --to alone can name"
                 .to_owned(),
-            Some(_) => format!("has no revision {number}; give --to one of {kept}"),
+            Some(_) => format!("has no revision {number}, only {kept}"),
+            None if all.iter().all(|revision| revision.number == deployment.revision) => {
+                "has no earlier revision to go back to".into()
+            }
             None if all
                 .iter()
                 .any(|revision| revision.unverified && revision.number != deployment.revision) =>

@@ -111,7 +111,8 @@ pub(super) async fn report(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let run = interruptible(stop, history::get(executor, run)).await?.run.unwrap_or_default();
+    let run_id = interruptible(stop, history::resolve_name(executor, run)).await?;
+    let run = interruptible(stop, history::get(executor, &run_id)).await?.run.unwrap_or_default();
     let path = path.unwrap_or_else(|| page_name("run", &run.run_id).into());
     let file = ReportFile::prepare(&path, screen)?;
     if run.finished.is_none() {
@@ -153,7 +154,7 @@ pub(super) async fn watch(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let report = ReportFile::of_flag(report, screen)?;
-    let run_id = interruptible(stop, history::resolve(executor, run)).await?;
+    let run_id = interruptible(stop, history::resolve_name(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
     run::show(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;
     let events = live.finish();
@@ -173,7 +174,7 @@ pub(super) async fn cancel(
     output: Output,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let request = CancelRunRequest { run_id: history::resolve(executor, run).await?, reason };
+    let request = CancelRunRequest { run_id: history::resolve_name(executor, run).await?, reason };
     let mut client = executor.client.clone();
     let run = client
         .cancel_run(request)

@@ -179,7 +179,7 @@ impl Takeover {
             }
             None => {
                 return Err(Error::Cluster(format!(
-                    "there is no {label}; check --name and --namespace with `helm list \
+                    "there is no {label}; check the name and --namespace with `helm list \
                      --all-namespaces`"
                 )));
             }

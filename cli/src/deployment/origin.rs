@@ -211,7 +211,7 @@ impl Origin<'_> {
             return Exit::Done;
         }
 
-        let advice = "check --name and --namespace, or give the manifests with -f";
+        let advice = "check the name and --namespace, or give the manifests with -f";
         screen.say(&format!("no test hook was found on {}; {advice}", untested.join(", ")));
         Exit::Failed
     }

@@ -8,7 +8,7 @@ use crate::{
     error::Error,
     plan::{Plan, Refusal},
     render::{
-        self, Screen,
+        self, Excerpts, Screen,
         problems::{masked, originals, show_problems},
     },
 };
@@ -30,12 +30,13 @@ pub(super) fn show_findings(
         }
     };
 
+    let excerpts = Excerpts::of(files);
     for warning in &plan.header.warnings {
         let warning = v1::Warning {
             message: screen.masked(&warning.message),
             ..screen.source_map().original_warning(warning)
         };
-        screen.note_once(render::warning(&warning, files));
+        screen.note_once(render::warning(&warning, &excerpts));
     }
 
     if let Some(id) = plan.with_ciphertext.first()

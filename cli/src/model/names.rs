@@ -12,6 +12,8 @@ use switchyard_proto::v1::{
 };
 pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
 
+use crate::args::DIRECT;
+
 /// Reasons of two causes of a failure: the first holds the end of a container's log, and the second
 /// says why the log is not shown.
 pub(crate) const LOG: &str = "ContainerLog";
@@ -30,6 +32,25 @@ pub(crate) struct Label {
 pub(crate) struct Labels {
     names: HashMap<String, String>,
     has_plan: bool,
+}
+
+/// Reports whether a step comes from a design. The step of a manifest is recognised by its id,
+/// which has its kind, such as `Service/shop/web`.
+pub(crate) fn is_of_design(step_id: &str, component: Option<&Component>) -> bool {
+    let Some(component) = component else { return false };
+    let is_of_manifest =
+        component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
+    !is_of_manifest
+}
+
+/// Returns what the user calls one step: a design has components, and manifests have objects.
+pub(crate) fn noun(is_of_design: bool) -> &'static str {
+    if is_of_design { "component" } else { "object" }
+}
+
+/// Does the same for one of these steps.
+pub(crate) fn noun_for<'a>(steps: impl IntoIterator<Item = &'a PlanStep>) -> &'static str {
+    noun(steps.into_iter().any(|step| is_of_design(&step.id, step.component.as_ref())))
 }
 
 impl Label {

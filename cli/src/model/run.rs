@@ -12,10 +12,10 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    names::{Label, Labels, ROLLBACK_TO, since_1970, target_name},
+    names::{self, Label, Labels, ROLLBACK_TO, is_of_design, since_1970, target_name},
     states::{StateLabel, Tone, is_skipped, purpose_in},
 };
-use crate::{args::DIRECT, error::Exit};
+use crate::error::Exit;
 
 /// A run, a dry run or a comparison. Its events may end before the summary.
 #[derive(Default)]
@@ -113,6 +113,7 @@ impl<'a> Run<'a> {
         let mut run = Self { plan, labels: Labels::new(plan), began, ..Self::default() };
         for step in plan {
             run.add(&step.id, Label::of_step(step));
+            run.is_of_design |= is_of_design(&step.id, step.component.as_ref());
         }
 
         for response in events {
@@ -194,7 +195,7 @@ impl<'a> Run<'a> {
             }
             Event::StepResult(result) => {
                 self.steps.push(result);
-                self.is_of_design |= is_of_design(result);
+                self.is_of_design |= is_of_design(&result.step_id, result.component.as_ref());
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
                 component.waits.clear();
@@ -305,6 +306,11 @@ impl<'a> Run<'a> {
     /// says how the rollback went, and its verdict does not.
     pub(crate) fn summary_of_rollback(&self) -> Option<&'a RunSummary> {
         if self.purpose == RolloutClusterState::RollingBack { self.summary } else { None }
+    }
+
+    /// Returns what the user calls one step.
+    pub(crate) fn noun(&self) -> &'static str {
+        names::noun(self.is_of_design)
     }
 
     /// Returns the digest of a preview, with which a run can be held to it.
@@ -423,15 +429,6 @@ impl Component<'_> {
     fn unit_states(&self) -> impl Iterator<Item = StateLabel> {
         self.units.values().map(|unit| StateLabel::of_target(unit.latest()))
     }
-}
-
-/// Reports whether a step comes from a design. The step of a manifest is recognised by its id,
-/// which has its kind, such as `Service/shop/web`.
-fn is_of_design(StepResult { step_id, component, .. }: &StepResult) -> bool {
-    let Some(component) = component else { return false };
-    let is_of_manifest =
-        component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
-    !is_of_manifest
 }
 
 #[cfg(test)]

@@ -5,30 +5,55 @@ use std::slice;
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use switchyard_proto::{
     derived::without_position,
-    v1::{File, PlanHeader, Position, Problem, Warning},
+    v1::{PlanHeader, PlanStep, Position, Problem, Warning},
 };
+use switchyard_service::status::Reason;
 use tonic::Status;
+use tonic_types::StatusExt as _;
 
 use super::{
     changes::CLUSTERS,
-    text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph, pluralize, some_of},
+    excerpts::Excerpts,
+    text::{ALARM, GOOD, WARY, escape, is_code_shown, paint, paragraph, pluralize, some_of},
 };
 use crate::{
     error::{Error, Violation, ViolationKind, violations},
-    model::flags::flag_of_field,
+    model::{flags::flag_of_field, names::noun_for},
 };
 
-pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
+/// Codes whose hint adds nothing to a message that has advice of its own.
+const WITH_GENERAL_HINT: [&str; 13] = [
+    "API_VERSION_MISSING",
+    "DEPENDENCY_CYCLE",
+    "DESIGN_NAME_MISSING",
+    "DUPLICATE_KEY",
+    "DUPLICATE_OBJECT",
+    "FLEET_INVALID",
+    "INVALID_DEPENDENCY",
+    "KIND_MISSING",
+    "NAME_MISSING",
+    "NOT_A_DESIGN",
+    "PATCH_INVALID",
+    "SELECTION_INVALID",
+    "UNKNOWN_KEY",
+];
+/// How the messages begin whose subject is an object or a component.
+const LACKING_SUBJECT: [&str; 4] = ["has ", "is ", "needs ", "depends on "];
+
+pub(crate) fn problem(problem: &Problem, files: &Excerpts<'_>) -> String {
+    let has_advice = problem.message.contains("; ");
+    let is_repetition = has_advice && WITH_GENERAL_HINT.contains(&problem.code.as_str());
+    let hint = if is_repetition { "" } else { &problem.hint };
     finding(
         Level::ERROR,
-        [&problem.code, &problem.message, &problem.field, &problem.hint],
+        [&problem.code, &problem.message, &problem.field, hint],
         &problem.at,
         &problem.files,
         files,
     )
 }
 
-pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
+pub(crate) fn warning(warning: &Warning, files: &Excerpts<'_>) -> String {
     // The message ends with the position, for clients that show nothing else.
     let position = warning.at.first();
     let message = position.map_or(&*warning.message, |at| without_position(&warning.message, *at));
@@ -41,14 +66,14 @@ pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
     )
 }
 
-pub(crate) fn valid(header: &PlanHeader) -> String {
-    let steps = pluralize(header.step_count as usize, "component");
+pub(crate) fn valid(header: &PlanHeader, steps: &[PlanStep]) -> String {
+    let steps = pluralize(header.step_count as usize, noun_for(steps));
     let warnings = pluralize(header.warnings.len(), "warning");
     format!("{}: {steps}, {warnings}", paint(GOOD, "valid"))
 }
 
-pub(crate) fn valid_on_clusters(header: &PlanHeader) -> String {
-    format!("{} on {}", valid(header), escape(&some_of(&header.clusters, CLUSTERS)))
+pub(crate) fn valid_on_clusters(header: &PlanHeader, steps: &[PlanStep]) -> String {
+    format!("{} on {}", valid(header, steps), escape(&some_of(&header.clusters, CLUSTERS)))
 }
 
 /// Returns a warning of the command itself.
@@ -80,6 +105,9 @@ pub(crate) fn error_of_part(error: &Error) -> String {
 fn error_with_text(error: &Error, text: &str) -> String {
     let start = format!("{}: ", paint(ALARM, "error"));
     let text = match error {
+        Error::Refused(status) if let Some(why) = only_unusable_cluster(status) => {
+            paragraph(&start, &why, "; no cluster was changed")
+        }
         Error::Refused(status) => paragraph(&start, &violated(status, flag_of_field), ""),
         Error::Program { what, said } if !said.is_empty() => {
             format!("{}\n{}", paragraph(&start, what, ":"), quotation(said))
@@ -87,8 +115,18 @@ fn error_with_text(error: &Error, text: &str) -> String {
         _ => paragraph(&start, text, ""),
     };
     match error.hint() {
-        Some(hint) => format!("{text}\n{}", paragraph("help: ", hint, "")),
+        Some(hint) => format!("{text}\n{}", paragraph("help: ", &hint, "")),
         None => text,
+    }
+}
+
+/// Returns why a cluster cannot be used, if a refusal is about nothing else. Its own message would
+/// only name the cluster.
+fn only_unusable_cluster(status: &Status) -> Option<String> {
+    let reason = status.get_details_error_info()?.reason;
+    match &violations(status)[..] {
+        [only] if reason == Reason::ClusterUnusable.as_str() => Some(only.why.clone()),
+        _ => None,
     }
 }
 
@@ -126,16 +164,22 @@ fn finding(
     [code, message, field, hint]: [&str; 4],
     at: &[Position],
     names: &[String],
-    files: &[File],
+    files: &Excerpts<'_>,
 ) -> String {
-    let mut group =
-        annotate_snippets::Group::with_title(level.primary_title(escape(message)).id(escape(code)));
+    // The API has the object of such a message in a field of its own. Here the excerpt shows it.
+    let subject =
+        if LACKING_SUBJECT.iter().any(|verb| message.starts_with(verb)) { "this " } else { "" };
+    let mut title = level.primary_title(escape(&format!("{subject}{message}")));
+    if is_code_shown(code, message) {
+        title = title.id(escape(code));
+    }
+
+    let mut group = annotate_snippets::Group::with_title(title);
     for (ix, (position, name)) in at.iter().zip(names).enumerate() {
         let path = escape(name);
         let number = position.line as usize;
-        let file = files.iter().find(|file| file.name == *name);
         let before = (position.column as usize).saturating_sub(1);
-        group = match file.and_then(|file| source_line(&file.content, number, field)) {
+        group = match files.line(name, number, field) {
             Some(line) if before <= line.chars().count() => {
                 let start = line.char_indices().nth(before).map_or(line.len(), |(start, _)| start);
                 let word = line[start..]
@@ -157,7 +201,9 @@ fn finding(
 
     if at.is_empty() && !field.is_empty() {
         // Only a field of the request has a flag. Any other field is in a file.
-        let is_of_the_request = field.starts_with("options.") || code == "SELECTION_INVALID";
+        let is_of_the_request = field.starts_with("options.")
+            || field.starts_with("images[")
+            || code == "SELECTION_INVALID";
         let flag = if is_of_the_request { flag_of_field(field) } else { None };
         group = group.element(
             Level::NOTE.message(format!("at {}", escape(flag.as_deref().unwrap_or(field)))),
@@ -170,67 +216,15 @@ fn finding(
     Renderer::styled().render(&[group]) + "\n\n"
 }
 
-/// Returns a line of a UTF-8 file for display, without its value if that may be secret.
-fn source_line(content: &[u8], number: usize, field: &str) -> Option<String> {
-    let text = std::str::from_utf8(content).ok()?.trim_start_matches('\u{feff}');
-    let lines: Vec<_> = text.lines().collect();
-    let ix = number.checked_sub(1)?;
-    let line: String = lines
-        .get(ix)?
-        .chars()
-        .map(|c| if is_unsafe(c) && c != '\t' { '\u{fffd}' } else { c })
-        .collect();
-    if !may_hold_a_secret(&lines[..=ix], field) {
-        return Some(line);
-    }
-
-    let key = line.split_once(": ").map(|(key, _)| key).filter(|key| is_plain_key(key));
-    let shown = key.map_or(line.len() - line.trim_start().len(), |key| key.len() + 2);
-    Some(format!("{}***", &line[..shown]))
-}
-
-fn is_plain_key(text: &str) -> bool {
-    text.chars().all(|c| c.is_alphanumeric() || " \t-_./\"".contains(c))
-}
-
-/// Reports whether the last of these lines may hold a secret, judging by its words, by the keys
-/// that it is nested in, and by the path in `field`. The file may not parse, so nesting is taken
-/// from indentation, and a doubtful line counts as secret.
-fn may_hold_a_secret(lines: &[&str], field: &str) -> bool {
-    let mut outward = lines.iter().rev().filter(|line| !line.trim().is_empty());
-    let Some(last) = outward.next() else { return false };
-
-    // A wrong indentation is a common cause of the problem, so the line before counts too.
-    let is_near = suggests_secret(last)
-        || (field.is_empty() && outward.clone().next().is_some_and(|line| suggests_secret(line)));
-
-    let mut depth = if field.is_empty() { usize::MAX } else { measure_indent(last) };
-    let mut parents = outward.filter(|line| {
-        let is_parent = measure_indent(line) < depth;
-        depth = depth.min(measure_indent(line));
-        is_parent
-    });
-    is_near || suggests_secret(field) || parents.any(|line| suggests_secret(line))
-}
-
-fn suggests_secret(text: &str) -> bool {
-    let text = text.to_lowercase().replace("metadata", "");
-    ["data", "secret", "passw", "token", "credential", "private", "key", "value", "://"]
-        .iter()
-        .any(|word| text.contains(word))
-}
-
-fn measure_indent(line: &str) -> usize {
-    line.len() - line.trim_start().len()
-}
-
 #[cfg(test)]
 mod tests {
+    use switchyard_proto::v1::File;
+
     use super::*;
 
     #[test]
     fn refusal_names_the_flag_with_the_mistake() {
-        use switchyard_service::status::{Reason, refusal};
+        use switchyard_service::status::refusal;
         let invalid = || refusal(Reason::RequestInvalid, "it is invalid");
         let unusable = refusal(Reason::ClusterUnusable, "unusable clusters: name");
 
@@ -265,11 +259,11 @@ mod tests {
         };
         let rendered = problem(
             &found,
-            &[File {
+            &Excerpts::of(&[File {
                 name: "a.yaml".into(),
                 content: text.to_owned().into(),
                 ..Default::default()
-            }],
+            }]),
         );
         anstream::adapter::strip_str(&rendered).to_string()
     }
@@ -307,6 +301,9 @@ mod tests {
     fn values_that_may_be_secret_are_not_shown() {
         for (text, line, column) in [
             ("kind: Secret\nstringData:\n  pin: 'hunter2\n", 3, 8),
+            ("kind: ConfigMap\napiVersion: v1\ndata:\n  pin: 'hunter2\n", 4, 8),
+            ("kind: ConfigMap\n---\ndata:\n  pin: 'hunter2\nkind: Secret\n", 4, 8),
+            ("kind: ConfigMap\ndata:\n  password: 'hunter2\n", 3, 13),
             ("stringData:\n  a: b\npin: hunter2: x\n", 3, 13),
             ("stringData:\n  file: |\n    a\n   me:hunter2\n", 4, 4),
             (r#"{"kind": "Secret", "stringData": {"pin": "hunter2"},}"#, 1, 52),

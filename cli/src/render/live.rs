@@ -13,7 +13,7 @@ use switchyard_proto::v1::{
 use super::{
     Screen, changes, json,
     results::{word, word_of},
-    text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint},
+    text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint, paragraph, result_line},
 };
 use crate::{
     args::Format,
@@ -25,6 +25,8 @@ use crate::{
 
 /// Number of waiting steps that are listed below the progress bar.
 const LISTED: usize = 6;
+/// Width of the word with which the line of a result begins.
+const WORD_WIDTH: usize = 11;
 
 /// Shows one line for each result and, on a terminal, what is awaited and why. For a dry run or a
 /// comparison, only the progress is shown.
@@ -104,7 +106,7 @@ impl<'a> Live<'a> {
             Event::RunStarted(started) => self.started(started),
             Event::RunResumed(_) => {
                 self.running.clear();
-                self.screen.note("another executor has taken over the run, and continues it");
+                self.screen.note("another process has taken over the run, and continues it");
             }
             Event::StepStarted(started) => {
                 _ = self.running.insert(started.step_id.clone(), BTreeMap::new())
@@ -158,10 +160,8 @@ impl<'a> Live<'a> {
                 .iter()
                 .map(|cluster| format!("{} ({})", cluster.name, cluster.server))
                 .collect();
-            self.screen.note(&paint(
-                FAINT,
-                &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4)),
-            ));
+            let line = format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4));
+            self.screen.note(&paragraph(&paint(FAINT, &line), "", ""));
         }
 
         // The progress bar must not begin before this event, since a login plugin may use the
@@ -325,11 +325,8 @@ impl<'a> Live<'a> {
     }
 
     fn line(&self, style: Style, word: &str, label: &str, detail: &str) {
-        self.print(&format!(
-            "{} {}  {detail}",
-            paint(style, &format!("{word:<11}")),
-            escape(label)
-        ));
+        let word = paint(style, &format!("{word:<WORD_WIDTH$}"));
+        self.print(&result_line(&format!("{word} {}  {detail}", escape(label)), WORD_WIDTH + 1));
     }
 
     fn print(&self, line: &str) {

@@ -32,10 +32,10 @@ const REASONS: usize = 3;
 /// executor lists a run after two seconds.
 const LISTED_AFTER: Duration = Duration::from_secs(10);
 const NOT_BEGUN: &str =
-    "the run has not begun; it needs a place in an executor, and a connection to the cluster";
+    "the run has not begun; it waits for its turn, or for a connection to the cluster";
 
 pub(crate) const UNATTENDED: &str =
-    "no executor works on the rollout at the moment; if its command was killed, resume it";
+    "nothing works on the rollout at the moment; if its command was killed, resume it";
 
 /// Whether an executor works on a rollout that has work.
 #[derive(Clone, Copy)]
@@ -137,7 +137,7 @@ impl<'a> LiveRollout<'a> {
             Attendance::Attended => lines.extend(self.waits(Instant::now())),
             Attendance::Unattended => lines.push(UNATTENDED.into()),
             Attendance::NotKnown => {
-                lines.push("the executor does not respond, so this may be outdated".into())
+                lines.push("the server does not respond, so this may be outdated".into())
             }
         }
         lines.join("\n  ")
@@ -346,8 +346,8 @@ mod tests {
         let live = deploying(&screen);
         for (attendance, wanted) in [
             (Attendance::Attended, "rollout 01234567 running in stage prod: 300 deploying"),
-            (Attendance::Unattended, "no executor works on the rollout"),
-            (Attendance::NotKnown, "the executor does not respond"),
+            (Attendance::Unattended, "nothing works on the rollout"),
+            (Attendance::NotKnown, "the server does not respond"),
         ] {
             let reminder = plain(&live.reminder(attendance));
             assert!(reminder.contains(wanted), "{reminder}");

@@ -2,7 +2,7 @@
 
 use switchyard_proto::v1;
 
-use super::{findings, json, screen::Screen};
+use super::{excerpts::Excerpts, findings, json, screen::Screen};
 use crate::{
     error::Error,
     sources::{
@@ -25,7 +25,8 @@ pub(crate) fn show_problems(
     is_json: bool,
     screen: &Screen,
 ) -> Error {
-    let files = &[files, &originals(screen)].concat();
+    let files = [files, &originals(screen)].concat();
+    let excerpts = Excerpts::of(&files);
     for problem in problems {
         let problem = &v1::Problem {
             message: screen.masked(&problem.message),
@@ -34,7 +35,7 @@ pub(crate) fn show_problems(
         if is_json {
             screen.result(&json::line("problem", problem));
         } else {
-            screen.note(&findings::problem(problem, files));
+            screen.note(&findings::problem(problem, &excerpts));
         }
     }
     Error::Problems(problems.len())
@@ -76,7 +77,9 @@ impl Listener for Screen {
             Notice::Placeholders(why) => findings::caution(&format!(
                 "{why}; its encrypted values are replaced by placeholders, and are not checked"
             )),
-            Notice::Doubtful(warning) => findings::warning(&warning, &originals(self)),
+            Notice::Doubtful(warning) => {
+                findings::warning(&warning, &Excerpts::of(&originals(self)))
+            }
         });
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Planned<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) clusters: &'a [String],
     pub(crate) needs: Vec<&'a str>,
-    pub(crate) steps: u32,
+    pub(crate) steps: &'a [switchyard_proto::v1::PlanStep],
 }
 
 /// What the clusters say of one deployment.
@@ -294,8 +294,8 @@ fn encode_row(outcome: &Outcome, row: &DeploymentRow) -> serde_json::Value {
 }
 
 pub(crate) fn valid(planned: &[Planned<'_>], clusters: &[String]) -> String {
-    let steps =
-        pluralize(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
+    let count = planned.iter().map(|deployment| deployment.steps.len()).sum();
+    let steps = pluralize(count, noun_of(planned));
     let clusters = escape(&some_of(clusters, CLUSTERS));
     format!(
         "{}: {} with {steps} on {clusters}",
@@ -309,12 +309,17 @@ pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
         [
             name.to_string(),
             namespace.to_string(),
-            steps.to_string(),
+            steps.len().to_string(),
             some_of(clusters, IN_CELL),
             some_of(needs, IN_CELL),
         ]
     });
-    tables::table(["deployment", "namespace", "components", "clusters", "needs"], rows)
+    let steps = format!("{}s", noun_of(planned));
+    tables::table(["deployment", "namespace", &steps, "clusters", "needs"], rows)
+}
+
+fn noun_of(planned: &[Planned<'_>]) -> &'static str {
+    crate::model::names::noun_for(planned.iter().flat_map(|deployment| deployment.steps))
 }
 
 /// Returns the line of JSON that comes before the plan of a deployment.

@@ -231,7 +231,7 @@ fn next_steps(view: &View) -> Vec<String> {
     let id = &view.info.rollout_id;
     if view.is_unattended {
         advice(
-            "no executor works on it at the moment. If its command was killed, go on with:",
+            "nothing works on it at the moment. If its command was killed, go on with:",
             &[command("resume", id)],
         )
     } else if view.info.state() == RolloutState::Paused {

@@ -10,7 +10,10 @@ use switchyard_proto::v1::{
 use super::{
     models::components,
     results::word,
-    text::{ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, paint, paragraph, some_of, words},
+    text::{
+        ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, is_code_shown, paint, paragraph,
+        some_of, words,
+    },
 };
 use crate::model::{
     changes::without_cluster,
@@ -38,9 +41,10 @@ pub(super) fn summary_of(run: &Run<'_>) -> String {
     format!("\n{}", lines.join("\n"))
 }
 
-/// Returns what the summary says before the verdict.
+/// Returns what the summary says before the verdict. Causes come first, since many warnings only
+/// follow from them.
 pub(super) fn findings(run: &Run<'_>) -> Vec<String> {
-    let mut lines = [warnings(run), failures(run), not_ready(run), withheld(run)].concat();
+    let mut lines = [failures(run), not_ready(run), withheld(run), warnings(run)].concat();
     for (state, clusters) in run.summary.into_iter().flat_map(clusters_by_state) {
         lines.push(format!("{}: {}", paint(STRONG, state), escape(&some_of(&clusters, CLUSTERS))));
     }
@@ -246,20 +250,27 @@ fn add_failure(
         .flat_map(|error| &error.causes)
         .filter(|cause| [LOG, LOG_WITHHELD].contains(&cause.reason.as_str()));
     let kept = kept.filter(|kept| !is_disowned(kept));
-    let error = error.map(|error| (&error.reason, &error.message));
+    let why_failed = error.map(|error| (&error.reason, &error.message));
+    let why_kept = kept.map(|kept| (&kept.reason, &kept.message));
+    // The error of a prune that was not attempted only repeats why the object is kept.
+    let why = match outcome {
+        Outcome::Cancelled => why_kept.or(why_failed),
+        _ => why_failed.or(why_kept),
+    };
 
-    if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
+    if let Some((reason, message)) = why {
         let (style, word) = word(outcome, Change::Unspecified, kept);
         // Most messages start with the name of their object.
         let (label, rest) = match message.strip_prefix(label) {
             Some(rest) => (paint(STRONG, label), rest),
             None => (paint(STRONG, label) + ": ", message.as_str()),
         };
-        lines.push(paragraph(
-            &format!("{}: {label}", paint(style, &word)),
-            rest,
-            &format!(" [{}]", escape(reason)),
-        ));
+        let code = if is_code_shown(reason, message) {
+            format!(" [{}]", escape(reason))
+        } else {
+            String::new()
+        };
+        lines.push(paragraph(&format!("{}: {label}", paint(style, &word)), rest, &code));
     }
     lines.extend(logs.flat_map(log));
 }
@@ -374,7 +385,7 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
 
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
-        CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),
+        CancelledBy::ExecutorLost => "; stopped by: the loss of its process".into(),
         CancelledBy::Caller if !summary.cancel_reason.is_empty() => {
             format!("; stopped by: caller ({})", summary.cancel_reason)
         }

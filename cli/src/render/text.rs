@@ -1,6 +1,6 @@
 //! Styles, and text that is safe on a terminal.
 
-use std::{sync::LazyLock, time::Duration};
+use std::{os::fd::AsFd, sync::LazyLock, time::Duration};
 
 use anstyle::{AnsiColor, Style};
 pub(super) use switchyard_service::text::is_unsafe;
@@ -21,13 +21,29 @@ const LONGEST_LINE: usize = 400;
 const WIDE: usize = 160;
 
 /// The width of the terminal, or else the value of the environment variable `COLUMNS`.
-static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| {
+static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| columns_of(std::io::stderr()));
+
+/// The same for results. The terminal counts only if they go there, since a program that reads them
+/// expects one line for each.
+pub(super) static RESULT_COLUMNS: LazyLock<Option<usize>> =
+    LazyLock::new(|| columns_of(std::io::stdout()));
+
+fn columns_of(stream: impl AsFd) -> Option<usize> {
     let of_terminal =
-        terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| usize::from(width.0));
+        terminal_size::terminal_size_of(stream).map(|(width, _)| usize::from(width.0));
     of_terminal
         .or_else(|| std::env::var("COLUMNS").ok()?.parse().ok())
         .filter(|columns| *columns >= 40)
-});
+}
+
+/// Returns a line of the results, which must be safe on a terminal already, wrapped between its
+/// words. `indent` is the number of spaces before each further line.
+pub(super) fn result_line(line: &str, indent: usize) -> String {
+    match *RESULT_COLUMNS {
+        Some(columns) => wrap_line(line, "", &" ".repeat(indent), Some(columns)),
+        None => line.to_owned(),
+    }
+}
 
 /// Returns an escaped message between `start` and `end`, which must be safe on a terminal already.
 /// The lines fit the terminal, and all but the first are indented, so that no line of the message
@@ -50,7 +66,7 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn wrap_line(
+pub(super) fn wrap_line(
     line: &str,
     first_indent: &str,
     further_indent: &str,
@@ -84,6 +100,13 @@ pub(super) fn paint(style: Style, text: &str) -> String {
 /// Turns the name of a protobuf enum value, such as `OUTCOME_ROLLED_BACK`, into words.
 pub(super) fn words(name: &str) -> String {
     name.split_once('_').map_or(name, |(_, rest)| rest).to_lowercase().replace('_', " ")
+}
+
+/// Reports whether a code may be shown with its message. Codes never change, so some speak of
+/// designs although the message is about manifests.
+pub(super) fn is_code_shown(code: &str, message: &str) -> bool {
+    let message = message.to_uppercase();
+    ["DESIGN", "COMPONENT"].iter().all(|noun| !code.contains(noun) || message.contains(noun))
 }
 
 /// Returns a number with its noun, such as `1 warning` or `2 warnings`.

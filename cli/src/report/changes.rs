@@ -201,7 +201,7 @@ fn standing(result: &TargetResult) -> Option<StateLabel> {
     let text = match result.standing() {
         Standing::Differs => StateLabel::DIFFERS.text,
         Standing::Absent => "absent",
-        Standing::OfAnotherDesign => "of another design",
+        Standing::OfAnotherDesign => "of another deployment",
         Standing::BeingDeleted => "being deleted",
         Standing::Unspecified | Standing::AsAsked | Standing::Unknown => return None,
     };

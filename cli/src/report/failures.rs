@@ -95,7 +95,7 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
         }
 
         for (Cause { message, .. }, target) in &mut causes {
-            *message = without_cluster(message, target);
+            *message = without_cluster(without_attempts(message), target);
         }
 
         if !causes.is_empty() || component.state.tone == Tone::Bad {
@@ -105,4 +105,10 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
 
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.withheld.len()));
     failures
+}
+
+/// Removes the number and the time of the attempts, which would keep equal failures of several
+/// clusters apart. The timeline has both.
+fn without_attempts(message: &str) -> &str {
+    message.rsplit_once("; given up after ").map_or(message, |(cause, _)| cause)
 }

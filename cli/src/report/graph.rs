@@ -65,7 +65,7 @@ pub(super) fn with_boxes_for(
     if steps.is_empty() {
         let is_empty = run.components.is_empty() && run.summary.is_some();
         return Err(if is_empty {
-            "The plan has no steps."
+            "The plan is empty."
         } else {
             "The graph is not known: this page was made from the events of the run, without its \
              plan."
@@ -264,7 +264,7 @@ fn node(run: &Run, members: &[usize], row: usize, with_namespace: bool) -> Node 
         _ => {
             let kinds: BTreeSet<_> =
                 members.iter().map(|&ix| run.components[ix].label.kind.as_str()).collect();
-            (format!("{} components", members.len()), Vec::from_iter(kinds).join(", "))
+            (format!("{} {}s", members.len(), run.noun()), Vec::from_iter(kinds).join(", "))
         }
     };
 

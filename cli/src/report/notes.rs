@@ -92,7 +92,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
                 let text = why(None, result.kept.as_ref(), &[]);
                 kept.push((Note::about(ix, component, KEPT, text), target));
             } else if !result.shared_with.is_empty() {
-                let text = format!("belongs to the design {}", result.shared_with);
+                let text = format!("belongs to the deployment with the id {}", result.shared_with);
                 kept.push((Note::about(ix, component, KEPT, text), target));
             }
         }

@@ -35,6 +35,8 @@ const CLUSTERS: usize = 12;
 struct RunPage<'a> {
     live: Option<Live<'a>>,
     title: &'a str,
+    /// The heading of the table of all components or objects.
+    parts_title: &'static str,
     verdict: StateLabel,
     /// In what state a run that has not succeeded has left the design.
     state: Option<&'static str>,
@@ -109,6 +111,7 @@ pub(crate) fn page(run: &Run, preview: &Run, live: Option<Live>) -> Result<Page,
         critical_path: timeline.critical_path,
         changes: Paged::of(changes, live, "changes", ROWS),
         tables,
+        parts_title: if run.is_of_design { "Components" } else { "Objects" },
         components: Paged::of(components, live, "components", ROWS),
         selection,
         most_named: at_most(ROWS),

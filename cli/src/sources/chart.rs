@@ -54,7 +54,7 @@ use self::{
 use crate::{
     digest::{self, Digest},
     sources::{
-        error::ReadError,
+        error::{LONGEST_RELEASE, ReadError},
         home,
         program::{self, Pipes, ProgramFailure},
     },
@@ -461,6 +461,10 @@ impl Chart {
         cluster: Option<&WithCrds>,
     ) -> Result<Vec<u8>, ReadError> {
         let Release { name, namespace, context, .. } = release;
+        if name.len() > LONGEST_RELEASE {
+            return Err(ReadError::LongReleaseName(name.clone()));
+        }
+
         let mut helm = self.helm.command_for(context.as_deref());
         if let Some(WithCrds { proxy, cache, .. }) = cluster {
             helm.env_remove("HELM_KUBECONTEXT").env("KUBECONFIG", cache.path().join("none"));

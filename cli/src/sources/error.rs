@@ -6,6 +6,8 @@ use switchyard_proto::v1::{File, Problem};
 
 /// The variable with the password for a chart's repository.
 pub(super) const PASSWORD: &str = "SWITCHYARD_REPO_PASSWORD";
+/// Number of characters that the name of a Helm release may have.
+pub(super) const LONGEST_RELEASE: usize = 53;
 const INSTALL_HELM: &str =
     "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
 
@@ -63,6 +65,17 @@ pub(crate) enum ReadError {
     )]
     NoChart { chart: String },
     #[error(
+        "{path} is not a chart, which is a folder with a Chart.yaml or an archive of one; manifests \
+         go after -f, and a kustomization after -k"
+    )]
+    NotAChart { path: String },
+    #[error(
+        "the name {0} has {count} characters, and Helm allows a release {LONGEST_RELEASE}; choose \
+         a shorter one",
+        count = .0.len(),
+    )]
+    LongReleaseName(String),
+    #[error(
         "--username needs a password; give it with --password-file, --password-stdin or {PASSWORD}"
     )]
     NoPassword,
@@ -85,6 +98,11 @@ pub(crate) enum ReadError {
     )]
     SilentPostRenderer(PathBuf),
 
+    #[error(
+        "there is no project file {}; change to its folder, or name it with --project FILE",
+        .0.display(),
+    )]
+    NoProject(PathBuf),
     #[error("the project has the environments {}; choose one with -e", .0.join(", "))]
     NoEnvironmentChosen(Vec<String>),
     #[error("the project has no environment {name}; {advice}")]

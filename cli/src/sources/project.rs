@@ -32,7 +32,7 @@ mod vars;
 use std::{
     cell::RefCell,
     collections::{BTreeSet, HashSet},
-    env,
+    env, io,
     path::{Path, PathBuf},
 };
 
@@ -130,7 +130,14 @@ impl Project {
     ) -> Result<Self, ReadError> {
         let map = files.map();
         let path = files.project().to_owned();
-        let root = files.document(&path, None).await?.root;
+        let root = match files.document(&path, None).await {
+            Err(ReadError::Unreadable { source, .. })
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
+                return Err(ReadError::NoProject(path));
+            }
+            read => read?.root,
+        };
         let no_variables = Variables::default();
         let mut reader = ProjectReader::new(map, &no_variables, ClusterVariables::None);
         let outline = outline(&mut reader, &root);

@@ -306,8 +306,8 @@ impl ProjectContext<'_> {
         }
 
         if removal.spare.iter().any(|(_, cause)| *cause != SpareCause::Unsettled) {
-            let why = "nothing is deleted, because an object has to stay, and only an executor \
-                       with a store can prune around it after a deployment without stages";
+            let why = "nothing is deleted, because an object has to stay, and to prune around \
+                       it after a deployment without stages takes a store; give --store";
             return Err(Error::Cluster(why.into()));
         }
         let (stored, header) =

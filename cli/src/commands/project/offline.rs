@@ -1,7 +1,5 @@
 //! `validate`, `plan` and `render` of a project.
 
-use std::path::Path;
-
 use switchyard_proto::v1::{ObjectIdentity, PlanStep};
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +28,6 @@ struct OfflineCommand<'a> {
     input: &'a Input,
     flags: &'a args::ProjectArgs,
     offline: &'a Offline,
-    kubeconfig: Option<&'a Path>,
     purpose: OfflineVerb,
     is_json: bool,
     screen: &'a Screen,
@@ -58,15 +55,8 @@ pub(super) async fn validate(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = output.is_json();
-    let reading = OfflineCommand {
-        input,
-        flags,
-        offline,
-        kubeconfig: None,
-        purpose: OfflineVerb::Validate,
-        is_json,
-        screen,
-    };
+    let reading =
+        OfflineCommand { input, flags, offline, purpose: OfflineVerb::Validate, is_json, screen };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
 
@@ -94,15 +84,8 @@ pub(super) async fn plan(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = format == PlanFormat::Json;
-    let reading = OfflineCommand {
-        input,
-        flags,
-        offline,
-        kubeconfig: None,
-        purpose: OfflineVerb::Plan,
-        is_json,
-        screen,
-    };
+    let reading =
+        OfflineCommand { input, flags, offline, purpose: OfflineVerb::Plan, is_json, screen };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
 
@@ -136,12 +119,11 @@ pub(super) async fn render(
 ) -> Result<Exit, Error> {
     let Render { input, project, without_cluster: offline, output, .. } = flags;
     let is_json = output.is_json();
-    let kubeconfig = flags.kubeconfig.as_deref();
+    let kubeconfig = flags.without_cluster.kubeconfig.as_deref();
     let reading = OfflineCommand {
         input,
         flags: project,
         offline,
-        kubeconfig,
         purpose: OfflineVerb::Render,
         is_json,
         screen,
@@ -217,7 +199,7 @@ impl<'a> OfflineCommand<'a> {
                 described.options.add_to(request.options.get_or_insert_default(), false);
                 if let DeploymentSource::Chart(chart) = &mut described.source {
                     chart.helm.clone_from(&self.offline.helm);
-                    chart.kubeconfig = self.kubeconfig.map(Path::to_owned);
+                    chart.kubeconfig.clone_from(&self.offline.kubeconfig);
                 }
             },
         );
@@ -243,7 +225,12 @@ impl<'a> OfflineCommand<'a> {
         let members = async {
             fleet
                 .members(
-                    Executor::connecting(self.kubeconfig).await.ok()?.all_contexts().await.ok()?,
+                    Executor::connecting(self.offline.kubeconfig.as_deref())
+                        .await
+                        .ok()?
+                        .all_contexts()
+                        .await
+                        .ok()?,
                 )
                 .ok()
         };
@@ -277,7 +264,7 @@ impl<'a> OfflineCommand<'a> {
     }
 }
 
-fn planned<'t>(tasks: &'t [DeploymentTask], plans: &[Plan]) -> Vec<Planned<'t>> {
+fn planned<'t>(tasks: &'t [DeploymentTask], plans: &'t [Plan]) -> Vec<Planned<'t>> {
     tasks
         .iter()
         .zip(plans)
@@ -286,7 +273,7 @@ fn planned<'t>(tasks: &'t [DeploymentTask], plans: &[Plan]) -> Vec<Planned<'t>> 
             namespace: &task.namespace,
             clusters: &task.clusters,
             needs: task.needs.iter().map(|&need| tasks[need].name.as_str()).collect(),
-            steps: plan.header.step_count,
+            steps: &plan.steps,
         })
         .collect()
 }

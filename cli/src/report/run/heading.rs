@@ -126,8 +126,8 @@ pub(super) fn notices(run: &Run) -> Vec<String> {
     let mut notices = Vec::new();
     if run.summary.is_none() && !run.is_in_progress {
         notices.push(
-            "The events end before the summary. The run may have gone on, and components without \
-             a result may have been changed."
+            "The events end before the summary. The run may have gone on, and whatever has no \
+             result may have been changed."
                 .into(),
         );
     }
@@ -136,7 +136,7 @@ pub(super) fn notices(run: &Run) -> Vec<String> {
     }
     for at in &run.resumptions {
         let when = at.map(|at| format!(" after {}", timeline::time(at))).unwrap_or_default();
-        notices.push(format!("Another executor took over the run{when}."));
+        notices.push(format!("Another process took over the run{when}."));
     }
 
     if let Some(summary) = run.summary_of_rollback() {
@@ -149,10 +149,10 @@ pub(super) fn notices(run: &Run) -> Vec<String> {
         CancelledBy::Caller => "it was cancelled",
         CancelledBy::Disconnect => "its client disconnected",
         CancelledBy::Deadline => "its deadline passed",
-        CancelledBy::Shutdown => "the executor shut down",
-        CancelledBy::ExecutorLost => "its executor was lost",
+        CancelledBy::Shutdown => "its process shut down",
+        CancelledBy::ExecutorLost => "its process was lost",
         CancelledBy::LockLost => "it lost the lock of a cluster",
-        CancelledBy::Failure => "a component did not succeed",
+        CancelledBy::Failure => "something did not succeed",
     };
     notices.push(format!("The run stopped because {cause}."));
     notices

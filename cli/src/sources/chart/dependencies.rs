@@ -10,8 +10,9 @@ use std::{
 
 use serde::Deserialize;
 use switchyard_executor::embedded::read_as_helm;
+use tokio::process::Command;
 
-use super::{helm::Helm, options::ChartOptions};
+use super::helm::Helm;
 use crate::sources::{error::ReadError, program::Pipes};
 
 /// What helm writes in a chart's folder.
@@ -60,23 +61,24 @@ fn is_version(text: &str) -> bool {
     text.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit())
 }
 
+/// Returns the URLs of the dependencies that are in OCI registries.
+pub(super) fn in_registries(chart: &Path) -> Vec<String> {
+    let urls = declared(chart).into_iter().map(|dependency| dependency.repository);
+    urls.filter(|url| url.starts_with("oci://")).collect()
+}
+
 /// Copies the chart into the folder `into`, downloads its dependencies there, and returns the path
-/// of the copy.
+/// of the copy. `update` is the call of `helm dependency update` without the chart.
 pub(super) async fn update(
     helm: &Helm,
+    mut update: Command,
     chart: &Path,
-    options: &ChartOptions,
     into: &Path,
 ) -> Result<PathBuf, ReadError> {
     let copy = link(chart, into)
         .map_err(|source| ReadError::Unreadable { path: chart.to_owned(), source })?;
 
-    let mut update = helm.command();
-    update
-        .args(["dependency", "update"])
-        .args(options.plain_http.then_some("--plain-http"))
-        .arg("--")
-        .arg(&copy);
+    update.arg("--").arg(&copy);
     helm.run(
         &mut update,
         Pipes::default(),

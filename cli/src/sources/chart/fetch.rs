@@ -2,8 +2,11 @@
 
 use std::{
     collections::HashMap,
-    env, fs,
+    env,
+    ffi::OsString,
+    fs,
     path::{Path, PathBuf},
+    slice,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -63,12 +66,13 @@ pub(super) async fn fetch(
 ) -> Result<Fetched, ReadError> {
     let shown = presentable(&reference.to_string_lossy());
     if options.repo.is_none() && reference.exists() {
+        check_local(reference, &shown)?;
         verify(helm, reference, options, &shown).await?;
         if !options.dependency_update || !dependencies::are_missing(reference) {
             return Ok(Fetched { path: reference.to_owned(), _folder: None });
         }
         let folder = private_folder()?;
-        let path = dependencies::update(helm, reference, options, folder.path()).await?;
+        let path = update_dependencies(helm, reference, options, folder.path()).await?;
         return Ok(Fetched { path, _folder: Some(folder) });
     }
 
@@ -88,6 +92,74 @@ pub(super) async fn fetch(
         Download { indexes, helm, options, reference, purpose, login, into: folder.path() };
     download.run().await?;
     Ok(Fetched { path: archive_in(folder.path()), _folder: Some(folder) })
+}
+
+/// Refuses a path that is no chart. helm would speak of gzip, or of a file that the user has not
+/// named.
+fn check_local(path: &Path, shown: &str) -> Result<(), ReadError> {
+    let is_yaml = path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
+    let is_chart = if path.is_dir() { path.join("Chart.yaml").exists() } else { !is_yaml };
+    if is_chart { Ok(()) } else { Err(ReadError::NotAChart { path: shown.into() }) }
+}
+
+/// Returns the path of a copy of the chart that has its dependencies. As with helm's own
+/// `--dependency-update`, the login and the flags for TLS are for those in OCI registries.
+async fn update_dependencies(
+    helm: &Helm,
+    chart: &Path,
+    options: &ChartOptions,
+    into: &Path,
+) -> Result<PathBuf, ReadError> {
+    let mut update = helm.command();
+    update.args(["dependency", "update"]);
+
+    let flags = connection_flags(options);
+    // `helm dependency update` has these flags since 3.17.
+    if !flags.is_empty() && !helm.version().await?.starts_with("v3.16.") {
+        update.args(flags);
+    }
+
+    // This folder holds the password, and is deleted as soon as the dependencies are there.
+    let settings = private_folder()?;
+    if let Some(login) = login(options).await? {
+        log_in(&mut update, &dependencies::in_registries(chart), &login, settings.path())?;
+    }
+    dependencies::update(helm, update, chart, into).await
+}
+
+/// Gives one call of helm a login for the registries of these `oci://` URLs.
+fn log_in(
+    helm: &mut Command,
+    urls: &[String],
+    login: &Login,
+    settings: &Path,
+) -> Result<(), ReadError> {
+    let registries = urls.iter().filter_map(|url| url.strip_prefix("oci://")?.split('/').next());
+    let logins = registries.map(|registry| (registry.to_owned(), json!({"auth": login.encoded()})));
+    let config = json!({"auths": logins.collect::<serde_json::Map<_, _>>()});
+    helm.env("HELM_REGISTRY_CONFIG", write(settings, "registries.json", &config)?);
+    Ok(())
+}
+
+/// Returns the flags that say how helm connects to a repository or registry.
+fn connection_flags(ChartOptions { plain_http, tls, .. }: &ChartOptions) -> Vec<OsString> {
+    let mut flags = Vec::new();
+    if *plain_http {
+        flags.push("--plain-http".into());
+    }
+    if tls.insecure_skip_tls_verify {
+        flags.push("--insecure-skip-tls-verify".into());
+    }
+
+    let files = [
+        ("--ca-file", &tls.ca_file),
+        ("--cert-file", &tls.cert_file),
+        ("--key-file", &tls.key_file),
+    ];
+    flags.extend(
+        files.into_iter().filter_map(|(flag, path)| path_flag(flag, path)).map(OsString::from),
+    );
+    flags
 }
 
 /// Returns the login of the options.
@@ -140,12 +212,7 @@ impl Download<'_> {
             }
             (None, Some(login)) if reference.starts_with("oci://") => {
                 let name = without_userinfo(reference);
-                let registry = name["oci://".len()..].split('/').next().unwrap_or_default();
-                let logins = json!({"auths": {registry: {"auth": login.encoded()}}});
-                pull.env(
-                    "HELM_REGISTRY_CONFIG",
-                    write(settings.path(), "registries.json", &logins)?,
-                );
+                log_in(&mut pull, slice::from_ref(&name), login, settings.path())?;
                 name
             }
             (None, _)
@@ -223,26 +290,14 @@ impl Download<'_> {
     }
 
     async fn pull(&self, mut pull: Command, name: &str) -> Result<(), ReadError> {
-        let ChartOptions { version, devel, verify, keyring, plain_http, tls, .. } = self.options;
+        let ChartOptions { version, devel, verify, keyring, .. } = self.options;
         pull.arg("--destination")
             .arg(self.into)
             .args(version.iter().map(|version| format!("--version={version}")));
-        for (flag, is_given) in [
-            ("--devel", devel),
-            ("--verify", verify),
-            ("--plain-http", plain_http),
-            ("--insecure-skip-tls-verify", &tls.insecure_skip_tls_verify),
-        ] {
+        for (flag, is_given) in [("--devel", devel), ("--verify", verify)] {
             pull.args(is_given.then_some(flag));
         }
-
-        let files = [
-            ("--keyring", keyring),
-            ("--ca-file", &tls.ca_file),
-            ("--cert-file", &tls.cert_file),
-            ("--key-file", &tls.key_file),
-        ];
-        pull.args(files.into_iter().filter_map(|(flag, path)| path_flag(flag, path)));
+        pull.args(path_flag("--keyring", keyring)).args(connection_flags(self.options));
 
         self.helm.run(pull.args(["--", name]), Pipes::default(), &self.purpose).await.map(drop)
     }

@@ -4,7 +4,7 @@
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use switchyard_proto::{presentable, v1::File};
 
 use super::options::ValueOptions;
@@ -23,6 +23,8 @@ use crate::{
 /// is not masked, since it also occurs in harmless words.
 const SHORTEST_MASKED: usize = 6;
 const VALUES_FLAG: &str = "--values=";
+/// Characters that helm reads as syntax in a key.
+const IN_KEYS: [char; 5] = ['\\', ',', '.', '[', '='];
 
 /// The values of a command. They are read once, since a chart is rendered several times and
 /// standard input can be read only once.
@@ -183,8 +185,11 @@ impl Values {
     /// Adds `a=1,b={"c":2}`, or one JSON object.
     fn add_json_line(&mut self, line: &str) -> Result<(), ReadError> {
         if line.trim_start().starts_with('{') {
-            serde_json::from_str::<Value>(line).map_err(|_| invalid_json_line())?;
+            let fields: Map<_, _> = serde_json::from_str(line).map_err(|_| invalid_json_line())?;
             self.files.push(Argument::values("--set-json", line.to_owned().into()));
+            for (name, value) in fields {
+                self.merge_json(escaped(&name, &IN_KEYS), value);
+            }
             return Ok(());
         }
 
@@ -196,6 +201,31 @@ impl Values {
             rest = after;
         }
         Ok(())
+    }
+
+    /// Lets a part of a JSON object win over the settings before it. The object itself goes to helm
+    /// as a file, and helm applies all files before all settings.
+    fn merge_json(&mut self, key: String, value: Value) {
+        let earlier =
+            || self.settings.iter().map(|(earlier, argument)| (earlier.as_str(), argument));
+        let is_set = earlier().any(|(earlier, _)| is_within(earlier, &key));
+        let is_in_a_set_map = earlier().any(|(earlier, _)| is_within(&key, earlier));
+        let is_set_as_map = is_set
+            && earlier().all(|(earlier, argument)| match earlier.strip_prefix(&key) {
+                Some("") => argument.text.ends_with("={}"),
+                Some(rest) => !rest.starts_with('['),
+                None => true,
+            });
+
+        match value {
+            Value::Object(fields) if is_set_as_map => {
+                for (name, field) in fields {
+                    self.merge_json(format!("{key}.{}", escaped(&name, &IN_KEYS)), field);
+                }
+            }
+            value if is_set || is_in_a_set_map => self.add_json(key, value),
+            _ => {}
+        }
     }
 
     /// Takes a value apart, since only its strings can go through pipes.
@@ -211,10 +241,7 @@ impl Values {
             Value::Object(fields) => {
                 self.add_plain("--set-json", key.clone(), "{}");
                 for (name, field) in fields {
-                    self.add_json(
-                        format!("{key}.{}", escaped(&name, &['\\', ',', '.', '[', '='])),
-                        field,
-                    );
+                    self.add_json(format!("{key}.{}", escaped(&name, &IN_KEYS)), field);
                 }
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {
@@ -235,13 +262,14 @@ impl Values {
     /// Adds a setting, and drops the earlier settings that it replaces. These could otherwise win,
     /// since helm applies all of `--set` before all of `--set-file`.
     fn add(&mut self, argument: Argument, key: String) {
-        self.settings.retain(|(earlier, _)| {
-            earlier
-                .strip_prefix(&key)
-                .is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
-        });
+        self.settings.retain(|(earlier, _)| !is_within(earlier, &key));
         self.settings.push((key, argument));
     }
+}
+
+/// Reports whether a key is `outer`, or names a part of its value.
+fn is_within(key: &str, outer: &str) -> bool {
+    key.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 fn invalid_json_line() -> ReadError {

@@ -162,6 +162,14 @@ impl<'a> ProjectFiles<'a> {
 
         let file = File { content, ..file };
         let mut documents = self.map().parse(&file, false)?;
+        if let Some(first) = documents.first()
+            && path == self.project
+            && first.get(&["apiVersion"]).and(first.get(&["metadata"])).is_some()
+        {
+            let why = "this is a Kubernetes manifest; give it to -f, or list it under `manifests` \
+                       in a project";
+            return Err(vec![self.map().problem("PROJECT_INVALID", first.at, why)].into());
+        }
         if let Some(second) = documents.get(1) {
             return Err(vec![self.map().problem("PROJECT_INVALID", second.at, ONE_DOCUMENT)].into());
         }
