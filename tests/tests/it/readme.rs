@@ -77,7 +77,7 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
     assert!(commands.iter().any(|(line, _)| line.starts_with("switchyard deploy")), "{session}");
     for (line, printed) in commands {
         // Tests share the cluster, so each deployment needs a name of its own.
-        let ran = user.run(&line.replace("--name web", &format!("--name {namespace}"))).await;
+        let ran = user.run(&line.replace(" web ", &format!(" {namespace} "))).await;
         let out = ran
             .out
             .replace(&format!("{namespace}/"), "default/")
@@ -88,7 +88,7 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
 }
 
 #[tokio::test]
-async fn call_of_the_readme_has_the_output_that_is_printed() {
+async fn first_calls_of_readme_and_manual_have_the_output_that_is_printed() {
     let served = Served::prepare(ScriptedCluster::new).await;
     let registry = "tests/examples/registry.yaml";
     let server =
@@ -105,15 +105,22 @@ async fn call_of_the_readme_has_the_output_that_is_printed() {
     let book = read("docs/README.md");
     assert!(book.contains(script) && book.contains(printed), "the book begins with the same call");
     assert!(read("README.md").contains(&format!("`switchyard serve --registry {registry}`")));
-    let call = script.replace("localhost:7002", &server.address().to_string());
 
-    let mut shell = tokio::process::Command::new("/bin/sh");
-    shell.args(["-ec", &call]).current_dir(root()).env("PATH", &path);
-    let output = shell.output().await.unwrap();
+    let page = "docs/services/calling.md";
+    let scripts_of_page = examples(page, "sh");
+    let routing = scripts_of_page.iter().find(|script| script.contains(".registry =")).unwrap();
+    let routes = &examples(page, "text")[0];
 
-    let said = String::from_utf8_lossy(&output.stdout);
-    for line in printed.lines().filter(|line| *line != "…") {
-        assert!(said.contains(line), "`{line}` is not in {output:?}");
+    for (script, printed) in [(script, printed), (routing, routes)] {
+        let call = script.replace("localhost:7002", &server.address().to_string());
+        let mut shell = tokio::process::Command::new("/bin/sh");
+        shell.args(["-ec", &call]).current_dir(root()).env("PATH", &path);
+        let output = shell.output().await.unwrap();
+
+        let said = String::from_utf8_lossy(&output.stdout);
+        for line in printed.lines().filter(|line| *line != "…") {
+            assert!(said.contains(line), "`{line}` is not in {output:?}");
+        }
     }
 }
 

@@ -129,16 +129,66 @@ async fn chart_without_a_cluster_sees_the_version_and_the_apis_that_flags_name()
 }
 
 #[tokio::test]
-async fn habits_from_helm_and_kubectl_get_a_tip() {
-    let user = User::new("");
-    for (arguments, tip) in [
-        ("deploy shop ./chart", "--chart before a chart"),
-        ("deploy -f a.yaml b.yaml", "put -f before each file"),
-        ("deploy -f a.yaml --wait false", "take no value"),
-        ("deploy shop --chart chart --install", "installs or upgrades"),
-        ("deploy shop --chart chart --password canary", "--password-stdin"),
+async fn uses_of_set_json_count_in_their_order_as_with_helm() {
+    let user = user_with(Tool::Helm).await;
+    user.chart(&[("templates/one.yaml", &config_map("one", "{{ toJson .Values | b64enc }}"))]);
+    user.write("values.yaml", "a: {of: file}\nb: text\n");
+    let mode = |out: &str| {
+        let (_, rest) = out.split_once("mode: ").unwrap();
+        rest.lines().next().unwrap().trim_matches('"').to_owned()
+    };
+
+    for uses in [
+        &["a=1", r#"{"a": 2}"#][..],
+        &[r#"{"a": 2}"#, "a=1"],
+        &[r#"a={"x": "1", "y": "1"}"#, r#"{"a": {"y": "2", "z": {}}, "b": {"c.d": [1]}}"#],
+        &[r#"a.x="1""#, r#"{"a": {"x": {"y": 2}, "z": 3}}"#, "a.x.w=4"],
+        &["a=[1, 2]", r#"{"a": {"x": 1}}"#],
     ] {
-        let refused = user.run(&format!("switchyard {arguments}")).await;
-        assert!(!refused.ends(2, &[]).notes(&[tip]).err.contains("canary"));
+        let flags: String = uses.iter().map(|text| format!(" --set-json '{text}'")).collect();
+        let flags = format!("--values values.yaml {flags}");
+
+        let of_helm = user.run(&format!("helm template chart {flags}")).await;
+        let ours = user.run(&format!("{RENDER} --chart chart {flags}")).await;
+
+        assert_eq!(mode(&ours.ends(0, &[]).out), mode(&of_helm.ends(0, &[]).out), "{flags}");
+    }
+}
+
+#[tokio::test]
+async fn many_texts_pass_under_the_limit_of_open_files_of_macos() {
+    let user = user_with(Tool::Helm).await;
+    user.chart(&[("templates/one.yaml", &config_map("one", "{{ last .Values.list }}"))]);
+    let list: Vec<_> = (1..=200).map(|number| format!("text-{number}")).collect();
+
+    let flags = format!("--chart chart --set 'list={{{}}}'", list.join(","));
+
+    user.run(&format!("ulimit -Sn 256; {RENDER} {flags}")).await.ends(0, &["mode: text-200"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn dependency_in_a_private_registry_gets_the_authority_and_the_login() {
+    let authority = Authority::new("charts").unwrap();
+    let registry = Registry::start(&authority, Some(("me", "canary"))).await.unwrap();
+    let library = Chart::new("library").version("1.0.0").config_map("one", "of the library");
+    let pushed = registry.push(&library).await.unwrap();
+    let about = format!(
+        "apiVersion: v2\nname: shop\nversion: 1.0.0\n\
+         dependencies: [{{name: library, version: 1.0.0, repository: '{}'}}]\n",
+        pushed.trim_end_matches("/library")
+    );
+
+    for helm in [Tool::Helm, Tool::Helm3] {
+        let user = user_with(helm).await;
+        user.write("ca.pem", authority.certificate());
+        user.write("password", "canary\n");
+        user.chart(&[("Chart.yaml", &about)]);
+
+        let flags = "--dependency-update --ca-file ca.pem --username me --password-file password";
+        let ran = user.run(&format!("{RENDER} --helm ./logging --chart chart {flags}")).await;
+
+        ran.ends(0, &["of the library"]);
+        assert!(!user.run("cat arguments").await.out.contains("canary"));
     }
 }

@@ -244,7 +244,7 @@ async fn wrong_input_says_what_to_type() {
     case.user.write("kustomization.yaml", "resources: []");
     case.user.write("old", "#!/bin/sh\n[ $1 = version ] && echo v3.9.0\n");
     for (line, advice) in [
-        ("switchyard deploy -y --chart chart", "--name"),
+        ("switchyard deploy -y --chart chart", "deploy NAME --chart"),
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
         ("switchyard deploy -y --name a -f a.yaml --set a=b", "need --chart"),
         ("switchyard deploy -y --name a -f kustomization.yaml --from-helm", "name it with --chart"),

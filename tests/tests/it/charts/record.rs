@@ -72,7 +72,7 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
             printed.out
         );
     }
-    case.run("get values --revision 3").await.ends(3, &[]).notes(&["one of 1, 2"]);
+    case.run("get values --revision 3").await.ends(3, &[]).notes(&["only 1, 2"]);
     case.given("switchyard rollback $ID 1 -y").await;
     case.run("get notes --show-secrets").await.ends(0, &["one takes canary-first"]);
 }

@@ -4,7 +4,7 @@
 use serde_json::Value;
 use switchyard_tests::{programs, sandbox::Tool};
 
-use super::{User, records};
+use super::{NEVER_READY, User, config_map, records};
 use crate::{
     readme::{examples, read, root},
     world::World,
@@ -18,11 +18,9 @@ fn workflows() -> [Value; 2] {
     blocks.map(|block| serde_saphyr::from_str(&block).unwrap())
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn jobs_for_github_work_without_a_warning_on_fresh_runners() {
-    let [github, _] = workflows();
-    let script_of_step = |step: &Value| match step["with"]["diff"].as_str() {
+/// Returns the script of each step of a job.
+fn steps_for_github(job: &str) -> Vec<String> {
+    let script_of = |step: &Value| match step["with"]["diff"].as_str() {
         // What the action does with its input, which the workflow has between single quotes.
         Some(input) => format!(
             "switchyard diff {} -o markdown || [ $? = 1 ]\n",
@@ -30,18 +28,73 @@ async fn jobs_for_github_work_without_a_warning_on_fresh_runners() {
         ),
         None => format!("{}\n", step["run"].as_str().unwrap_or_default()),
     };
+    let [github, _] = workflows();
+    github["jobs"][job]["steps"].as_array().unwrap().iter().map(script_of).collect()
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn jobs_for_github_work_without_a_warning_on_fresh_runners() {
+    let [github, _] = workflows();
     let start =
         format!("export SECRET=\"$(cat secret)\" KUBECONFIG={}\n", github["env"]["KUBECONFIG"]);
-    let script = |job: &str| {
-        start.clone()
-            + &github["jobs"][job]["steps"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(script_of_step)
-                .collect::<String>()
-    };
+    let script = |job: &str| start.clone() + &steps_for_github(job).concat();
     run_jobs("github", ["review", "deploy", "drift"].map(script)).await;
+}
+
+/// GitHub signals only the shell of the step: SIGINT, SIGTERM after 7.5 s, and a kill after 2.5 s
+/// more. So the first signal alone must roll back.
+#[tokio::test]
+async fn cancelled_job_for_github_is_rolled_back() {
+    let (user, cluster) = User::with_scripted_cluster().await;
+    std::fs::create_dir(user.folder.path().join("manifests")).unwrap();
+    user.write("manifests/all.yaml", &config_map("one", "good"));
+    user.run("switchyard deploy web -f manifests/ --yes").await.ends(0, &[]);
+    user.write("manifests/all.yaml", &(config_map("one", "bad") + NEVER_READY));
+    let steps = steps_for_github("deploy");
+    user.write("step.sh", steps.iter().find(|step| step.contains("switchyard deploy")).unwrap());
+
+    let mut step = user.start("env GITHUB_SHA=abc bash -e step.sh").await;
+    step.until("Deployment shop/web on ").await;
+    assert_eq!(cluster.mode("shop").await, "bad");
+    step.interrupt();
+
+    step.end().await.ends(130, &["rolled back"]);
+    assert_eq!(cluster.mode("shop").await, "good");
+}
+
+#[tokio::test]
+async fn reviews_pass_without_the_protected_credential() {
+    let [_, gitlab] = workflows();
+    let for_gitlab: Vec<String> =
+        serde_json::from_value(gitlab["review"]["script"].clone()).unwrap();
+    // Without the secret, the action gets no arguments for a diff.
+    let mut for_github = steps_for_github("review");
+    for_github.retain(|step| !step.starts_with("switchyard diff"));
+    for_github.insert(0, "export SECRET= KUBECONFIG=ci.kubeconfig".into());
+
+    for lines in [for_github, for_gitlab] {
+        let runner = User::new("");
+        std::fs::create_dir(runner.folder.path().join("manifests")).unwrap();
+        runner.write("manifests/all.yaml", &config_map("one", "a"));
+
+        runner.run(&format!("set -e\n{}", lines.join("\n"))).await.ends(0, &["valid"]);
+    }
+}
+
+#[tokio::test]
+async fn jobs_for_a_project_show_deploy_and_confirm_a_change() {
+    let (user, _cluster) = User::with_scripted_cluster().await;
+    user.write("web.yaml", &config_map("one", "a"));
+    let project = "name: team\nenvironments: {prod: {clusters: [{name: east}]}}\n\
+                   deployments: [{name: web, namespace: shop, manifests: [web.yaml]}]\n";
+    user.write("switchyard.yaml", project);
+    let jobs = &examples(PAGE, "sh")[1];
+    let jobs: [&str; 3] = Vec::from_iter(jobs.trim().lines()).try_into().unwrap();
+
+    for (job, wanted) in jobs.into_iter().zip(["1 to create", "1 created", "1 unchanged"]) {
+        user.run(job).await.ends(0, &[wanted]);
+    }
 }
 
 #[tokio::test]
@@ -104,7 +157,7 @@ async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
         job(&format!("switchyard {line} -n shop --kubeconfig secret"), "", manifests).await
     };
     let first = read("tests/examples/web.yaml");
-    let second = first.replace("nginx:1.29", "nginx:1.30") + &super::config_map("added", "a");
+    let second = first.replace("nginx:1.29", "nginx:1.30") + &config_map("added", "a");
 
     for (version, manifests, wanted) in
         [("1.0", &first, "3 to create"), ("1.1", &second, "nginx:1.30")]

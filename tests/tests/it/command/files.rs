@@ -2,15 +2,16 @@
 
 use super::{User, config_map};
 use crate::readme::read;
+use switchyard_proto::MAX_STEPS;
 
 #[tokio::test]
 async fn problem_shows_file_line_and_source() {
     let user = User::new("");
     std::fs::create_dir_all(user.folder.path().join("in/deep")).unwrap();
     user.write("in/a.yaml", &config_map("one", "a"));
-    user.run("switchyard validate -f in").await.ends(0, &["valid: 1 component, 0 warnings"]);
+    user.run("switchyard validate -f in").await.ends(0, &["valid: 1 object, 0 warnings"]);
     user.run("switchyard plan -f in -o dot").await.ends(0, &["digraph"]);
-    user.run("switchyard diff -f in --context east").await.ends(2, &[]).notes(&["--name"]);
+    user.run("switchyard diff -f in --context east").await.ends(2, &[]).notes(&["need a name"]);
     user.run("switchyard diff -f in --name a").await.ends(2, &[]).notes(&["no current context"]);
 
     user.write("in/deep/b.yaml", "apiVersion: v1\nkind: Service\nmetadata:\n  name: [web]\n");
@@ -76,4 +77,33 @@ async fn completion_script_loads_in_bash() {
     let line =
         "switchyard completion bash > script && bash -c '. ./script && complete -p switchyard'";
     User::new("").run(line).await.ends(0, &["_switchyard"]);
+}
+
+/// Returns the smallest manifests of this many objects, each with an unknown key if they `warn`.
+fn small_objects(count: usize, warn: bool) -> String {
+    let rest = if warn { "dta: {}\n" } else { "" };
+    let object =
+        |number| format!("---\napiVersion: v1\nkind: Secret\nmetadata:\n name: s{number}\n{rest}");
+    (0..count).map(object).collect()
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn limit_of_objects_is_planned_also_with_warnings_and_one_more_is_refused() {
+    let user = User::new("");
+    let validate = async |count, warn| {
+        user.write("many.yaml", &small_objects(count, warn));
+        user.run("switchyard validate -f many.yaml").await
+    };
+
+    validate(MAX_STEPS, true).await.ends(0, &["valid: 200000 objects, 1001 warnings"]);
+    validate(MAX_STEPS + 1, false).await.ends(2, &[]).notes(&["more than 200000 objects"]);
+}
+
+#[tokio::test]
+async fn small_objects_are_not_held_to_the_memory_that_a_server_allows() {
+    let user = User::new("");
+    user.write("many.yaml", &small_objects(20_000, false));
+
+    user.run("switchyard validate -f many.yaml").await.ends(0, &["valid: 20000 objects"]);
 }

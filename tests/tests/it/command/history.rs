@@ -232,7 +232,7 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
 
     let [id] = &user.ids("").await[..] else { panic!("there is one run") };
     let watched = user.run(&format!("switchyard watch {id}")).await;
-    watched.ends(5, &["indeterminate Deployment ", ": 1 created, ", "the loss of its executor"]);
+    watched.ends(5, &["indeterminate Deployment ", ": 1 created, ", "the loss of its process"]);
     assert!(cluster.config_map("shop", "after").await.is_none());
 }
 

@@ -189,5 +189,5 @@ async fn a_folder_of_the_catalog_with_copies_of_an_object_is_valid() {
     user.run("switchyard validate -f .").await.ends(0, &["1 component"]).notes(&["IDENTICAL_COPY"]);
     user.write("artifacthub-pkg.yml", &config_map("a", "1"));
     user.write("design.yml", &config_map("b", "1"));
-    user.run("switchyard validate -f .").await.ends(0, &["2 components"]);
+    user.run("switchyard validate -f .").await.ends(0, &["2 objects"]);
 }

@@ -38,7 +38,7 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
             .run(&deploy)
             .await
             .ends(3, &[])
-            .notes(&[&format!("is already working on the deployment {ns} (id ")]);
+            .notes(&[&format!("is already working on the deployment {ns} on cluster ")]);
         going.interrupt();
         assert!(!going.end().await.ends(130, &[]).out.contains("Lease"));
         assert_eq!(

@@ -1,11 +1,11 @@
 //! The whole output of the command, so that a review shows every change of wording.
 //!
-//! `INSTA_UPDATE=always cargo test --workspace --test it snapshots` rewrites the files in
-//! `snapshots/`.
+//! `INSTA_UPDATE=always cargo test --workspace --test it -- snapshots mistakes` rewrites the files
+//! in `snapshots/`.
 
 use regex::Regex;
 
-use super::{TestCluster, User, config_map};
+use super::{Ran, TestCluster, User, config_map};
 use crate::releases::recorded;
 
 /// What differs between two runs of the same command, and what stands for it.
@@ -16,23 +16,26 @@ const VARYING: [(&str, &str); 4] = [
     (r"\b[0-9.]+ (ms|s)\b", "0 ms"),
 ];
 
-/// Runs each line, and returns it with its exit code and its output. Lines of standard error begin
-/// with `2>`.
+/// Runs each line, and returns its [`entry`].
 async fn transcript(user: &User, lines: &[&str]) -> String {
     let mut text = String::new();
     for line in lines {
-        let ran = user.run(line).await;
-        text += &format!("$ {line}\n");
-        for note in ran.err.lines() {
-            text += format!("2> {note}").trim_end();
-            text += "\n";
-        }
-        text += &format!("{}[exit code {}]\n\n", ran.out, ran.code);
+        text += &entry(line, &user.run(line).await);
     }
     text
 }
 
-fn without_varying(mut text: String) -> String {
+/// Returns a line with its output and its exit code. Lines of standard error begin with `2>`.
+pub(super) fn entry(line: &str, ran: &Ran) -> String {
+    let mut text = format!("$ {line}\n");
+    for note in ran.err.lines() {
+        text += format!("2> {note}").trim_end();
+        text += "\n";
+    }
+    text + &format!("{}[exit code {}]\n\n", ran.out, ran.code)
+}
+
+pub(super) fn without_varying(mut text: String) -> String {
     for (pattern, replacement) in VARYING {
         text = Regex::new(pattern).unwrap().replace_all(&text, replacement).into_owned();
     }

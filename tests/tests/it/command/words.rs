@@ -144,3 +144,37 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
         user.run("switchyard status words-crash").await.ends(4, &["| no such table"]);
     }
 }
+
+#[tokio::test]
+async fn results_and_tables_fit_a_narrow_terminal() {
+    let (mut user, _cluster) = User::with_scripted_cluster().await;
+    user.set("COLUMNS", "80");
+    let object = "settings-of-the-service-that-takes-the-orders-of-our-customers";
+    user.write("a.yaml", &config_map(object, "a"));
+    let commit = "0123456789abcdef0123456789abcdef01234567";
+
+    for (line, wanted) in [
+        (format!("deploy orders-of-customers -f a.yaml -y --app-version {commit}"), object),
+        ("list".into(), commit),
+        ("history orders-of-customers".into(), commit),
+        ("runs".into(), "succeeded"),
+        ("plan -f a.yaml".into(), object),
+    ] {
+        let ran = user.run(&format!("switchyard {line}")).await;
+
+        ran.ends(0, &[wanted]);
+        assert_eq!(ran.out.lines().find(|line| line.chars().count() > 80), None, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn spellings_of_helm_and_kubectl_are_accepted() {
+    let (user, cluster) = User::with_scripted_cluster().await;
+    user.write("a.yaml", &config_map("one", "a"));
+
+    user.run("switchyard deploy web -f a.yaml --dry-run=server").await.ends(0, &["1 to create"]);
+    assert_eq!(cluster.config_map("shop", "one").await, None);
+
+    let version = user.run("switchyard --version").await.out;
+    user.run("switchyard version").await.ends(0, &[&version]);
+}

@@ -129,11 +129,9 @@ async fn run_before_that_never_ended_is_reported() {
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let warnings = &outcome.started().unwrap().warnings;
-    let wanted = format!(
-        "on cluster east the last run of this design, {run} (deploy of version 0.0.1, started "
-    );
-    assert!(warnings.len() == 1 && warnings[0].starts_with(&wanted), "{warnings:?}");
-    assert!(warnings[0].contains("never recorded its end"), "{warnings:?}");
+    let wanted = "on cluster east the deploy of version 0.0.1 that began at 20";
+    assert!(warnings.len() == 1 && warnings[0].starts_with(wanted), "{warnings:?}");
+    assert!(warnings[0].ends_with(&format!("never recorded its end (run {run})")), "{warnings:?}");
     assert_eq!(stage.run(&draft).await.started().unwrap().warnings, [""; 0]);
 }
 

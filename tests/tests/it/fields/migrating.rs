@@ -19,9 +19,9 @@ async fn follow(section: &str, file: &str, before: &str) {
     user.install(Tool::Helm, "helm").await;
     user.install(Tool::Kubectl, "kubectl").await;
     // Tests share the cluster, so each deployment needs a name of its own.
-    let name = format!("--name {namespace}");
+    let name = format!(" {namespace} -");
     let run = async |line: &str| {
-        user.run(&format!("set -e; name={namespace}\n{}", line.replace("--name shop", &name))).await
+        user.run(&format!("set -e; name={namespace}\n{}", line.replace(" shop -", &name))).await
     };
     run("mkdir -p chart/templates manifests").await.ends(0, &[]);
     user.write("chart/Chart.yaml", "{apiVersion: v2, name: shop, version: 0.1.0}");
@@ -49,7 +49,7 @@ async fn follow(section: &str, file: &str, before: &str) {
         json!([{"name": "KEPT", "value": "1"}])
     );
     assert_eq!(run("helm list --short").await.ends(0, &[]).out.trim(), "");
-    run("switchyard undeploy --name shop --yes").await.ends(0, &["deleted"]);
+    run("switchyard undeploy shop --yes").await.ends(0, &["deleted"]);
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ impl Pipeline {
     }
 
     fn scripts(&self) -> Scripts {
-        let [_, key, database, folder, deploy, approve] =
+        let [_, _, key, database, folder, deploy, approve] =
             examples("docs/guides/ci.md", "sh").try_into().unwrap();
         let store = if self.database.is_some() { database } else { folder };
         Scripts {

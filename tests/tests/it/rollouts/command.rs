@@ -519,13 +519,7 @@ async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     let going = site.user.start(&format!("{short} switchyard rollout resume killed")).await;
     site.proxies[1].wait_for(1, |request| request.is_apply_of("/deployments/web")).await.unwrap();
     drop(going);
-    while !site
-        .rollout("status")
-        .await
-        .ends(0, &["running"])
-        .out
-        .contains("no executor works on it")
-    {
+    while !site.rollout("status").await.ends(0, &["running"]).out.contains("nothing works on it") {
         assert!(site.proxies[1].seen()[0].at.elapsed() < crate::world::LIMIT);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }

@@ -30,7 +30,7 @@ async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
         "still in progress:\n  Deployment silent/web on b: waiting for the object to be ready",
     )
     .await;
-    abandoned.until("1 waiting\n  no executor works on the rollout").await;
+    abandoned.until("1 waiting\n  nothing works on the rollout").await;
     site.rollout("abort").await.ends(0, &["aborted"]);
     let shown = terminal.end().await.out;
     assert!(

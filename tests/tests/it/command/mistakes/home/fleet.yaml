@@ -1,0 +1,4 @@
+clusters:
+  - name: east
+stages:
+  - name: all

@@ -1,0 +1,5 @@
+clusters:
+  - name: east
+stages:
+  - name: all
+    soak: 5

@@ -1,0 +1,14 @@
+apiVersion: apps/v1
+kind: Deploymnet
+metadata:
+  name: web
+spec:
+  selector:
+    matchLabels: {app: web}
+  template:
+    metadata:
+      labels: {app: web}
+    spec:
+      containers:
+        - name: server
+          image: nginx:1.29

@@ -1,0 +1,3 @@
+apiVersion: v1
+metadata:
+  name: web

@@ -1,0 +1,4 @@
+name: team
+environments: {prod: {clusters: [{name: east}]}}
+deployments:
+  - {name: web, manifest: [../web.yaml]}

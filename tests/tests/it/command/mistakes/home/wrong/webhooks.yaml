@@ -1,0 +1,3 @@
+- name: chat
+  url: https://chat.example/hook
+  event: [failed]
