@@ -29,7 +29,7 @@ use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 use crate::{
     args,
     error::{Error, reason},
-    limits::MAX_BYTES,
+    limits::{MAX_BYTES, MAX_PLAN_BYTES},
     model::names::some_of,
     render::{self, Screen},
     sources::home::{IN_CLUSTER, find_kubeconfig},
@@ -232,7 +232,10 @@ impl Executor {
         Self::embed(settings).await
     }
 
-    async fn embed(settings: Settings) -> Result<Self, Error> {
+    async fn embed(mut settings: Settings) -> Result<Self, Error> {
+        settings.max_plan_bytes = MAX_PLAN_BYTES;
+        settings.max_held_bytes = 2 * MAX_PLAN_BYTES;
+
         let what_to_keep = store::what_to_keep(&settings);
         let embedded = Embedded::try_start(settings).await.map_err(|error| match error {
             StartError::Store(error) => Error::Store(chain(&error)),

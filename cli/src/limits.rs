@@ -5,6 +5,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Size of all input together. Without it, a wrong pipe or device would fill the memory.
 pub(crate) const MAX_BYTES: usize = 256 * 1024 * 1024;
 
+/// Memory that the executor in this process may take for a plan. A server's default is too small
+/// for the most objects that an input may have, and the command has no flag to raise it.
+pub(crate) const MAX_PLAN_BYTES: usize = 16 * MAX_BYTES;
+
 /// Raises the limit of open files, which is 256 in a shell of macOS. Each cluster takes a socket,
 /// and each text of `--set` a pipe.
 pub(crate) fn allow_more_files() {

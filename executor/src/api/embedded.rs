@@ -81,6 +81,10 @@ pub struct Settings {
     pub store_key_file: Option<PathBuf>,
     /// How long the store keeps a run after its end.
     pub retention: Duration,
+    /// Memory that one plan may take, in bytes.
+    pub max_plan_bytes: usize,
+    /// Memory that all plans and events may take together, in bytes.
+    pub max_held_bytes: usize,
 }
 
 /// An executor in this process. End it with [`finish`](Self::finish).
@@ -108,6 +112,8 @@ impl Default for Settings {
             store: None,
             store_key_file: None,
             retention: duration(config::RETENTION).expect("the default is valid"),
+            max_plan_bytes: config::MAX_PLAN_BYTES.bytes(),
+            max_held_bytes: MAX_HELD_BYTES.bytes(),
         }
     }
 }
@@ -144,6 +150,8 @@ impl Embedded {
             store,
             store_key_file,
             retention,
+            max_plan_bytes,
+            max_held_bytes,
         } = settings;
         program::install_crypto();
         let lock_namespace = config::namespace(&lock_namespace).map_err(|why| {
@@ -172,7 +180,7 @@ impl Embedded {
             lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),
             max_runs: config::MAX_RUNS.into(),
             max_in_flight: None,
-            budget: Budget::new(MAX_HELD_BYTES.bytes()),
+            budget: Budget::new(max_held_bytes),
             shutdown: Shutdown::new(),
             grace: std::time::Duration::ZERO,
             history: config::history(
@@ -189,7 +197,8 @@ impl Embedded {
         engine.tasks.spawn_blocking(helm::sweep);
         let max_bytes = config::MAX_PLAN_BYTES.bytes();
         let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
-        let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
+        let incoming = grpc::Incoming::new(engine.clone(), max_plan_bytes, timeout);
+        let limits = (Arc::new(incoming), max_bytes);
         let rollouts = Rollouts::open(&engine);
         let rollout_service =
             grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());

@@ -91,13 +91,26 @@ fn small_objects(count: usize, warn: bool) -> String {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn limit_of_objects_is_planned_also_with_warnings_and_one_more_is_refused() {
     let user = User::new("");
-    let validate = async |count, warn| {
-        user.write("many.yaml", &small_objects(count, warn));
-        user.run("switchyard validate -f many.yaml").await
-    };
 
-    validate(MAX_STEPS, true).await.ends(0, &["valid: 200000 objects, 1001 warnings"]);
-    validate(MAX_STEPS + 1, false).await.ends(2, &[]).notes(&["more than 200000 objects"]);
+    user.write("many.yaml", &small_objects(MAX_STEPS, true));
+    let validated = user.run("switchyard validate -f many.yaml").await;
+    validated.ends(0, &["valid: 200000 objects, 1001 warnings"]);
+
+    user.write("many.yaml", &small_objects(MAX_STEPS + 1, false));
+    let refused = user.run("switchyard validate -f many.yaml").await;
+    refused.ends(2, &[]).notes(&["more than 200000 objects"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(long), ignore = "long")]
+async fn plan_with_the_limit_of_objects_is_accepted_for_a_run() {
+    let user = User::new("contexts: [{name: east, context: {cluster: absent}}]");
+    user.write("many.yaml", &small_objects(MAX_STEPS, false));
+
+    let ran = user.run("switchyard deploy many -f many.yaml -n shop --context east --yes").await;
+
+    // Clusters are checked only once the whole plan has been accepted.
+    ran.ends(3, &[]).notes(&["cluster east: "]);
 }
 
 #[tokio::test]
