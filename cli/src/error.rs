@@ -179,8 +179,8 @@ impl Error {
             && let Some(id) = status.get_details_error_info()?.metadata.get("rollout_id")
         {
             return Some(format!(
-                "`switchyard rollout status {id}` shows that rollout, and `switchyard rollout abort \
-                 {id}` ends it"
+                "`switchyard rollout status {id}` shows that rollout, and `switchyard rollout \
+                 abort {id}` ends it"
             ));
         }
 

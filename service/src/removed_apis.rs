@@ -1,7 +1,7 @@
 //! The API versions that Kubernetes no longer serves, and their successors.
 
-/// Returns a sentence on when a kind was removed from this version, and what to use instead. Returns
-/// `None` if it was not removed.
+/// Returns a sentence on when a kind was removed from this version, and what to use instead.
+/// Returns `None` if it was not removed.
 pub fn advice(api_version: &str, kind: &str) -> Option<String> {
     let release = removed_in(api_version, kind)?;
     let (group, _) = api_version.split_once('/')?;

@@ -65,8 +65,8 @@ pub(crate) enum ReadError {
     )]
     NoChart { chart: String },
     #[error(
-        "{path} is not a chart, which is a folder with a Chart.yaml or an archive of one; manifests \
-         go after -f, and a kustomization after -k"
+        "{path} is not a chart, which is a folder with a Chart.yaml or an archive of one; \
+         manifests go after -f, and a kustomization after -k"
     )]
     NotAChart { path: String },
     #[error(

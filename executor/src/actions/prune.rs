@@ -223,7 +223,8 @@ impl<'a> Pruner<'a> {
 
     fn deployed_with(&self, namespaces: &[&str]) -> String {
         format!(
-            "it was deployed there with namespace {}, not {}; run again with {DEFAULT_NAMESPACE} {}",
+            "it was deployed there with namespace {}, not {}; run again with \
+             {DEFAULT_NAMESPACE} {}",
             namespaces.join(" and "),
             self.cx.plan.options.default_namespace,
             namespaces.join(" or "),

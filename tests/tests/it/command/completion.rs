@@ -92,7 +92,9 @@ async fn cluster_that_does_not_answer_hides_no_names_of_the_others() {
 async fn login_plugin_that_waits_is_ended() {
     let user = User::new(
         "clusters: [{name: east, cluster: {server: 'https://127.0.0.1:1'}}]
-users: [{name: me, user: {exec: {apiVersion: client.authentication.k8s.io/v1beta1, command: ../login}}}]
+users:
+- name: me
+  user: {exec: {apiVersion: client.authentication.k8s.io/v1beta1, command: ../login}}
 contexts: [{name: east, context: {cluster: east, user: me}}]
 current-context: east",
     );

@@ -79,9 +79,8 @@ async fn completion_script_loads_in_bash() {
     User::new("").run(line).await.ends(0, &["_switchyard"]);
 }
 
-/// Returns the smallest manifests of this many objects, each with an unknown key if they `warn`.
-fn small_objects(count: usize, warn: bool) -> String {
-    let rest = if warn { "dta: {}\n" } else { "" };
+/// Returns the smallest manifests of this many objects, each of which ends with `rest`.
+fn small_objects(count: usize, rest: &str) -> String {
     let object =
         |number| format!("---\napiVersion: v1\nkind: Secret\nmetadata:\n name: s{number}\n{rest}");
     (0..count).map(object).collect()
@@ -92,11 +91,11 @@ fn small_objects(count: usize, warn: bool) -> String {
 async fn limit_of_objects_is_planned_also_with_warnings_and_one_more_is_refused() {
     let user = User::new("");
 
-    user.write("many.yaml", &small_objects(MAX_STEPS, true));
+    user.write("many.yaml", &small_objects(MAX_STEPS, "dta: {}\n"));
     let validated = user.run("switchyard validate -f many.yaml").await;
     validated.ends(0, &["valid: 200000 objects, 1001 warnings"]);
 
-    user.write("many.yaml", &small_objects(MAX_STEPS + 1, false));
+    user.write("many.yaml", &small_objects(MAX_STEPS + 1, ""));
     let refused = user.run("switchyard validate -f many.yaml").await;
     refused.ends(2, &[]).notes(&["more than 200000 objects"]);
 }
@@ -105,7 +104,7 @@ async fn limit_of_objects_is_planned_also_with_warnings_and_one_more_is_refused(
 #[cfg_attr(not(long), ignore = "long")]
 async fn plan_with_the_limit_of_objects_is_accepted_for_a_run() {
     let user = User::new("contexts: [{name: east, context: {cluster: absent}}]");
-    user.write("many.yaml", &small_objects(MAX_STEPS, false));
+    user.write("many.yaml", &small_objects(MAX_STEPS, ""));
 
     let ran = user.run("switchyard deploy many -f many.yaml -n shop --context east --yes").await;
 
@@ -116,7 +115,7 @@ async fn plan_with_the_limit_of_objects_is_accepted_for_a_run() {
 #[tokio::test]
 async fn small_objects_are_not_held_to_the_memory_that_a_server_allows() {
     let user = User::new("");
-    user.write("many.yaml", &small_objects(20_000, false));
+    user.write("many.yaml", &small_objects(20_000, ""));
 
     user.run("switchyard validate -f many.yaml").await.ends(0, &["valid: 20000 objects"]);
 }
