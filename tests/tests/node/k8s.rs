@@ -66,7 +66,7 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
 
     operator.run("kubectl rollout restart deployment").await.ends(0, &[]);
     rolled_out(&operator).await;
-    going.until("another executor has taken over the run").await;
+    going.until("another process has taken over the run").await;
     team.release("job-name=task").await;
 
     going.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
