@@ -29,15 +29,30 @@ class _Call:
     """A stream that a thread reads. gRPC's own iterator cannot go on after Ctrl-C has interrupted it."""
 
     def __init__(self, responses: Any) -> None:
-        self.responses = responses
+        self._responses = responses
         self.opened = time.monotonic()
         self.inbox: queue.Queue[v1.DeployResponse | Error] = queue.Queue()
-        threading.Thread(target=self._read, daemon=True).start()
+
+        self._has_status = threading.Event()
+        if not responses.add_callback(self._has_status.set):
+            self._has_status.set()
+
+        self._reader = threading.Thread(target=self._read, name="switchyard-stream", daemon=True)
+        self._reader.start()
+
+    def close(self) -> None:
+        """Ends the call, and waits until the reader and gRPC's own thread are done with it.
+
+        Python stops daemon threads when it exits. If one holds the call's lock then, the call's destructor waits for that lock forever.
+        """
+        self._responses.cancel()
+        self._reader.join()
+        self._has_status.wait()
 
     def _read(self) -> None:
         problems = []
         try:
-            for response in self.responses:
+            for response in self._responses:
                 if isinstance(response, v1.WatchRunResponse):
                     self.inbox.put(v1.DeployResponse(event=response.event))
                 elif response.HasField("problem"):
@@ -91,7 +106,7 @@ class Follower:
 
     def close(self) -> None:
         if self._call is not None:
-            self._call.responses.cancel()
+            self._call.close()
             self._call = None
 
     def follow(self) -> Result:
@@ -141,7 +156,7 @@ class Follower:
 
         if isinstance(response, Error):
             opened = self._call.opened
-            self._call = None
+            self.close()
             self._retry_or_raise(response, opened)
         elif response.HasField("rollout"):
             self._result.rollout = response.rollout

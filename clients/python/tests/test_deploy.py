@@ -1,7 +1,9 @@
 """The client against an executor with scripted answers. Run with the package installed: python -m unittest discover -s tests"""
 
+import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from unittest import mock
 
 import grpc
@@ -57,6 +59,17 @@ class ScriptedExecutor(services.ExecutorServiceServicer):
             yield part
 
 
+class LingeringExecutor(services.ExecutorServiceServicer):
+    """Keeps the stream open after the summary, until the client ends the call."""
+
+    def Deploy(self, request, context):
+        call_ended = threading.Event()
+        context.add_callback(call_ended.set)
+        yield v1.DeployResponse(event=started("a"))
+        yield v1.DeployResponse(event=SUCCEEDED)
+        call_ended.wait()
+
+
 class Clock:
     """Moves only when the client sleeps, so that the number of retries does not depend on the machine."""
 
@@ -70,8 +83,8 @@ class Clock:
         self.now += seconds
 
 
-def deploy_against(executor):
-    """Returns the class of the result or of the error."""
+@contextmanager
+def client_of(executor):
     server = grpc.server(ThreadPoolExecutor(1))
     services.add_ExecutorServiceServicer_to_server(executor, server)
     port = server.add_insecure_port("127.0.0.1:0")
@@ -79,11 +92,18 @@ def deploy_against(executor):
 
     try:
         with mock.patch("switchyard._follow.time", Clock()), switchyard.Client(f"127.0.0.1:{port}", retry_limit=5) as client:
-            return type(client.deploy(v1.DeployRequest(request_id="id")))
-    except switchyard.Error as error:
-        return type(error)
+            yield client
     finally:
         server.stop(None).wait()
+
+
+def deploy_against(executor):
+    """Returns the class of the result or of the error."""
+    with client_of(executor) as client:
+        try:
+            return type(client.deploy(v1.DeployRequest(request_id="id")))
+        except switchyard.Error as error:
+            return type(error)
 
 
 class Deploy(unittest.TestCase):
@@ -109,6 +129,16 @@ class Deploy(unittest.TestCase):
                 executor = ScriptedExecutor(answers)
                 self.assertIs(deploy_against(executor), expected)
                 self.assertEqual(executor.calls, calls)
+
+    def test_no_thread_reads_the_stream_after_the_return(self):
+        readers = []
+
+        def note_readers(event):
+            readers.extend(thread for thread in threading.enumerate() if thread.name == "switchyard-stream")
+
+        with client_of(LingeringExecutor()) as client:
+            client.deploy(v1.DeployRequest(), note_readers)
+            self.assertEqual([reader.is_alive() for reader in set(readers)], [False])
 
     def test_token_never_leaves_the_machine_in_plaintext(self):
         for address in ["http://executor.invalid:7002", "http://localhost.invalid:7002"]:
