@@ -597,10 +597,12 @@ fn boxes_and_bars_have_whole_names_and_the_header_has_the_app_version() {
 }
 
 #[test]
-fn failure_that_differs_only_in_its_cluster_is_shown_once() {
+fn failure_that_differs_only_in_its_cluster_and_its_attempts_is_shown_once() {
     let clusters = ["a", "b", "c", "d"];
     let mut run = Run::new("shop", &clusters, |_| {});
-    let results = clusters.map(|name| failed("INVALID", &format!("web on cluster {name} is bad")));
+    let mut results =
+        clusters.map(|name| failed("INVALID", &format!("web on cluster {name} is bad")));
+    results[3] = failed("INVALID", "web on cluster d is bad; given up after 3 attempts in 1.2s");
     run.ran("Service web", &[], (0, 10), &results);
     run.end(10, Verdict::Failed, &[]);
 

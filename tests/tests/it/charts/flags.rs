@@ -192,3 +192,27 @@ async fn dependency_in_a_private_registry_gets_the_authority_and_the_login() {
         assert!(!user.run("cat arguments").await.out.contains("canary"));
     }
 }
+
+#[tokio::test]
+async fn helm_3_16_updates_dependencies_without_the_flags_that_it_lacks() {
+    let user = user_with(Tool::Helm).await;
+    user.script(
+        "helm-3.16",
+        r#"case "$*" in
+            version*) echo v3.16.4+g7877b45 ;;
+            dependency*--plain-http*) echo 'Error: unknown flag: --plain-http' >&2; exit 1 ;;
+            *) exec helm "$@" ;;
+        esac"#,
+    );
+    let about = "apiVersion: v2\nname: shop\nversion: 1.0.0\n\
+                 dependencies: [{name: library, version: 1.0.0, repository: 'file://../library'}]";
+    user.chart(&[
+        ("Chart.yaml", about),
+        ("../library/Chart.yaml", "apiVersion: v2\nname: library\nversion: 1.0.0\n"),
+        ("../library/templates/one.yaml", &config_map("one", "of the library")),
+    ]);
+
+    let flags = "--helm ./helm-3.16 --chart chart --dependency-update --plain-http";
+
+    user.run(&format!("{RENDER} {flags}")).await.ends(0, &["of the library"]);
+}
