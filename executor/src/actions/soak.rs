@@ -26,6 +26,7 @@ use crate::{
         readiness::{
             Idle,
             pod_health::{self, PodHealth},
+            pods::keeps_pods,
         },
         responses::classify::Subject,
     },
@@ -188,6 +189,7 @@ impl SoakWatch {
         SoakObject {
             label: format!("{} {}", object.kind, object.name),
             comparison: self.compared.get(&object.uid).map(|(_, comparison)| comparison.clone()),
+            keeps_pods: keeps_pods(&object.api_version, &object.kind),
             uid: object.uid,
             generation,
             health,

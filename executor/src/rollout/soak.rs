@@ -59,6 +59,8 @@ pub(crate) struct SoakObject {
     pub(crate) readiness: Readiness,
     pub(crate) cause: String,
     pub(crate) is_on_its_way: bool,
+    /// Whether its kind is known to keep pods running, such as Deployment.
+    pub(crate) keeps_pods: bool,
     pub(crate) idle: Option<Idle>,
     /// `None` if the version has nothing in it that could be undone.
     pub(crate) comparison: Option<Comparison>,
@@ -460,6 +462,11 @@ impl Soak {
         }
 
         let is_newer = has_grown(*generation, &counters.generations, uid);
+        // A workload that is scaled to zero or drained before the first look is never seen with a
+        // pod, and must not be rolled back for that.
+        let are_pods_watched =
+            self.parents.contains(uid) || (object.keeps_pods && !are_pods_hidden);
+
         match health {
             Health::Healthy => {
                 if is_newer {
@@ -480,8 +487,7 @@ impl Soak {
             // No pod has shown a regression, so new pods are being started: by an autoscaler, after
             // a drain, or on a new node.
             Health::Unhealthy
-                if *readiness == Readiness::Progressing
-                    && (is_newer || self.parents.contains(uid)) =>
+                if *readiness == Readiness::Progressing && (is_newer || are_pods_watched) =>
             {
                 let wait_reason = if object.is_on_its_way {
                     SoakWaitReason::Starting

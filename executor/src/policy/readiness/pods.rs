@@ -37,13 +37,22 @@ pub(crate) enum PodRole {
     Stuck,
 }
 
+/// Reports whether objects of a built-in kind keep pods running.
+pub(crate) fn keeps_pods(api_version: &str, kind: &str) -> bool {
+    matches!(
+        (api_version, kind),
+        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet")
+            | ("v1", "ReplicationController")
+    )
+}
+
 /// Returns the label selector for the pods of a workload; `None` for other objects.
 pub(crate) fn selector(workload: &Value) -> Option<String> {
     let selector = &workload["spec"]["selector"];
     let labels = match (text(&workload["apiVersion"]), text(&workload["kind"])) {
-        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet")
-        | ("batch/v1", "Job") => &selector["matchLabels"],
         ("v1", "ReplicationController") => selector,
+        ("batch/v1", "Job") => &selector["matchLabels"],
+        (api_version, kind) if keeps_pods(api_version, kind) => &selector["matchLabels"],
         _ => return None,
     };
 

@@ -160,6 +160,21 @@ fn object_without_pods_gets_time_only_after_a_change_or_if_pods_are_hidden() {
 }
 
 #[test]
+fn workload_that_has_lost_its_pods_before_the_first_look_is_no_regression() {
+    let mut without_pods = SoakObservation { pods: Vec::new(), ..late(SoakPod::default()) };
+    without_pods.objects[0].keeps_pods = true;
+    let hidden = SoakObservation { closed_namespace: Some("shop".into()), ..without_pods.clone() };
+    let for_a_minute = |seen: SoakObservation| soak(&[(0, Some(seen.clone())), (60, Some(seen))]);
+    let replaced = Some(web(1, Readiness::Ready, pod("web-2", PodHealth::Ready, 0)));
+
+    let recovering = [(0, Some(without_pods.clone())), (10, replaced.clone()), (20, replaced)];
+
+    assert_eq!(soak(&recovering), Ok(10));
+    assert!(matches!(for_a_minute(without_pods), Err(SoakFailure::Unknown(_))));
+    assert!(matches!(for_a_minute(hidden), Err(SoakFailure::Regression(_))));
+}
+
+#[test]
 fn eviction_before_the_soak_does_not_count() {
     let mut seen = well();
     seen.pods.push(pod("web-0", PodHealth::Evicted("too large".into()), 0));
