@@ -31,6 +31,8 @@ const HELD_FOR: Duration = Duration::from_secs(12);
 const AGAIN: Duration = Duration::from_millis(250);
 /// The same, once it has failed for a while.
 const LATER: Duration = Duration::from_secs(1);
+/// Time within which an owner that has left a run records that, once the store is back.
+pub(super) const TIME_TO_ABANDON: Duration = LATER.saturating_mul(3);
 /// Maximum number of claims that one statement renews.
 const TOGETHER: usize = 1024;
 /// Pause between commits unless the run waits for one, so that a fast run needs few of them. A busy

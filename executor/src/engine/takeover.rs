@@ -125,6 +125,20 @@ pub(super) async fn take_over(
     }
 }
 
+/// Records the new owner, and returns what became of the earlier ones.
+async fn enter(claim: &HeldClaim) -> Result<FormerOwnerCounts, store::Error> {
+    let history = &claim.history;
+    let counts = history.counted(history.store.enter(&claim.stored).await)?;
+    if counts.lost <= MAX_TAKEOVERS {
+        return Ok(counts);
+    }
+
+    // An owner that has left the run in an outage of the store counts as lost until it has recorded
+    // that. Without this wait, a takeover right after the outage would give the run up.
+    sleep(claims::TIME_TO_ABANDON).await;
+    history.counted(history.store.former_owners(&claim.stored).await)
+}
+
 async fn continue_or_end(
     engine: &Arc<Engine>,
     claim: &Arc<HeldClaim>,
@@ -134,8 +148,7 @@ async fn continue_or_end(
     let run_id = &claim.stored.run_id;
     let epoch = claim.stored.epoch;
 
-    let FormerOwnerCounts { lost, failed } =
-        history.counted(history.store.enter(&claim.stored).await)?;
+    let FormerOwnerCounts { lost, failed } = enter(claim).await?;
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
 
     let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };

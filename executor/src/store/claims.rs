@@ -88,12 +88,17 @@ impl Store {
     /// ones. This is no part of the claim, whose response may be lost: its executor would count as
     /// lost without ever having known of the run.
     pub(crate) async fn enter(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
-        let mut session = self.database.writer().await?;
         let sql = format!(
             "INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}"
         );
-        held(session.execute(&sql, &claim.values()).await?)?;
+        held(self.change(&sql, &claim.values()).await?)?;
+        self.former_owners(claim).await
+    }
+
+    /// Returns what became of the owners that a run had before this claim.
+    pub(crate) async fn former_owners(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
         let [number, _, epoch] = claim.values();
+        let mut session = self.database.writer().await?;
         let all = session
             .numbers(
                 "SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2",
