@@ -21,7 +21,10 @@ use std::{
 };
 
 use k8s_openapi::{
-    api::core::v1::{ConfigMap, Namespace, Secret},
+    api::{
+        batch::v1::Job,
+        core::v1::{ConfigMap, Namespace, Secret},
+    },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{
@@ -44,7 +47,7 @@ use uuid::Uuid;
 use crate::{
     design::Design,
     pair::{Pair, SHOP, ScriptedPair},
-    world::LIMIT,
+    world::{LIMIT, eventually},
 };
 
 const BOTH: [&str; 2] = ["east", "west"];
@@ -348,6 +351,14 @@ impl Hanging {
             client.execute(plan, vec![]).await.expect("the executor takes the plan");
         let begun = execution.next().await.expect("the stream goes on").expect("there is an event");
         assert!(matches!(begun.event, Some(Event::RunStarted(_))));
+
+        // Helm writes the release as pending once more before it creates the Job. If it is stopped
+        // earlier, that write can land after the one that marks the release as failed.
+        let cluster = stand.pair.world.east().client().await.expect("the cluster answers");
+        let jobs = Api::<Job>::namespaced(cluster, &namespace);
+        let hook = format!("{release}-before");
+        eventually("the hook's Job", async || jobs.get(&hook).await.is_ok()).await;
+
         let hanging = Self { execution, namespace, release };
         hanging.wait_for(stand, "pending-install").await;
         hanging
