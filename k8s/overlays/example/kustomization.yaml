@@ -8,10 +8,10 @@ resources:
 images:
   - name: switchyard-planner
     newName: registry.example/switchyard-planner
-    newTag: 0.1.0
+    newTag: 0.2.0
   - name: switchyard-executor
     newName: registry.example/switchyard-executor
-    newTag: 0.1.0
+    newTag: 0.2.0
 configMapGenerator:
   - name: switchyard-registry
     files:

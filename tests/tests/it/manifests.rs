@@ -166,7 +166,7 @@ async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_plann
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), "switchyard");
     let pods = deployments.get("switchyard-planner").await.unwrap().spec.template.spec.unwrap();
     let container = &pods.containers[0];
-    assert_eq!(container.image.as_deref(), Some("registry.example/switchyard-planner:0.1.0"));
+    assert_eq!(container.image.as_deref(), Some("registry.example/switchyard-planner:0.2.0"));
     let env = &container.env.as_ref().unwrap()[0];
     let mount = &container.volume_mounts.as_ref().unwrap()[0];
     assert_eq!(

@@ -72,8 +72,8 @@ async fn chart_renders_each_form() {
     let teams = json!({"tls": {"secretName": "switchyard-tls"}, "callers": {"enabled": true, "teams": teams}});
     let metrics = json!({"metrics": {"enabled": true}});
     let example = json!({
-        "planner": {"image": "registry.example/switchyard-planner:0.1.0"},
-        "executor": {"image": "registry.example/switchyard-executor:0.1.0"},
+        "planner": {"image": "registry.example/switchyard-planner:0.2.0"},
+        "executor": {"image": "registry.example/switchyard-executor:0.2.0"},
         "registry": read("k8s/overlays/example/registry.yaml"),
         "rights": {"customResourceGroups": ["monitoring.coreos.com", "gateway.networking.k8s.io"]},
     });
