@@ -8,6 +8,7 @@ use crate::{
     args::{Args, help},
     error::Exit,
     model::flags,
+    serve::ServeFlags,
 };
 
 /// The subcommands of each group, separated by spaces.
@@ -18,6 +19,11 @@ pub const FLAGS: &[(&str, &str)] = &help::FLAGS;
 /// Returns the command line, as `--help` shows it.
 pub fn command() -> clap::Command {
     help::full(Args::command())
+}
+
+/// Returns the command line of `switchyard serve`, which parses its own flags.
+pub fn serve_command() -> clap::Command {
+    ServeFlags::command()
 }
 
 /// Returns each exit code with its meaning.

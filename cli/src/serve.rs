@@ -146,7 +146,7 @@ fn kubeconfig_of_user() -> Option<PathBuf> {
 }
 
 /// The flags of both services. One that both have, such as `--listen`, is in both fields.
-struct ServeFlags {
+pub(crate) struct ServeFlags {
     executor: ExecutorFlags,
     planner: PlannerFlags,
     console: ConsoleOfServer,

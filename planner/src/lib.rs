@@ -92,8 +92,7 @@ impl AsRef<ServeArgs> for Args {
 ///
 /// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
 /// Connects to no cluster but that of --auth-cluster.
-// All flags of the program. New ones go here: other crates can build `Args` by a literal, which a
-// new field would break.
+// All flags of the program.
 #[derive(Debug, Parser)]
 #[non_exhaustive]
 pub struct Flags {

@@ -13,6 +13,11 @@ NAME = f"project-{RELEASE}"
 
 PROJECT = """\
 name: $NAME
+mergeVars: true
+healthRules: health.yaml
+inputs:
+  seats: {type: integer, default: 4, env: SEATS, description: Seats of the licence}
+  licence: {file: licence.txt}
 vars:
   - vars.yaml
   - {tag: null, replicas: 1, waits: false, url: "https://${{ vars.domain }}", pool: {size: 2}}
@@ -65,8 +70,10 @@ deployments:
     kustomize: theme
     select: region=eu
   - name: $NAME-shop
-    needs: [$NAME-db]
+    needs: [$NAME-db, {name: $NAME-disabled, until: applied}]
     chart: ./shop
+    postRenderer: sed
+    postRendererArgs: [s/EUR/euro/]
     skipCrds: true
     values: [shop.yaml, {tag: "${{ vars.tag }}"}]
     patches:
@@ -88,6 +95,7 @@ deployments:
     recreateImmutable: true
     keepCrdsInUse: true
   - {name: $NAME-retired, manifests: [retired.yaml], environments: prod}
+  - {name: $NAME-disabled, manifests: [retired.yaml], enabled: false}
   - name: $NAME-nowhere
     environments: []
     chart: unused
@@ -104,8 +112,28 @@ deployments:
     caFile: ca.pem
 """
 
+# All environments share `cache`, and each pull request has its own `web`.
+PREVIEWS = """\
+name: $NAME-previews
+inputs:
+  pr: {type: integer, default: 0}
+environments:
+  staging: {clusters: [{name: east}], vars: {suffix: staging}}
+  preview: {clusters: [{name: east}], vars: {suffix: "pr${{ vars.pr }}"}}
+defaults: {namespace: $NAME-previews, createNamespace: true}
+deployments:
+  - {name: $NAME-cache, manifests: [cache.yaml]}
+  - {name: "$NAME-web-${{ vars.suffix }}", manifests: [web.yaml], substitute: true}
+"""
+PREVIEW_ENVIRONMENTS = ["staging", "preview --var pr=1", "preview --var pr=2"]
+
 FILES = {
     "switchyard.yaml": PROJECT,
+    "previews.yaml": PREVIEWS,
+    "cache.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: cache}}\n",
+    "web.yaml": '{apiVersion: v1, kind: ConfigMap, metadata: {name: "${{ vars.suffix }}"}}\n',
+    "health.yaml": "[{apiVersion: shop.example/v1, kind: Cart, current: status.open}]\n",
+    "licence.txt": "made up\n",
     "vars.yaml": "domain: none.example\npool: {size: 1, idle: 1}\n",
     "fleets/prod.yaml": """\
 clusters:
@@ -124,7 +152,8 @@ kind: ConfigMap
 metadata: {name: db}
 data:
   url: "${{ vars.url }}/db"
-  pool: "size ${{ vars.pool.size }}"
+  pool: "size ${{ vars.pool.size }}, idle ${{ vars.pool.idle }}"
+  licence: "${{ vars.seats }} seats, ${{ vars.licence }}"
   place: "${{ cluster.name }} in ${{ cluster.labels.region }}"
   shell: "${{ env.SHELL }}"
   literal: "$${{ vars.url }}"
@@ -183,9 +212,9 @@ OFFLINE = [
 ]
 
 
-def has_config_maps(context: str, names: str) -> tuple[int, str]:
+def has_config_maps(context: str, names: str, namespace: str = "$NAME") -> tuple[int, str]:
     """Returns a line that succeeds if a cluster has exactly these ConfigMaps."""
-    listing = f"kubectl get configmaps -n $NAME --context {context} -o name > listed"
+    listing = f"kubectl get configmaps -n {namespace} --context {context} -o name > listed"
     # The name of a generated ConfigMap ends with a digest.
     found = "$(cut -d/ -f2 listed | cut -d- -f1 | xargs)"
     return 0, f"{listing} && test \"{found}\" = '{names}'"
@@ -208,6 +237,18 @@ DEPLOYED = [
     (0, "switchyard undeploy -e prod --yes -o json"),
     has_config_maps("east", ""),
     has_config_maps("west", ""),
+]
+
+# Exit codes and lines for the previews. Only the records say who shares `cache`.
+DEPLOYED_PREVIEWS = [
+    (0, "switchyard list -n $NAME-previews --context east -o json"),
+    *((0, f"switchyard diff --project previews.yaml -e {name} --prune") for name in PREVIEW_ENVIRONMENTS),
+    (0, "switchyard undeploy --project previews.yaml -e preview --var pr=1 --prune --yes"),
+    has_config_maps("east", "cache pr2 staging", "$NAME-previews"),
+    (0, "switchyard undeploy --project previews.yaml -e staging --prune --yes"),
+    has_config_maps("east", "cache pr2", "$NAME-previews"),
+    (0, "switchyard undeploy --project previews.yaml -e preview --var pr=2 --prune --yes"),
+    has_config_maps("east", "", "$NAME-previews"),
 ]
 
 
@@ -250,7 +291,9 @@ def record() -> None:
 
     before = {context: object_ids(context) for context in CLUSTERS}
     user.expect(0, "switchyard deploy -e prod --var tag=1.10 --yes")
+    for environment in PREVIEW_ENVIRONMENTS:
+        user.expect(0, f"switchyard deploy --project previews.yaml -e {environment} --yes")
     for context in CLUSTERS:
         save(f"project/{context}.jsonl", new_objects(context, before[context]))
-    results = [only_results(user.expect(code, line)) for code, line in DEPLOYED]
+    results = [only_results(user.expect(code, line)) for code, line in DEPLOYED + DEPLOYED_PREVIEWS]
     save("project/deployed.jsonl", results)

@@ -7,15 +7,14 @@ loopback as `sandbox-up east west` starts them. README.md lists the other progra
 """
 
 import json
-import re
-from collections.abc import Iterator
 
+import follow_ups
 import project
 import records
 import registry
 import rollouts
 import webhooks
-from setting import HERE, OUT, POSTGRES, PROGRAMS, RELEASE, User, new_objects, object_ids, output, save
+from setting import HERE, OUT, POSTGRES, RELEASE, User, new_objects, object_ids, output, save
 
 # In these lines, $FILES names the manifests and their deployment, and $RUN is the run with the label team=web.
 SESSION = [
@@ -69,6 +68,8 @@ SESSION = [
     "switchyard deploy session --yes -o json",
     "sed 's/80/81/' patch.yaml > other.yaml; switchyard deploy $FILES --patch other.yaml --yes >&2",
     "switchyard rollback session 1 --yes -o json",
+    "switchyard diff $FILES -o json > preview; digest=$(grep -o '\"digest\":\"[^\"]*' preview | cut -d'\"' -f4);"
+    " switchyard deploy $FILES --digest $digest -o json",
     "switchyard undeploy session --keep-objects --yes -o json",
     "switchyard deploy $FILES --yes >&2 && switchyard undeploy session --yes >&2",
 ]
@@ -77,37 +78,6 @@ STORE = [
     "sed -i 's/blue/red/; s/port: 80/port: 80000/' app.yaml; switchyard deploy $FILES --yes --on-failure roll-back",
     "switchyard undeploy --name stored --yes",
 ]
-
-
-def options(*command):
-    """Yields each flag of a help text, with its short form, aliases, variable, values and default."""
-    for text in re.split(r"\n(?= {2,6}-[-a-zA-Z])", output(*command, "--help"))[1:]:
-        short, flag = re.match(r" *(?:(-\w), )?(--[\w-]+)", text).groups()
-        # The help is wrapped, also within the brackets.
-        unwrapped = " ".join(text.split())
-        lists = re.findall(r"\[(?:possible values|alias(?:es)?): ([^\]]+)\]", unwrapped)
-        values = [it for found in lists for it in found.split(", ")] + re.findall(r"^ +- ([\w-]+)(?::|$)", text, re.M)
-        variables, default = re.findall(r"\[env: (\w+)", unwrapped), re.findall(r"\[default: ([\w-]+)\]", unwrapped)
-        yield flag, variables, [*filter(None, [short]), *values, *(f"default:{it}" for it in default)]
-
-
-def flags():
-    for program in ["switchyard-planner", "switchyard-executor"]:
-        save(f"{program}.flags", [it for flag, variables, _ in options(PROGRAMS / program) for it in [flag, *variables]])
-    lines = []
-    for words in subcommands():
-        for flag, variables, rest in options(PROGRAMS / "switchyard", *words):
-            lines.append(" ".join([*words, flag, *variables, *rest]))
-    save("switchyard.flags", lines)
-
-
-def subcommands(*parent: str) -> Iterator[list[str]]:
-    """Yields the words of each subcommand, such as `deploy` and `rollout approve`."""
-    before_options, _, _ = output(PROGRAMS / "switchyard", *parent, "--help").partition("Options:\n")
-    for name in re.findall(r"^  ([a-z]+)  ", before_options, re.M):
-        if name != "help":
-            yield [*parent, name]
-            yield from subcommands(*parent, name)
 
 
 def store():
@@ -162,15 +132,15 @@ def require_empty_database() -> None:
 
 require_empty_database()
 OUT.mkdir(exist_ok=True)
-flags()
 session = User("session")
-save("command.jsonl", [session.run(line) for line in SESSION])
+save("../interface/command.jsonl", [session.run(line) for line in SESSION])
 store()
 objects()
 revisions()
 registry.record()
 records.record()
 project.record()
+follow_ups.record()
 rollouts.record_command()
 rollouts.record_server()
 webhooks.record_command()

@@ -1,4 +1,4 @@
-"""Records deployments whose Leases and revisions have what format 5 adds, and what follows from it.
+"""Records deployments whose Leases and revisions have what formats 5 and 6 add, and what follows from it.
 
 The labels of a project are in `project.py`, and a revision in its soak is in `rollouts.py`.
 """
@@ -55,6 +55,24 @@ def leave_fleet(user: User) -> None:
     fleet = {"clusters": [{"name": "main"}], "overrides": [{"select": "*", "patches": [patch]}]}
     user.write("recorded-fleet.yaml", json.dumps(fleet))
     user.expect(0, settings("fleet", 1) + " --fleet recorded-fleet.yaml")
+
+
+def leave_images(user: User) -> None:
+    user.expect(0, workloads("1") + " --yes")
+
+
+def workloads(tag: str) -> str:
+    """Returns a line that deploys two workloads, whose images the record lists."""
+    items = []
+    for name in ["api", "worker"]:
+        labels = {"app": name}
+        containers = [{"name": name, "image": f"{name}:{tag}"}]
+        template = {"metadata": {"labels": labels}, "spec": {"containers": containers}}
+        spec = {"selector": {"matchLabels": labels}, "template": template}
+        items.append({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec})
+
+    manifests = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    return f"echo '{manifests}' | switchyard deploy -f - $NAME-images -n $NAME"
 
 
 def leave_failed_rollback(user: User) -> None:
@@ -132,6 +150,9 @@ CONTINUED = [
     (0, "switchyard render $NAME-install -n $NAME --chart ./chart --set port=80 -o json"),
     # Whoever forgets the fleet is told its name.
     (0, settings("fleet", 2) + " --dry-run 2>&1 | grep -q recorded-fleet"),
+    # A partial run replaces only the images of the workloads that it applies.
+    (0, workloads("2") + " --only Deployment/api --yes >&2"),
+    (0, "switchyard list -n $NAME -o json | grep $NAME-images | grep api:2 | grep -v api:1 | grep -q worker:1"),
     # A rollback that has failed is repeated with its target, and not with the newest good revision.
     (0, "switchyard rollback $NAME-failed -n $NAME --recreate-immutable --yes >&2"),
     (0, "switchyard get manifests $NAME-failed -n $NAME -o json"),
@@ -146,6 +167,7 @@ CONTINUED = [
     (0, "switchyard undeploy $NAME-chart -n $NAME --yes >&2"),
     (0, "switchyard undeploy $NAME-install -n $NAME --yes >&2"),
     (0, "switchyard undeploy $NAME-fleet -n $NAME --yes >&2"),
+    (0, "switchyard undeploy $NAME-images -n $NAME --yes >&2"),
     (0, "switchyard undeploy $NAME-failed -n $NAME --yes >&2"),
     (0, "switchyard undeploy $NAME-killed -n $NAME --yes >&2"),
     (0, "left=$(kubectl get secrets,services,configmaps -n $NAME -o name"
@@ -160,6 +182,7 @@ def record() -> None:
     leave_chart_with_encrypted_values(user)
     leave_failed_install(user)
     leave_fleet(user)
+    leave_images(user)
     leave_failed_rollback(user)
     leave_killed_rollback(user)
     leave_acknowledged_component(user)

@@ -48,7 +48,7 @@ def wait_until(what: str, holds: Callable[[], object]) -> None:
 
 
 def objects_on(context: str) -> list[Json]:
-    kinds = "namespaces,configmaps,secrets,services,leases"
+    kinds = "namespaces,configmaps,secrets,services,deployments,leases"
     return json.loads(output("kubectl", "--context", context, "get", kinds, "-A", "--show-managed-fields", "-o", "json"))["items"]
 
 
@@ -154,11 +154,15 @@ class User:
     def start_executor(self, flags: str) -> tuple[subprocess.Popen[str], str]:
         """Starts a server on PostgreSQL, and returns it with its address."""
         self.variables.update(SWITCHYARD_STORE=POSTGRES, SWITCHYARD_STORE_KEY_FILE=f"{STORE}.key")
+        return self.start_server(f"switchyard-executor {flags}")
+
+    def start_server(self, command: str) -> tuple[subprocess.Popen[str], str]:
+        """Starts a server on a free port, and returns it with its address."""
         address = self.home / "address"
         address.unlink(missing_ok=True)
 
         common = "--listen 127.0.0.1:0 --port-file address --kubeconfig .kube/config"
-        server = self.start(f"exec switchyard-executor {common} {flags} 2> log")
+        server = self.start(f"exec {command} {common} 2> log")
         wait_until("the executor", lambda: address.exists() or server.poll() is not None)
         assert server.poll() is None, (self.home / "log").read_text()
         return server, address.read_text().strip()

@@ -17,6 +17,8 @@ from setting import Json, User, tunnel
 
 PROMETHEUS = "https://prometheus.invalid"
 RECEIVER = "https://receiver.invalid/events"
+# Only the queries for the age of a check's samples contain this label.
+AGE_LABEL = "switchyard_selector"
 
 
 class Stubs(ThreadingHTTPServer):
@@ -48,7 +50,9 @@ class Handler(BaseHTTPRequestHandler):
         parameters = urllib.parse.parse_qs(urllib.parse.urlsplit(self.path).query)
         [query] = parameters["query"]
 
-        if query in self.server.values:
+        if AGE_LABEL in query:
+            self.respond(200, {"status": "success", "data": {"resultType": "vector", "result": []}})
+        elif query in self.server.values:
             sample = [time.time(), str(self.server.values[query])]
             data = {"resultType": "scalar", "result": sample}
             self.respond(200, {"status": "success", "data": data})
@@ -63,7 +67,8 @@ class Handler(BaseHTTPRequestHandler):
             self.server.events.append(event)
             self.respond(200, {})
         else:
-            self.respond(503, {})
+            # After a 500, the sender still tries the events of other rollouts.
+            self.respond(500, {})
 
     def respond(self, status: int, content: Json) -> None:
         body = json.dumps(content).encode()

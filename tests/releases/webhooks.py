@@ -15,8 +15,8 @@ FLEET = {
     "clusters": [{"name": context, "labels": {"is": context}} for context in CLUSTERS],
     "stages": [{"name": "east", "select": "is=east"}, {"name": "west", "approval": True}],
 }
-# One of `approved`, three of `aborted`, and one of `awaiting`.
-UNDELIVERED = 5
+# Two of `approved`, three of `aborted`, and one of `awaiting`.
+UNDELIVERED = 6
 
 
 def user_of_the_future(name: str) -> User:

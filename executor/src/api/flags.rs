@@ -142,8 +142,7 @@ impl AsRef<ServeArgs> for Args {
 }
 
 /// Executes deployment plans on Kubernetes clusters and streams the results.
-// All flags of the program. New ones go here: other crates can build `Args` by a literal, which a
-// new field would break.
+// All flags of the program.
 #[derive(Clone, Debug, clap::Parser)]
 #[non_exhaustive]
 pub struct Flags {

@@ -1,7 +1,5 @@
 //! A client with older protos than the planner's passes a plan on.
 
-mod earlier;
-
 use prost::{Message, Oneof};
 use switchyard_proto::v1::{self, ExecuteResponse, PlanRequest, execute_response::Event};
 use switchyard_tests::client;

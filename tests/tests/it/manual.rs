@@ -1,7 +1,8 @@
-//! The manual in `docs`: its examples, its generated pages, and its size. `readme` has the examples
-//! for the services.
+//! The manual in `docs`: its examples, its generated pages, its names and its size. `readme` has
+//! the examples for the services.
 
 mod examples;
 mod layout;
+mod names;
 mod reference;
 mod rules;

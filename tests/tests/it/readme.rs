@@ -17,6 +17,7 @@ use switchyard_tests::{
 
 use crate::{
     command::{TestCluster, User},
+    deletion::{design, object, path},
     one_call::Served,
     pair::Pair,
     world::World,
@@ -31,14 +32,14 @@ pub(crate) fn read(path: &str) -> String {
 }
 
 /// An executor whose contexts are the scripted clusters `east` and `west`.
-pub(crate) struct ExecutorWithContexts {
-    pub(crate) program: Running,
-    pub(crate) clusters: [TestCluster; 2],
+struct ExecutorWithContexts {
+    program: Running,
+    clusters: [TestCluster; 2],
     _folder: Folder,
 }
 
 impl ExecutorWithContexts {
-    pub(crate) async fn start() -> Self {
+    async fn start() -> Self {
         let (kubeconfig, clusters) = TestCluster::east_and_west().await;
         let folder = Folder::new("contexts").unwrap();
         let file = folder.write("kubeconfig.yaml", &kubeconfig.to_string()).unwrap();
@@ -225,6 +226,26 @@ fn code_of_the_manual_is_the_example_that_is_compiled() {
     let example = read("tests/examples/deploy.rs");
     let (_, code) = example.split_once("\n\n").unwrap();
     assert_eq!(examples("docs/services/calling.md", "rust"), [format!("\n{code}")]);
+}
+
+mod rust_example {
+    include!(concat!(env!("OUT_DIR"), "/deploy.rs"));
+}
+
+#[tokio::test]
+async fn rust_example_of_the_manual_deploys() {
+    let planner = Program::Planner.prepare().start().await.unwrap();
+    let executor = ExecutorWithContexts::start().await;
+    let folder = Folder::new("example").unwrap();
+    let role = object("ClusterRole", "of-the-example", "");
+    let file = folder.write("design.json", &design("example", &[&role]).to_string()).unwrap();
+
+    let file = file.display().to_string();
+    rust_example::main(planner.url(), executor.program.url(), file).await.unwrap();
+
+    for cluster in &executor.clusters {
+        assert!(cluster.read(&path(&role)).await.is_some());
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ impl Cluster {
         let mut object = object.clone();
         let folder = match object["kind"].as_str() {
             Some("Service") => "services/specs".to_owned(),
-            Some(kind @ ("ConfigMap" | "Lease" | "Namespace" | "Secret")) => {
+            Some(kind @ ("ConfigMap" | "Deployment" | "Lease" | "Namespace" | "Secret")) => {
                 kind.to_lowercase() + "s"
             }
             other => anyhow::bail!("the key in etcd is not known for the kind {other:?}"),

@@ -21,7 +21,7 @@ use self::doors::{Answer, Door, Order, Visitor};
 use super::stage::Stage;
 
 const DOORS: [Door; 5] =
-    [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::OlderClient, Door::Deploy];
+    [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::RustClient, Door::Deploy];
 
 struct Guarantee {
     name: &'static str,
@@ -260,7 +260,7 @@ impl Case<'_> {
 
         assert!(preview.text.contains("password"), "{preview:?}");
         // Tokens stand only for the state of the clusters.
-        assert_eq!(approved.has_succeeded, self.visitor.door == Door::OlderClient, "{approved:?}");
+        assert_eq!(approved.has_succeeded, self.visitor.door == Door::RustClient, "{approved:?}");
         for text in passwords.into_iter().flat_map(|text| [text.into(), STANDARD.encode(text)]) {
             assert!(!preview.text.contains(&text) && !approved.text.contains(&text));
         }
@@ -351,7 +351,7 @@ async fn each_guarantee_holds_behind_each_door() {
             stage,
             name: format!("{}-{door:?}", guarantee.name).to_lowercase(),
             visitor: visitor(door, &member.token, &of_member),
-            colleague: visitor(Door::OlderClient, &member.token, &of_member),
+            colleague: visitor(Door::RustClient, &member.token, &of_member),
             stranger: visitor(door, &stranger.token, &of_stranger),
         });
 

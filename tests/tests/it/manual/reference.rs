@@ -3,9 +3,9 @@
 
 mod api;
 mod commands;
-mod contract;
+pub(super) mod contract;
 mod failures;
-mod flags;
+pub(super) mod flags;
 mod markdown;
 
 use std::{env, fs};

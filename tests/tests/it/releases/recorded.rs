@@ -14,11 +14,16 @@ use tokio::{
 
 use crate::{
     command::User,
+    deletion::{Api, text},
     readme::{read, root},
 };
 
 /// The command's own store, below the user's home folder.
 pub(super) const STORE: &str = "state/switchyard/runs.db";
+
+/// The results of [`versions`] for the two versions that `tests/releases/rollouts.py` deploys.
+pub(super) const FIRST_VERSION: &str = "only-1=1 shared=1";
+pub(super) const SECOND_VERSION: &str = "only-2=2 shared=2";
 
 /// Keys whose values are texts for people, or differ between runs or servers. Only their type is
 /// promised.
@@ -179,4 +184,20 @@ pub(super) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
         cluster.restore(object).await.unwrap();
     }
     objects
+}
+
+/// Returns the ConfigMaps of a deployment with their versions, without its hook.
+pub(super) async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
+    let path =
+        format!("/api/v1/namespaces/{namespace}/configmaps?labelSelector=deployment%3D{name}");
+    let list = Api::of(cluster).await.send("GET", &path, &Value::Null).await.unwrap();
+
+    let mut versions = Vec::new();
+    for object in list["items"].as_array().unwrap() {
+        let suffix = &text(&object["metadata"]["name"])[name.len() + 1..];
+        if suffix != "test" {
+            versions.push(format!("{suffix}={}", text(&object["data"]["version"])));
+        }
+    }
+    versions.join(" ")
 }

@@ -1,5 +1,5 @@
-//! What a release has recorded in format 5 reads as it did, and has the same effects: the values of
-//! charts, fleets, installs and rollbacks that did not succeed, and what adapters have
+//! What a release has recorded since format 5 reads as it did, and has the same effects: the values
+//! of charts, fleets, images, installs and rollbacks that did not succeed, and what adapters have
 //! acknowledged.
 
 use switchyard_tests::sandbox::Sandbox;

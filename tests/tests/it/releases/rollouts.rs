@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use serde_json::Value;
 use switchyard_proto::v1::RolloutState;
 use switchyard_tests::{
     programs::Program,
@@ -11,15 +10,11 @@ use switchyard_tests::{
 };
 
 use super::{
-    recorded::{self, STORE, replay},
+    recorded::{self, FIRST_VERSION, SECOND_VERSION, STORE, replay},
     since,
     stubs::Stubs,
 };
-use crate::{
-    command::User,
-    deletion::{Api, text},
-    readme::read,
-};
+use crate::{command::User, deletion::text, readme::read};
 
 /// The first release that has rollouts.
 const FIRST: &str = "a56267d";
@@ -27,10 +22,6 @@ const FIRST: &str = "a56267d";
 /// Ends the claims of the executor that was killed, whatever the clock of this machine says.
 const EXPIRE: &str =
     "UPDATE runs SET expires = 0 WHERE expires > 0; UPDATE rollout_tasks SET expires = 0";
-
-/// The ConfigMaps of a deployment with their versions.
-const FIRST_VERSION: &str = "only-1=1 shared=1";
-const SECOND_VERSION: &str = "only-2=2 shared=2";
 
 /// An open rollout of `tests/releases/rollouts.py`, and how it ends.
 struct Open {
@@ -130,7 +121,7 @@ impl Scene {
                 if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };
             for cluster in [sandbox.east(), sandbox.west()] {
                 assert_eq!(
-                    self.versions(&Api::of(cluster).await, &name).await,
+                    recorded::versions(cluster, &self.namespace, &name).await,
                     wanted,
                     "{name} on {}",
                     cluster.name()
@@ -143,23 +134,6 @@ impl Scene {
             self.stubs.queries(),
             self.with_checks.iter().map(|open| query_of(open.case)).collect()
         );
-    }
-
-    /// Returns the ConfigMaps of a deployment with their versions, without its hook.
-    async fn versions(&self, api: &Api, name: &str) -> String {
-        let path = format!(
-            "/api/v1/namespaces/{}/configmaps?labelSelector=deployment%3D{name}",
-            self.namespace
-        );
-        let list = api.send("GET", &path, &Value::Null).await.unwrap();
-        let mut versions = Vec::new();
-        for object in list["items"].as_array().unwrap() {
-            let suffix = &text(&object["metadata"]["name"])[name.len() + 1..];
-            if suffix != "test" {
-                versions.push(format!("{suffix}={}", text(&object["data"]["version"])));
-            }
-        }
-        versions.join(" ")
     }
 }
 

@@ -258,66 +258,6 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
     }
 }
 
-/// Keys of a deployment's record whose values differ between runs.
-const VARYING_IN_A_RECORD: &[&str] =
-    &["run", "time", "caller", "plan", "digest", "unordered_digest", "objects"];
-
-/// Executors of that release may still work on the same cluster, and read these.
-#[tokio::test]
-async fn labels_and_annotations_since_format_3_are_still_written() {
-    for release in since("b525fc5") {
-        let cluster = World::shared().await.cluster();
-        let api = Api::of(cluster).await;
-        let name = cluster.namespace_for("format").await.unwrap();
-        let design = fixture("design.json", &name, &name).parse().unwrap();
-        let request = Request::of(&design).default_namespace(&name).prune();
-        // The command, which has written the fixtures, keeps revisions by default.
-        request.options(|options| options.history_max = 10).run(Succeeded).await;
-        for line in fixture(&format!("{release}/objects.jsonl"), &name, &name).lines() {
-            let then: Value = line.parse().unwrap();
-            let now = api
-                .get(&if then["kind"] == "Lease" { lease(&name) } else { then.clone() })
-                .await
-                .unwrap();
-            for map in ["labels", "annotations"] {
-                for (key, value) in then["metadata"][map].as_object().into_iter().flatten() {
-                    let found = &now["metadata"][map][key];
-                    match key.as_str() {
-                        // A digest that includes the names, and the schema of the server.
-                        "switchyard.dev/applied" => assert!(found.is_string(), "{release}: {now}"),
-                        "switchyard.dev/last-run" => {
-                            let [then, now] = [value, found]
-                                .map(|annotation| text(annotation).parse::<Value>().unwrap());
-                            let keys: Vec<_> =
-                                then.as_object().unwrap().keys().map(String::as_str).collect();
-                            assert!(
-                                recorded::has(&now, &then, &keys),
-                                "{release}: {now}\nwas {then}"
-                            );
-                            assert_eq!(
-                                (&now["operation"], &now["verdict"]),
-                                (&then["operation"], &then["verdict"])
-                            );
-                        }
-                        "switchyard.dev/deployments" => {
-                            // Every release finds a revision in the namespace that the record
-                            // names.
-                            let then: Value =
-                                text(value).replace("kube-system", &name).parse().unwrap();
-                            let now: Value = text(found).parse().unwrap();
-                            assert!(
-                                recorded::has(&now, &then, VARYING_IN_A_RECORD),
-                                "{release}: {now}\nwas {then}"
-                            );
-                        }
-                        _ => assert_eq!(found, value, "{release}: {key} of the {}", then["kind"]),
-                    }
-                }
-            }
-        }
-    }
-}
-
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn shared_object_passes_to_its_user_and_goes_with_it() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::Stdio, sync::Mutex};
 
 use futures::{TryStreamExt as _, stream};
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use switchyard_proto::v1::{
     self, ExecuteRequest, ExecuteResponse, PlanRequest, PlanResponse, StartRolloutRequest,
     deploy_response::Part as OfDeploy, execute_request::Part, execute_response::Event,
@@ -18,8 +18,6 @@ use tonic::transport::Channel;
 
 use crate::user::User;
 
-/// The contract that the older client was generated from.
-const RELEASED: &[u8] = include_bytes!("../../../../releases/406ff50/contract.binpb");
 pub(super) const CLUSTERS: [&str; 2] = ["east", "west"];
 /// East is the canary, and west needs an approval.
 const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary"}}, {"name": "west"}],
@@ -30,8 +28,9 @@ pub(super) enum Door {
     Command,
     CommandWithExecutor,
     Grpcurl,
-    /// A client that drops all fields which its release did not have.
-    OlderClient,
+    /// A client that calls Plan and Execute. It approves with the tokens of single objects, and
+    /// rolls back with a stored plan.
+    RustClient,
     Deploy,
 }
 
@@ -99,13 +98,13 @@ impl Answer {
 impl Visitor<'_> {
     /// Reports whether the visitor passes plans from the planner to the executor.
     pub(super) fn relays_plans(&self) -> bool {
-        matches!(self.door, Door::Grpcurl | Door::OlderClient)
+        matches!(self.door, Door::Grpcurl | Door::RustClient)
     }
 
     pub(super) async fn send(&self, order: &Order) -> Answer {
         match self.door {
             Door::Command | Door::CommandWithExecutor => self.command_for(order).await,
-            Door::Grpcurl | Door::OlderClient => self.relay(order).await,
+            Door::Grpcurl | Door::RustClient => self.relay(order).await,
             Door::Deploy => self.deploy(order).await,
         }
     }
@@ -143,7 +142,7 @@ impl Visitor<'_> {
         parts.drain(..usize::from(order.has_stages));
         let hold = match (&order.approved, self.door) {
             (None, _) => Vec::new(),
-            (Some(preview), Door::OlderClient) => {
+            (Some(preview), Door::RustClient) => {
                 preview.tokens.iter().cloned().map(Part::Expect).collect()
             }
             (Some(preview), _) => {
@@ -185,7 +184,7 @@ impl Visitor<'_> {
                 run_id: second.run_id.clone(),
                 action: Some(v1::follow_up::Action::Revert(v1::FollowUpRevert::default())),
             }),
-            Door::OlderClient => {
+            Door::RustClient => {
                 Part::Stored(v1::StoredPlan { run_id: first.run_id.clone(), ..Default::default() })
             }
         };
@@ -252,7 +251,7 @@ impl Visitor<'_> {
             operation: operation.into(),
             dry_run: order.is_preview,
             clusters: CLUSTERS.map(String::from).into(),
-            // The older client has to pass on decoded stages too, as it may have always done.
+            // The Rust client passes on a plan with stages in its decoded form.
             encoded: self.door == Door::Grpcurl || !order.has_stages,
             one_plan: true,
             fleet: order.has_stages.then(|| v1::FleetInput {
@@ -294,26 +293,23 @@ impl Visitor<'_> {
         method: &str,
         requests: Vec<Request>,
     ) -> Result<Vec<Response>, String> {
-        let is_older = self.door == Door::OlderClient;
-        let contract = if is_older { RELEASED } else { switchyard_proto::FILE_DESCRIPTOR_SET };
-        let pool = DescriptorPool::decode(contract).unwrap();
+        let pool = DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
         let (service, name) = method.split_once('/').unwrap();
         let service = pool.get_service_by_name(&format!("switchyard.v1.{service}")).unwrap();
         let descriptor = service.methods().find(|method| method.name() == name).unwrap();
 
-        let requests: Vec<_> =
-            requests.iter().map(|request| known_part(descriptor.input(), request)).collect();
-        self.note_use(method, &requests);
+        let dynamic_requests: Vec<_> =
+            requests.iter().map(|request| to_dynamic(descriptor.input(), request)).collect();
+        self.note_use(method, &dynamic_requests);
 
         let server = if method.starts_with("Planner") { self.planner } else { self.executor };
-        let responses = if self.door != Door::Grpcurl {
-            let requests = requests.iter().map(|request| request.transcode_to().unwrap()).collect();
-            let responses = self.by_tonic::<Request, Response>(server, method, requests).await;
-            let responses = responses.map_err(|status| format!("{status:?}"))?;
-            responses.iter().map(|response| known_part(descriptor.output(), response)).collect()
-        } else {
-            self.by_grpcurl(server, method, &requests, descriptor.output()).await?
-        };
+        if self.door != Door::Grpcurl {
+            let responses = self.by_tonic(server, method, requests).await;
+            return responses.map_err(|status| format!("{status:?}"));
+        }
+
+        let responses =
+            self.by_grpcurl(server, method, &dynamic_requests, descriptor.output()).await?;
         Ok(responses.iter().map(|response| response.transcode_to().unwrap()).collect())
     }
 
@@ -383,20 +379,6 @@ impl Visitor<'_> {
     }
 }
 
-/// Returns what a program with this descriptor keeps of a message.
-fn known_part(descriptor: MessageDescriptor, message: &impl Message) -> DynamicMessage {
-    let mut known = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).unwrap();
-    drop_unknown_fields(&mut known);
-    known
-}
-
-fn drop_unknown_fields(message: &mut DynamicMessage) {
-    message.take_unknown_fields().for_each(drop);
-    for (_, value) in message.fields_mut() {
-        let values = match value {
-            Value::List(values) => &mut values[..],
-            single => std::slice::from_mut(single),
-        };
-        values.iter_mut().filter_map(Value::as_message_mut).for_each(drop_unknown_fields);
-    }
+fn to_dynamic(descriptor: MessageDescriptor, message: &impl Message) -> DynamicMessage {
+    DynamicMessage::decode(descriptor, &*message.encode_to_vec()).unwrap()
 }

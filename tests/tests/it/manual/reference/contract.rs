@@ -4,9 +4,9 @@ use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-pub(super) const PACKAGE: &str = "switchyard.v1";
+pub(crate) const PACKAGE: &str = "switchyard.v1";
 
-pub(super) static POOL: LazyLock<DescriptorPool> =
+pub(crate) static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap());
 
 /// Returns the comment above the item at `path`, line by line as it is written.

@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, Command, builder::PossibleValue};
 use super::markdown::{code, text};
 
 /// Returns the flags and arguments that the help shows, except those for the help itself.
-pub(super) fn shown(command: &Command) -> impl Iterator<Item = &Arg> {
+pub(crate) fn shown(command: &Command) -> impl Iterator<Item = &Arg> {
     let is_about_the_program =
         |flag: &Arg| matches!(flag.get_action(), ArgAction::Help | ArgAction::Version);
     command.get_arguments().filter(move |flag| !flag.is_hide_set() && !is_about_the_program(flag))

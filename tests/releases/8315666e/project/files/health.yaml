@@ -1,0 +1,1 @@
+[{apiVersion: shop.example/v1, kind: Cart, current: status.open}]

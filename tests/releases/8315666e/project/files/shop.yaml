@@ -1,0 +1,3 @@
+currency: EUR
+url: ${{ vars.url }}
+tag: replaced

@@ -1,0 +1,2 @@
+domain: none.example
+pool: {size: 1, idle: 1}
