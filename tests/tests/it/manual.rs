@@ -1,4 +1,4 @@
-//! The manual in `docs`: its examples, its generated pages, its names and its size. `readme` has
+//! The manual in `docs`: its examples, its generated pages, its names and its site. `readme` has
 //! the examples for the services.
 
 mod examples;

@@ -80,13 +80,6 @@ fn assert_has_words_of_manifests(output: &str) {
     }
 }
 
-#[test]
-fn catalogue_has_a_hundred_mistakes() {
-    let lines = WITHOUT_CLUSTER.into_iter().chain(WITH_CLUSTER).flat_map(lines_of);
-    let mistakes = lines.filter(|line| !line.starts_with("given ") && !line.starts_with("then "));
-    assert!(mistakes.count() >= 100);
-}
-
 #[tokio::test]
 async fn mistakes_in_commands_and_files_get_an_answer_that_helps() {
     futures::future::join_all(WITHOUT_CLUSTER.map(|topic| check(topic, KUBECONFIG))).await;

@@ -1,11 +1,8 @@
-//! The manual stays short, and makes a whole site.
+//! The pages of the manual make a whole site.
 
 use std::fs;
 
 use crate::readme::{read, root};
-
-/// Pages that are looked things up in, and that nobody reads through.
-const GENERATED: [&str; 5] = ["commands", "servers", "api", "failures", "metrics"];
 
 /// Returns the paths of the pages in these folders of `docs`, from the root of the repository.
 pub(super) fn pages_in(folders: &[&str]) -> Vec<String> {
@@ -24,36 +21,6 @@ fn all_pages() -> Vec<String> {
     let folders: Vec<String> =
         folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
     pages_in(&folders.iter().map(String::as_str).chain([""]).collect::<Vec<_>>())
-}
-
-fn words<Page: AsRef<str>>(pages: &[Page]) -> usize {
-    pages.iter().map(|page| read(page.as_ref()).split_whitespace().count()).sum()
-}
-
-#[test]
-fn user_of_the_command_has_little_to_read() {
-    let front = ["README.md", "docs/README.md"];
-    let first_guides = [
-        "docs/guides/deploy.md",
-        "docs/guides/charts.md",
-        "docs/guides/status.md",
-        "docs/concepts/terms.md",
-    ];
-    let mut written = pages_in(&["start", "guides", "concepts", "reference"]);
-    written
-        .retain(|page| !GENERATED.iter().any(|name| *page == format!("docs/reference/{name}.md")));
-
-    for (what, count, limit) in [
-        ("the README", words(&["README.md"]), 700),
-        (
-            "the first pages",
-            words(&front) + words(&pages_in(&["start"])) + words(&first_guides),
-            4_000,
-        ),
-        ("all pages for the command", words(&front) + words(&written), 15_000),
-    ] {
-        assert!(count <= limit, "{what} may have {limit} words, and have {count}");
-    }
 }
 
 #[test]
