@@ -3,6 +3,7 @@
 mod chart;
 mod console;
 mod current;
+mod data;
 mod deployments;
 mod examples;
 pub(crate) mod help;
@@ -26,6 +27,7 @@ use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
+use self::data::DataFlag;
 pub(crate) use self::{
     chart::{ChartArgs, Offline},
     console::{ConsoleArgs, ConsoleFlags},
@@ -330,6 +332,8 @@ pub(crate) struct RunArgs {
     /// Do not look for objects that the files no longer have
     #[arg(long, conflicts_with = "prune")]
     ignore_left_overs: bool,
+    #[command(flatten)]
+    data: DataFlag,
     /// What to do about objects that exist and do not belong to this deployment [default: refuse]
     #[arg(long, value_enum, value_name = "HOW")]
     existing: Option<Existing>,
@@ -407,8 +411,7 @@ pub(crate) struct Apply {
     /// remove Helm's record of it
     #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"])]
     pub(crate) from_helm: bool,
-    /// Delete and create objects in which an immutable field changes, except PersistentVolumes,
-    /// PersistentVolumeClaims and what owns them, Namespaces and CRDs
+    /// Delete and create objects in which an immutable field changes
     #[arg(long)]
     recreate_immutable: bool,
     /// Take over objects of other deployments; the same as --existing take-over
@@ -434,7 +437,8 @@ pub(crate) struct Apply {
     /// With --on-failure roll-back, also revert everything if the run is interrupted or cancelled
     #[arg(long)]
     rollback_on_cancel: bool,
-    /// Leave a CRD as it is if stored objects have a field or version that the new one lacks
+    /// Leave a CRD as it is, instead of failing, if stored objects have a field or version that the
+    /// new one lacks
     #[arg(long)]
     keep_crds_in_use: bool,
     /// Also write objects that are already as requested
@@ -468,7 +472,7 @@ pub(crate) struct Remove {
     remove_dependencies: bool,
     /// Delete no object and run no hook, but give the objects up, as for another tool; the
     /// revisions are removed
-    #[arg(long, conflicts_with_all = ["delete_foreign", "remove_dependencies", "hooks"])]
+    #[arg(long, conflicts_with_all = ["delete_data", "delete_foreign", "remove_dependencies", "hooks"])]
     pub(crate) keep_objects: bool,
 }
 
@@ -632,14 +636,15 @@ pub(crate) struct Rollback {
         value_parser = clap::value_parser!(u32).range(1..),
     )]
     prune_at_most: Option<u32>,
+    #[command(flatten)]
+    data: DataFlag,
     /// Take over fields that other field managers own
     #[arg(long)]
     force_conflicts: bool,
     /// Take over the fields of these field managers, besides those that the run named
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
-    /// Delete and create objects in which an immutable field changes, except PersistentVolumes,
-    /// PersistentVolumeClaims, Namespaces and CRDs
+    /// Delete and create objects in which an immutable field changes
     #[arg(long)]
     recreate_immutable: bool,
     #[command(flatten)]
@@ -779,6 +784,7 @@ impl From<Test> for RunArgs {
             prune_at_most: None,
             allow_prune_all: false,
             ignore_left_overs: true,
+            data: DataFlag::default(),
             existing: None,
             hooks: HookFlags::default(),
             timeout,
@@ -841,6 +847,8 @@ impl Rollback {
         v1::StoredPlan {
             run_id,
             dry_run: false,
+            delete_data: self.data.covers_all_volumes(),
+            delete_data_of: self.data.named(),
             force_conflicts: Some(self.force_conflicts),
             recreate_immutable: Some(self.recreate_immutable),
             take_over_managers: self.take_over_managers.clone(),
@@ -1085,6 +1093,8 @@ impl RunArgs {
             create_namespaces: apply.create_namespace,
             wait_until_ready: apply.wait_until_ready,
             on_disconnect: on_disconnect.into(),
+            delete_data: self.data.covers_all_volumes(),
+            delete_data_of: self.data.named(),
             delete_foreign: remove.delete_foreign,
             upgrade_dependencies: apply.upgrade_dependencies,
             remove_dependencies: remove.remove_dependencies,

@@ -44,7 +44,9 @@ use self::{markdown::markdown, summary::summary_of};
 use crate::{
     args::Format,
     error::{Error, Exit},
-    model::{changes::MergedChanges, project::Outcome, run::Run},
+    model::{
+        changes::MergedChanges, contents::ContentRoom, data::DataLoss, project::Outcome, run::Run,
+    },
 };
 
 /// Masks the values that were encrypted in an error that quotes a file or another program. The
@@ -74,8 +76,12 @@ pub(crate) fn conclude_with_digest(screen: &Screen, format: Format, digest: &str
     screen.result(&match format {
         Format::Json => serde_json::json!({ "digest": digest }).to_string(),
         Format::Markdown => markdown::digest_paragraph(digest),
-        Format::Text => format!("to do exactly this or nothing, add --digest {digest}"),
+        Format::Text => digest_line(digest),
     });
+}
+
+fn digest_line(digest: &str) -> String {
+    format!("to do exactly this or nothing, add --digest {digest}")
 }
 
 /// Prints what a command has done to the deployments of a project, or would do.
@@ -94,12 +100,13 @@ pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
         Format::Json => {}
         Format::Markdown => screen.result(&markdown(run)),
         Format::Text if run.changes_nothing() => {
-            screen.result(&changes_of(run));
+            let mut text = changes::changes_within(run, ContentRoom::TEXT);
             if let Some(digest) = run.digest()
                 && MergedChanges::of(run).exit() != Exit::Failed
             {
-                conclude_with_digest(screen, format, digest);
+                text += &format!("\n{}", digest_line(digest));
             }
+            screen.result(&(text + &changes::data_line(&DataLoss::of(run))));
         }
         Format::Text => screen.result(&summary_of(run)),
     }

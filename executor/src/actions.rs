@@ -606,6 +606,11 @@ pub(crate) trait Actions: Send + Sync + 'static {
         false
     }
 
+    /// Returns the objects whose data the run deleted, or would delete in a preview.
+    fn deleted_data(&self) -> Vec<v1::DeletedData> {
+        Vec::new()
+    }
+
     /// Runs the hooks that are no steps of the plan, if their event has come, and reports each.
     fn recorded_hooks(
         self: Arc<Self>,

@@ -1,5 +1,6 @@
 //! The plan as the executor uses it: verified, with names resolved to positions.
 
+pub(crate) mod data;
 mod hook;
 pub(crate) mod kind;
 mod links;
@@ -92,6 +93,7 @@ pub(crate) struct Options {
     pub(crate) create_namespaces: bool,
     pub(crate) wait_until_ready: bool,
     pub(crate) delete_foreign: bool,
+    pub(crate) delete_data: data::DataPermission,
     pub(crate) upgrade_dependencies: bool,
     pub(crate) remove_dependencies: bool,
     pub(crate) continues_without_client: bool,
@@ -250,6 +252,7 @@ impl DirectObject {
         let signs: &[&str] = match references::Kind::of(group, kind) {
             Some(references::Kind::Secret) => &[references::TOKEN_ACCOUNT],
             Some(references::Kind::ClusterRole) => &["aggregationRule"],
+            _ if relations::names_secrets(group, kind) => &[""],
             _ if references::is_custom(group) => {
                 &["\"containers\"", "\"volumes\"", "\"claimName\""]
             }

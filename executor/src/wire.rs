@@ -35,6 +35,10 @@ pub(crate) struct Metadata {
     pub(crate) annotations: BTreeMap<String, String>,
     pub(crate) owner_references: Vec<OwnerReference>,
     pub(crate) managed_fields: Vec<ManagedFields>,
+    /// Whether the whole object shows that it was never bound. This only has a meaning for a PVC
+    /// or PV. It is false if only the metadata was read, so that such a volume counts as data.
+    #[serde(skip)]
+    pub(crate) is_unbound: bool,
 }
 
 /// Owner of an object. The garbage collector removes an object once all of its owners are gone.
@@ -156,7 +160,22 @@ pub(crate) struct IdentityMetadata {
 impl Metadata {
     /// Returns the metadata of an object; empty if it has none that can be read.
     pub(crate) fn of(object: &serde_json::Value) -> Self {
-        Self::deserialize(&object["metadata"]).unwrap_or_default()
+        let spec = &object["spec"];
+        let is_unbound = spec.is_object()
+            && matches!(object["status"]["phase"].as_str(), None | Some("Pending" | "Available"))
+            && spec["volumeName"].as_str().is_none_or(str::is_empty)
+            && spec["claimRef"]["uid"].is_null();
+        Self { is_unbound, ..Self::deserialize(&object["metadata"]).unwrap_or_default() }
+    }
+
+    /// Drops the long annotations of other tools, which may hold whole manifests. The annotations
+    /// that decide a deletion are short.
+    pub(crate) fn without_long_annotations(mut self) -> Self {
+        const LONGEST: usize = 1024;
+
+        self.annotations
+            .retain(|key, value| value.len() <= LONGEST || key.contains("switchyard.dev/"));
+        self
     }
 }
 

@@ -13,6 +13,7 @@ import project
 import records
 import registry
 import rollouts
+import volumes
 import webhooks
 from setting import HERE, OUT, POSTGRES, RELEASE, User, new_objects, object_ids, output, save
 
@@ -141,6 +142,7 @@ registry.record()
 records.record()
 project.record()
 follow_ups.record()
+volumes.record()
 rollouts.record_command()
 rollouts.record_server()
 webhooks.record_command()

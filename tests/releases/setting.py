@@ -48,7 +48,7 @@ def wait_until(what: str, holds: Callable[[], object]) -> None:
 
 
 def objects_on(context: str) -> list[Json]:
-    kinds = "namespaces,configmaps,secrets,services,deployments,leases"
+    kinds = "namespaces,configmaps,secrets,services,deployments,persistentvolumeclaims,leases"
     return json.loads(output("kubectl", "--context", context, "get", kinds, "-A", "--show-managed-fields", "-o", "json"))["items"]
 
 

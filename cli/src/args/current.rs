@@ -16,7 +16,7 @@ const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all
                               store-key-file retention history-max labels prune prune-at-most \
                               force-conflicts take-over-managers recreate-immutable hooks no-hooks \
                               wait timeout on-failure on-disconnect yes dry-run show-diff logs \
-                              report output";
+                              report output delete-data";
 
 /// Which deployments `diff` compares with their revisions.
 #[derive(Debug, clap::Args)]
@@ -84,6 +84,8 @@ impl RunArgs {
         let defaults = for_current_revision(is_repair);
         v1::StoredPlan {
             hooks: self.hooks.option().unwrap_or(defaults.hooks()).into(),
+            delete_data: self.data.covers_all_volumes(),
+            delete_data_of: self.data.named(),
             force_conflicts: Some(apply.force_conflicts),
             recreate_immutable: Some(apply.recreate_immutable),
             take_over_managers: apply.take_over_managers.clone(),

@@ -26,7 +26,8 @@ pub(crate) const FLAGS: [(&str, &str); 15] = [
     ),
     (
         "Deletion",
-        "prune prune-at-most allow-prune-all ignore-left-overs keep-objects delete-foreign",
+        "prune delete-data prune-at-most allow-prune-all ignore-left-overs keep-objects \
+         delete-foreign",
     ),
     (
         CHARTS,

@@ -211,7 +211,7 @@ async fn read_reversals(
 ) -> Result<Reversals, Status> {
     let reading = stream::iter(runs).map(move |(cluster, run_id)| {
         let reading = RunSoFar::read(executor.clone(), run_id, None);
-        reading.map_ok(move |so_far| (Reversal::of(&cluster, &so_far.run()), cluster.name))
+        reading.map_ok(move |so_far| (Reversal::of(&so_far.run()), cluster.name))
     });
     Ok(reversal::grouped(reading.buffered(AT_ONCE).try_collect().await?))
 }

@@ -19,6 +19,9 @@ pub(crate) fn state(deployment: &Deployment) -> StateLabel {
         DeploymentState::Deployed if deployment.partial => {
             StateLabel::new("deployed in part", Tone::Warn)
         }
+        DeploymentState::Undeployed if deployment.only_data_left => {
+            StateLabel::new("undeployed, only data left", Tone::Idle)
+        }
         DeploymentState::Undeployed => StateLabel::new("undeployed, objects kept", Tone::Idle),
         state => label_of(state),
     }

@@ -1,7 +1,8 @@
 //! The flag for each field of a request.
 
 /// Options whose flags have other words.
-const RENAMED: [(&str, &str); 5] = [
+const RENAMED: [(&str, &str); 6] = [
+    ("delete_data_of", "--delete-data"),
     ("default_namespace", "--namespace"),
     ("step_timeout", "--timeout"),
     ("create_namespaces", "--create-namespace"),
@@ -33,9 +34,10 @@ const PARENTS: [&str; 6] =
     ["header.options.", "options.", "start.", "stored.", "filter.", "registry."];
 
 /// Options whose flags have the same words.
-const OPTIONS: [&str; 19] = [
+const OPTIONS: [&str; 20] = [
     "allow_prune_all",
     "app_version",
+    "delete_data",
     "delete_foreign",
     "force_conflicts",
     "history_max",

@@ -6,6 +6,7 @@ use switchyard_proto::v1::{Change, ExecuteResponse, PlanStep};
 
 use super::{
     changes::MergedChanges,
+    data::DataLoss,
     rollout::View,
     run::Run,
     states::{StateLabel, Tone},
@@ -241,6 +242,16 @@ impl DeploymentRow {
 }
 
 impl Outcome {
+    /// Returns the data that the runs have deleted, or that the previews would.
+    pub(crate) fn data_loss(&self) -> DataLoss {
+        let mut loss = DataLoss::default();
+        for row in &self.rows {
+            let preview = row.shown().filter(|_| row.runs.is_empty());
+            row.runs.iter().chain(preview).for_each(|recorded| loss.add(&recorded.run()));
+        }
+        loss
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         let exits: Vec<_> =
             self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();

@@ -16,9 +16,8 @@ pub(crate) struct Reversal {
 }
 
 impl Reversal {
-    /// Returns what reverting `run` does. `run` is the deployment to the cluster, or its dry run.
-    pub(crate) fn of(cluster: &RolloutCluster, run: &Run<'_>) -> Self {
-        let has_passed = cluster.has_passed || cluster.state() == RolloutClusterState::Passed;
+    /// Returns what reverting `run` does. `run` is the deployment to a cluster, or its dry run.
+    pub(crate) fn of(run: &Run<'_>) -> Self {
         let mut reversal = Self::default();
         for result in run.targets.iter().filter(|result| result.hook.is_none()) {
             let Some(object) = &result.object else { continue };
@@ -26,7 +25,7 @@ impl Reversal {
                 matches!(object.kind.as_str(), "PersistentVolumeClaim" | "PersistentVolume");
             let objects = match result.change() {
                 Change::Configured => &mut reversal.reverted,
-                Change::Created if is_volume && has_passed => &mut reversal.kept,
+                Change::Created if is_volume => &mut reversal.kept,
                 Change::Created => &mut reversal.deleted,
                 Change::Unspecified
                 | Change::Unchanged

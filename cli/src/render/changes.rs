@@ -12,6 +12,7 @@ use super::{
 use crate::model::{
     changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
     contents::{self, ContentRoom},
+    data::DataLoss,
     lines::{self, Sign},
     names::deployment_name,
     run::Run,
@@ -27,7 +28,14 @@ pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 }
 
 pub(crate) fn changes_of(run: &Run<'_>) -> String {
-    changes_within(run, ContentRoom::TEXT)
+    changes_within(run, ContentRoom::TEXT) + &data_line(&DataLoss::of(run))
+}
+
+/// Returns the last line of an output, with the line break before it. It is empty unless data is
+/// deleted.
+pub(super) fn data_line(loss: &DataLoss) -> String {
+    let Some(list) = loss.list() else { return String::new() };
+    format!("\n{}: {}", paint(ALARM, loss.heading()), escape(&list))
 }
 
 /// Does the same for one of several runs in an output.
@@ -40,11 +48,13 @@ pub(super) fn changes_within(run: &Run<'_>, room: ContentRoom) -> String {
 pub(crate) struct RolloutDryRuns {
     groups: Vec<(Vec<String>, MergedChanges)>,
     warnings: Vec<String>,
+    loss: DataLoss,
 }
 
 impl RolloutDryRuns {
     /// Adds a dry run that stands for all these clusters.
     pub(crate) fn add(&mut self, clusters: Vec<String>, dry_run: &Run<'_>) {
+        self.loss.add_on(dry_run, Some(&clusters));
         self.groups.push((clusters, MergedChanges::of(dry_run)));
         self.warnings.extend(warnings(dry_run));
     }
@@ -66,12 +76,13 @@ impl RolloutDryRuns {
 
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
         format!(
-            "{heading}\n{}\n\n",
+            "{heading}\n{}{}\n\n",
             listed(
                 &MergedChanges::of_groups(&clusters, self.groups),
                 self.warnings,
                 ContentRoom::TEXT
-            )
+            ),
+            data_line(&self.loss)
         )
     }
 }

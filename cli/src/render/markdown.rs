@@ -16,6 +16,7 @@ use super::{
 use crate::model::{
     changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
     contents::{self, ContentRoom},
+    data::DataLoss,
     lines::{self, Sign},
     names::design_name,
     project::{DeploymentRow, Outcome},
@@ -100,7 +101,13 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     }
 
     page.block("diff", &new_objects(&objects, ContentRoom::TEXT), MOST / 2);
-    page.0
+    page.0 + &data_paragraph(&DataLoss::of(run))
+}
+
+/// Returns the last paragraph of a page. It is empty unless data is deleted.
+fn data_paragraph(loss: &DataLoss) -> String {
+    let Some(list) = loss.list() else { return String::new() };
+    format!("\n**{}:** {}\n", loss.heading(), code(&list))
 }
 
 /// Returns what a command has done to the deployments of a project, or would do.
@@ -158,7 +165,7 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
         page.block("diff", lines, share);
         page.0 += "\n</details>\n";
     }
-    page.0
+    page.0 + &data_paragraph(&outcome.data_loss())
 }
 
 /// Returns the findings and the diffs of one deployment of a project.

@@ -88,7 +88,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
 
     parts.extend(Some(table(outcome)).filter(|table| !table.is_empty()));
     parts.push(verdict(outcome));
-    format!("\n{}", parts.join("\n\n"))
+    format!("\n{}{}", parts.join("\n\n"), super::changes::data_line(&outcome.data_loss()))
 }
 
 /// Divides the room for new objects among the deployments that have some.
@@ -271,6 +271,7 @@ pub(super) fn json(outcome: &Outcome) -> String {
         "name": outcome.project,
         "environment": outcome.environment,
         "exitCode": outcome.exit() as u8,
+        "deletesData": !outcome.data_loss().is_empty(),
         "deployments": deployments,
     });
     safe(&json!({"project": project}).to_string())

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::model::{
     changes::without_cluster,
+    data::DataLoss,
     names::{LOG, LOG_WITHHELD, object_label, target_name},
     run::Run,
     states::{Tone, clusters_by_state, ending_of, ending_of_rollback, hook_event, is_disowned},
@@ -38,7 +39,7 @@ pub(super) fn summary_of(run: &Run<'_>) -> String {
         lines.push(paint(FAINT, &format!("run {}", run.started.run_id)));
     }
     lines.push(verdict(run));
-    format!("\n{}", lines.join("\n"))
+    format!("\n{}{}", lines.join("\n"), super::changes::data_line(&DataLoss::of(run)))
 }
 
 /// Returns what the summary says before the verdict. Causes come first, since many warnings only

@@ -204,6 +204,11 @@ impl Project {
             .collect())
     }
 
+    /// Reports whether the environment has `deleteData: true`.
+    pub(crate) fn deletes_data(&self) -> bool {
+        self.environment.deletes_data
+    }
+
     pub(crate) fn owner(&self) -> Owner<'_> {
         Owner { project: &self.name, environment: self.environment(), values: &self.values }
     }

@@ -172,6 +172,9 @@ const (
 	// The Job or Pod of a hook has failed, or has not completed in time. Retryable: Read the end of its log in the causes, and run
 	// again once the cause is repaired; raise `step_timeout` if it only needs longer.
 	FailureReason_FAILURE_REASON_HOOK_FAILED FailureReason = 48
+	// Deleting or changing the object would delete data: a volume that it owns, or stored fields of custom resources. Final: If the
+	// data is no longer needed, set `delete_data`, or `delete_data_of` for a CRD. Otherwise change the manifest so that the data stays.
+	FailureReason_FAILURE_REASON_WOULD_DELETE_DATA FailureReason = 49
 )
 
 // Enum value maps for FailureReason.
@@ -226,6 +229,7 @@ var (
 		46: "FAILURE_REASON_NOT_AS_ASKED",
 		47: "FAILURE_REASON_STILL_NEEDED",
 		48: "FAILURE_REASON_HOOK_FAILED",
+		49: "FAILURE_REASON_WOULD_DELETE_DATA",
 	}
 	FailureReason_value = map[string]int32{
 		"FAILURE_REASON_UNSPECIFIED":            0,
@@ -277,6 +281,7 @@ var (
 		"FAILURE_REASON_NOT_AS_ASKED":           46,
 		"FAILURE_REASON_STILL_NEEDED":           47,
 		"FAILURE_REASON_HOOK_FAILED":            48,
+		"FAILURE_REASON_WOULD_DELETE_DATA":      49,
 	}
 )
 
@@ -341,7 +346,7 @@ const (
 	KeepReason_KEEP_REASON_IN_PLAN KeepReason = 13
 	// The live object has the annotation `switchyard.dev/apply: paused`.
 	KeepReason_KEEP_REASON_PAUSED KeepReason = 14
-	// A rollout goes back from a cluster that had passed, and the object is a bound claim or volume, or owns claims.
+	// The object is a volume with data, or such a volume needs it or would be deleted with it. `delete_data` overrides this.
 	KeepReason_KEEP_REASON_HOLDS_DATA KeepReason = 15
 	// Helm manages the object too, for a release with another name.
 	KeepReason_KEEP_REASON_HELM_RELEASE KeepReason = 16
@@ -351,6 +356,8 @@ const (
 	KeepReason_KEEP_REASON_NOT_APPROVED KeepReason = 18
 	// `FollowUpPrune.spare` names the object.
 	KeepReason_KEEP_REASON_SPARED KeepReason = 19
+	// An object in the same namespace uses it and is not part of the design, such as a pod of another deployment.
+	KeepReason_KEEP_REASON_IN_USE KeepReason = 20
 )
 
 // Enum value maps for KeepReason.
@@ -376,6 +383,7 @@ var (
 		17: "KEEP_REASON_DISOWNED",
 		18: "KEEP_REASON_NOT_APPROVED",
 		19: "KEEP_REASON_SPARED",
+		20: "KEEP_REASON_IN_USE",
 	}
 	KeepReason_value = map[string]int32{
 		"KEEP_REASON_UNSPECIFIED":      0,
@@ -398,6 +406,7 @@ var (
 		"KEEP_REASON_DISOWNED":         17,
 		"KEEP_REASON_NOT_APPROVED":     18,
 		"KEEP_REASON_SPARED":           19,
+		"KEEP_REASON_IN_USE":           20,
 	}
 )
 
@@ -916,7 +925,7 @@ var File_switchyard_v1_codes_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\n" +
-	"\x19switchyard/v1/codes.proto\x12\rswitchyard.v1*\x93\r\n" +
+	"\x19switchyard/v1/codes.proto\x12\rswitchyard.v1*\xb9\r\n" +
 	"\rFailureReason\x12\x1e\n" +
 	"\x1aFAILURE_REASON_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17FAILURE_REASON_CONFLICT\x10\x01\x12\"\n" +
@@ -967,7 +976,8 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x18FAILURE_REASON_NOT_READY\x10-\x12\x1f\n" +
 	"\x1bFAILURE_REASON_NOT_AS_ASKED\x10.\x12\x1f\n" +
 	"\x1bFAILURE_REASON_STILL_NEEDED\x10/\x12\x1e\n" +
-	"\x1aFAILURE_REASON_HOOK_FAILED\x100*\xc6\x04\n" +
+	"\x1aFAILURE_REASON_HOOK_FAILED\x100\x12$\n" +
+	" FAILURE_REASON_WOULD_DELETE_DATA\x101*\xde\x04\n" +
 	"\n" +
 	"KeepReason\x12\x1b\n" +
 	"\x17KEEP_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -990,7 +1000,8 @@ const file_switchyard_v1_codes_proto_rawDesc = "" +
 	"\x18KEEP_REASON_HELM_RELEASE\x10\x10\x12\x18\n" +
 	"\x14KEEP_REASON_DISOWNED\x10\x11\x12\x1c\n" +
 	"\x18KEEP_REASON_NOT_APPROVED\x10\x12\x12\x16\n" +
-	"\x12KEEP_REASON_SPARED\x10\x13*\xb4\t\n" +
+	"\x12KEEP_REASON_SPARED\x10\x13\x12\x16\n" +
+	"\x12KEEP_REASON_IN_USE\x10\x14*\xb4\t\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bERROR_REASON_DESIGN_INVALID\x10\x01\x12 \n" +

@@ -752,7 +752,10 @@ type Deployment struct {
 	Installing bool `protobuf:"varint,17,opt,name=installing,proto3" json:"installing,omitempty"`
 	// Images of the containers in what was last applied and not rolled back, in order and without repeats. `[redacted]` stands for those
 	// with secret values. Empty if there are none or they are not known, as during a run or after one of an earlier release. At most 32.
-	Images        []string `protobuf:"bytes,18,rep,name=images,proto3" json:"images,omitempty"`
+	Images []string `protobuf:"bytes,18,rep,name=images,proto3" json:"images,omitempty"`
+	// Whether an undeploy left only volumes with data, and the objects that these volumes need. An undeploy with `delete_data` removes
+	// them. False in any state but UNDEPLOYED.
+	OnlyDataLeft  bool `protobuf:"varint,19,opt,name=only_data_left,json=onlyDataLeft,proto3" json:"only_data_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -911,6 +914,13 @@ func (x *Deployment) GetImages() []string {
 		return x.Images
 	}
 	return nil
+}
+
+func (x *Deployment) GetOnlyDataLeft() bool {
+	if x != nil {
+		return x.OnlyDataLeft
+	}
+	return false
 }
 
 // A plan that a cluster keeps. StoredPlan deploys it again.
@@ -1285,7 +1295,7 @@ const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12-\n" +
 	"\x06health\x18\x05 \x01(\x0e2\x15.switchyard.v1.HealthR\x06health\x125\n" +
 	"\aobjects\x18\x06 \x03(\v2\x1b.switchyard.v1.ObjectStatusR\aobjects\x12(\n" +
-	"\x10objects_left_out\x18\a \x01(\rR\x0eobjectsLeftOut\"\xc1\x05\n" +
+	"\x10objects_left_out\x18\a \x01(\rR\x0eobjectsLeftOut\"\xe7\x05\n" +
 	"\n" +
 	"Deployment\x12\x1b\n" +
 	"\tdesign_id\x18\x01 \x01(\tR\bdesignId\x12\x12\n" +
@@ -1309,7 +1319,8 @@ const file_switchyard_v1_deployment_service_proto_rawDesc = "" +
 	"\n" +
 	"installing\x18\x11 \x01(\bR\n" +
 	"installing\x12\x16\n" +
-	"\x06images\x18\x12 \x03(\tR\x06images\x1a9\n" +
+	"\x06images\x18\x12 \x03(\tR\x06images\x12$\n" +
+	"\x0eonly_data_left\x18\x13 \x01(\bR\fonlyDataLeft\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x83\x03\n" +

@@ -1428,8 +1428,8 @@ func (x *SparedObject) GetName() string {
 	return ""
 }
 
-// Reverts a run as ON_FAILURE_ROLL_BACK would have, and restores the clusters' record of the deployment. The version has been in use, so
-// bound claims and their owners stay (HOLDS_DATA). The verdict is SUCCEEDED if every cluster is back.
+// Reverts a run as ON_FAILURE_ROLL_BACK would have, and restores the clusters' record of the deployment. Volumes with data and their
+// owners stay (HOLDS_DATA). The verdict is SUCCEEDED if every cluster is back.
 type FollowUpRevert struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the run is reverted. Everybody who can read the new run sees it. Cut after at most 256 bytes. Empty: a default text.
@@ -1921,7 +1921,11 @@ type StoredPlan struct {
 	Revisions []*StoredRevision `protobuf:"bytes,19,rep,name=revisions,proto3" json:"revisions,omitempty"`
 	// Replaces `RunOptions.is_repair`. A repair inherits neither `write_always` nor the permission to take objects or fields over. An
 	// executor without the feature `repair` ignores it. False: the run is no repair.
-	IsRepair      bool `protobuf:"varint,20,opt,name=is_repair,json=isRepair,proto3" json:"is_repair,omitempty"`
+	IsRepair bool `protobuf:"varint,20,opt,name=is_repair,json=isRepair,proto3" json:"is_repair,omitempty"`
+	// Replaces `RunOptions.delete_data`, which is never inherited. False: no data is deleted.
+	DeleteData bool `protobuf:"varint,21,opt,name=delete_data,json=deleteData,proto3" json:"delete_data,omitempty"`
+	// Replaces `RunOptions.delete_data_of`, whose limits apply. It is never inherited. Empty: none. No separate limit.
+	DeleteDataOf  []string `protobuf:"bytes,22,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2094,6 +2098,20 @@ func (x *StoredPlan) GetIsRepair() bool {
 		return x.IsRepair
 	}
 	return false
+}
+
+func (x *StoredPlan) GetDeleteData() bool {
+	if x != nil {
+		return x.DeleteData
+	}
+	return false
+}
+
+func (x *StoredPlan) GetDeleteDataOf() []string {
+	if x != nil {
+		return x.DeleteDataOf
+	}
+	return nil
 }
 
 // A revision that a cluster keeps, as DeploymentService lists it. It is checked like a plan that the caller sends. With
@@ -2899,7 +2917,7 @@ type LeftOver struct {
 	Error *Failure `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	// Why the object may not be deleted; absent if nothing is known to prevent that.
 	Kept *KeptObject `protobuf:"bytes,7,opt,name=kept,proto3" json:"kept,omitempty"`
-	// What to know about its removal, such as the PersistentVolumeClaims that it owns and takes along. Empty if there is nothing.
+	// Warnings about its removal, such as pods that had not ended in time. Empty if there is nothing.
 	Warnings      []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4568,9 +4586,13 @@ type RunSummary struct {
 	// Dry run and comparison: the digest of what they have shown, for an Approval. It may be printed: it begins with 64 hex digits, and
 	// has no other characters than those, `-` and `.`. Empty if the run was stopped or taken over, or could not read all objects. Set in
 	// the last message.
-	Digest        string `protobuf:"bytes,18,opt,name=digest,proto3" json:"digest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Digest string `protobuf:"bytes,18,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The objects whose data the run deleted, or would delete in a dry run or a comparison. At most 100. Set in the last message.
+	DeletedData []*DeletedData `protobuf:"bytes,19,rep,name=deleted_data,json=deletedData,proto3" json:"deleted_data,omitempty"`
+	// Number of such objects, including those beyond the limit of `deleted_data`. Set in the last message.
+	DeletedDataCount uint32 `protobuf:"varint,20,opt,name=deleted_data_count,json=deletedDataCount,proto3" json:"deleted_data_count,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RunSummary) Reset() {
@@ -4729,6 +4751,75 @@ func (x *RunSummary) GetDigest() string {
 	return ""
 }
 
+func (x *RunSummary) GetDeletedData() []*DeletedData {
+	if x != nil {
+		return x.DeletedData
+	}
+	return nil
+}
+
+func (x *RunSummary) GetDeletedDataCount() uint32 {
+	if x != nil {
+		return x.DeletedDataCount
+	}
+	return 0
+}
+
+// A volume with data that a run deletes, or a CRD that it changes so that stored objects lose fields.
+type DeletedData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The PersistentVolumeClaim, PersistentVolume or CustomResourceDefinition.
+	Object        *ObjectRef `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletedData) Reset() {
+	*x = DeletedData{}
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletedData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletedData) ProtoMessage() {}
+
+func (x *DeletedData) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletedData.ProtoReflect.Descriptor instead.
+func (*DeletedData) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *DeletedData) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *DeletedData) GetObject() *ObjectRef {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
 // State in which a run has left the design on one cluster.
 type ClusterState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4745,7 +4836,7 @@ type ClusterState struct {
 
 func (x *ClusterState) Reset() {
 	*x = ClusterState{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4848,7 @@ func (x *ClusterState) String() string {
 func (*ClusterState) ProtoMessage() {}
 
 func (x *ClusterState) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[38]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4861,7 @@ func (x *ClusterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterState.ProtoReflect.Descriptor instead.
 func (*ClusterState) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{38}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClusterState) GetCluster() string {
@@ -4831,7 +4922,7 @@ type SummaryRow struct {
 
 func (x *SummaryRow) Reset() {
 	*x = SummaryRow{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4843,7 +4934,7 @@ func (x *SummaryRow) String() string {
 func (*SummaryRow) ProtoMessage() {}
 
 func (x *SummaryRow) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[39]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4856,7 +4947,7 @@ func (x *SummaryRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummaryRow.ProtoReflect.Descriptor instead.
 func (*SummaryRow) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{39}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SummaryRow) GetStepId() string {
@@ -4950,7 +5041,7 @@ type WatchRunRequest struct {
 
 func (x *WatchRunRequest) Reset() {
 	*x = WatchRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5053,7 @@ func (x *WatchRunRequest) String() string {
 func (*WatchRunRequest) ProtoMessage() {}
 
 func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[40]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5066,7 @@ func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunRequest.ProtoReflect.Descriptor instead.
 func (*WatchRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{40}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WatchRunRequest) GetRunId() string {
@@ -5003,7 +5094,7 @@ type WatchRunResponse struct {
 
 func (x *WatchRunResponse) Reset() {
 	*x = WatchRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5106,7 @@ func (x *WatchRunResponse) String() string {
 func (*WatchRunResponse) ProtoMessage() {}
 
 func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[41]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5119,7 @@ func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunResponse.ProtoReflect.Descriptor instead.
 func (*WatchRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{41}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchRunResponse) GetEvent() *ExecuteResponse {
@@ -5073,7 +5164,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5176,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[42]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5189,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{42}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListRunsRequest) GetPageSize() uint32 {
@@ -5191,7 +5282,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5294,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[43]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5307,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{43}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunInfo {
@@ -5246,7 +5337,7 @@ type GetRunRequest struct {
 
 func (x *GetRunRequest) Reset() {
 	*x = GetRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5349,7 @@ func (x *GetRunRequest) String() string {
 func (*GetRunRequest) ProtoMessage() {}
 
 func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[44]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5362,7 @@ func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunRequest.ProtoReflect.Descriptor instead.
 func (*GetRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{44}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetRunRequest) GetRunId() string {
@@ -5310,7 +5401,7 @@ type GetRunResponse struct {
 
 func (x *GetRunResponse) Reset() {
 	*x = GetRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5322,7 +5413,7 @@ func (x *GetRunResponse) String() string {
 func (*GetRunResponse) ProtoMessage() {}
 
 func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[45]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5335,7 +5426,7 @@ func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunResponse.ProtoReflect.Descriptor instead.
 func (*GetRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{45}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetRunResponse) GetRun() *RunInfo {
@@ -5387,7 +5478,7 @@ type CancelRunRequest struct {
 
 func (x *CancelRunRequest) Reset() {
 	*x = CancelRunRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5490,7 @@ func (x *CancelRunRequest) String() string {
 func (*CancelRunRequest) ProtoMessage() {}
 
 func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[46]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5503,7 @@ func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunRequest.ProtoReflect.Descriptor instead.
 func (*CancelRunRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{46}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CancelRunRequest) GetRunId() string {
@@ -5440,7 +5531,7 @@ type CancelRunResponse struct {
 
 func (x *CancelRunResponse) Reset() {
 	*x = CancelRunResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5543,7 @@ func (x *CancelRunResponse) String() string {
 func (*CancelRunResponse) ProtoMessage() {}
 
 func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[47]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5556,7 @@ func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunResponse.ProtoReflect.Descriptor instead.
 func (*CancelRunResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{47}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CancelRunResponse) GetRun() *RunInfo {
@@ -5484,7 +5575,7 @@ type ExecutorServiceGetCapabilitiesRequest struct {
 
 func (x *ExecutorServiceGetCapabilitiesRequest) Reset() {
 	*x = ExecutorServiceGetCapabilitiesRequest{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5496,7 +5587,7 @@ func (x *ExecutorServiceGetCapabilitiesRequest) String() string {
 func (*ExecutorServiceGetCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ExecutorServiceGetCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[48]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5509,7 +5600,7 @@ func (x *ExecutorServiceGetCapabilitiesRequest) ProtoReflect() protoreflect.Mess
 
 // Deprecated: Use ExecutorServiceGetCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ExecutorServiceGetCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{48}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{49}
 }
 
 // Version, features and limits of an executor, and the clusters that it can reach.
@@ -5541,7 +5632,7 @@ type ExecutorServiceGetCapabilitiesResponse struct {
 
 func (x *ExecutorServiceGetCapabilitiesResponse) Reset() {
 	*x = ExecutorServiceGetCapabilitiesResponse{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +5644,7 @@ func (x *ExecutorServiceGetCapabilitiesResponse) String() string {
 func (*ExecutorServiceGetCapabilitiesResponse) ProtoMessage() {}
 
 func (x *ExecutorServiceGetCapabilitiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[49]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +5657,7 @@ func (x *ExecutorServiceGetCapabilitiesResponse) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use ExecutorServiceGetCapabilitiesResponse.ProtoReflect.Descriptor instead.
 func (*ExecutorServiceGetCapabilitiesResponse) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{49}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExecutorServiceGetCapabilitiesResponse) GetVersion() string {
@@ -5678,7 +5769,7 @@ type RunInfo struct {
 
 func (x *RunInfo) Reset() {
 	*x = RunInfo{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5781,7 @@ func (x *RunInfo) String() string {
 func (*RunInfo) ProtoMessage() {}
 
 func (x *RunInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[50]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5794,7 @@ func (x *RunInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunInfo.ProtoReflect.Descriptor instead.
 func (*RunInfo) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{50}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RunInfo) GetRunId() string {
@@ -5849,7 +5940,7 @@ type FieldOwner struct {
 
 func (x *FieldOwner) Reset() {
 	*x = FieldOwner{}
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5861,7 +5952,7 @@ func (x *FieldOwner) String() string {
 func (*FieldOwner) ProtoMessage() {}
 
 func (x *FieldOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_executor_service_proto_msgTypes[51]
+	mi := &file_switchyard_v1_executor_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5874,7 +5965,7 @@ func (x *FieldOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldOwner.ProtoReflect.Descriptor instead.
 func (*FieldOwner) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{51}
+	return file_switchyard_v1_executor_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FieldOwner) GetManager() string {
@@ -6003,7 +6094,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\vHelmRelease\x12.\n" +
 	"\x04plan\x18\x01 \x03(\v2\x1a.switchyard.v1.EncodedPartR\x04plan\x122\n" +
 	"\x05chart\x18\x02 \x01(\v2\x1c.switchyard.v1.RenderedChartR\x05chart\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x88\b\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xcf\b\n" +
 	"\n" +
 	"StoredPlan\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
@@ -6030,7 +6121,10 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\fstep_timeout\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\vstepTimeout\x12'\n" +
 	"\x04logs\x18\x12 \x01(\x0e2\x13.switchyard.v1.LogsR\x04logs\x12;\n" +
 	"\trevisions\x18\x13 \x03(\v2\x1d.switchyard.v1.StoredRevisionR\trevisions\x12\x1b\n" +
-	"\tis_repair\x18\x14 \x01(\bR\bisRepairB\x12\n" +
+	"\tis_repair\x18\x14 \x01(\bR\bisRepair\x12\x1f\n" +
+	"\vdelete_data\x18\x15 \x01(\bR\n" +
+	"deleteData\x12$\n" +
+	"\x0edelete_data_of\x18\x16 \x03(\tR\fdeleteDataOfB\x12\n" +
 	"\x10_force_conflictsB\x15\n" +
 	"\x13_recreate_immutableB\a\n" +
 	"\x05_waitB\x10\n" +
@@ -6244,7 +6338,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x05Cause\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xec\x06\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xd9\a\n" +
 	"\n" +
 	"RunSummary\x120\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x16.switchyard.v1.VerdictR\averdict\x12=\n" +
@@ -6266,13 +6360,18 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x05state\x18\x0f \x01(\x0e2\x1e.switchyard.v1.DeploymentStateR\x05state\x127\n" +
 	"\bclusters\x18\x10 \x03(\v2\x1b.switchyard.v1.ClusterStateR\bclusters\x12#\n" +
 	"\rcancel_reason\x18\x11 \x01(\tR\fcancelReason\x12\x16\n" +
-	"\x06digest\x18\x12 \x01(\tR\x06digest\x1a9\n" +
+	"\x06digest\x18\x12 \x01(\tR\x06digest\x12=\n" +
+	"\fdeleted_data\x18\x13 \x03(\v2\x1a.switchyard.v1.DeletedDataR\vdeletedData\x12,\n" +
+	"\x12deleted_data_count\x18\x14 \x01(\rR\x10deletedDataCount\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
 	"\x0eStandingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x97\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"Y\n" +
+	"\vDeletedData\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x120\n" +
+	"\x06object\x18\x02 \x01(\v2\x18.switchyard.v1.ObjectRefR\x06object\"\x97\x01\n" +
 	"\fClusterState\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.switchyard.v1.DeploymentStateR\x05state\x127\n" +
@@ -6463,7 +6562,7 @@ func file_switchyard_v1_executor_service_proto_rawDescGZIP() []byte {
 }
 
 var file_switchyard_v1_executor_service_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_switchyard_v1_executor_service_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_switchyard_v1_executor_service_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(Outcome)(0),                                   // 0: switchyard.v1.Outcome
 	(Route)(0),                                     // 1: switchyard.v1.Route
@@ -6512,61 +6611,62 @@ var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(*Failure)(nil),                                // 44: switchyard.v1.Failure
 	(*Cause)(nil),                                  // 45: switchyard.v1.Cause
 	(*RunSummary)(nil),                             // 46: switchyard.v1.RunSummary
-	(*ClusterState)(nil),                           // 47: switchyard.v1.ClusterState
-	(*SummaryRow)(nil),                             // 48: switchyard.v1.SummaryRow
-	(*WatchRunRequest)(nil),                        // 49: switchyard.v1.WatchRunRequest
-	(*WatchRunResponse)(nil),                       // 50: switchyard.v1.WatchRunResponse
-	(*ListRunsRequest)(nil),                        // 51: switchyard.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),                       // 52: switchyard.v1.ListRunsResponse
-	(*GetRunRequest)(nil),                          // 53: switchyard.v1.GetRunRequest
-	(*GetRunResponse)(nil),                         // 54: switchyard.v1.GetRunResponse
-	(*CancelRunRequest)(nil),                       // 55: switchyard.v1.CancelRunRequest
-	(*CancelRunResponse)(nil),                      // 56: switchyard.v1.CancelRunResponse
-	(*ExecutorServiceGetCapabilitiesRequest)(nil),  // 57: switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	(*ExecutorServiceGetCapabilitiesResponse)(nil), // 58: switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	(*RunInfo)(nil),                                // 59: switchyard.v1.RunInfo
-	(*FieldOwner)(nil),                             // 60: switchyard.v1.FieldOwner
-	nil,                                            // 61: switchyard.v1.DeployRequest.LabelsEntry
-	nil,                                            // 62: switchyard.v1.Start.LabelsEntry
-	nil,                                            // 63: switchyard.v1.RunStarted.LabelsEntry
-	nil,                                            // 64: switchyard.v1.RunSummary.CountsEntry
-	nil,                                            // 65: switchyard.v1.RunSummary.StandingsEntry
-	nil,                                            // 66: switchyard.v1.ListRunsRequest.LabelsEntry
-	nil,                                            // 67: switchyard.v1.RunInfo.LabelsEntry
-	(*PlanRequest)(nil),                            // 68: switchyard.v1.PlanRequest
-	(*Problem)(nil),                                // 69: switchyard.v1.Problem
-	(*Warning)(nil),                                // 70: switchyard.v1.Warning
-	(*PlanHeader)(nil),                             // 71: switchyard.v1.PlanHeader
-	(*PlanStep)(nil),                               // 72: switchyard.v1.PlanStep
-	(*PlanTrailer)(nil),                            // 73: switchyard.v1.PlanTrailer
-	(*EncodedPart)(nil),                            // 74: switchyard.v1.EncodedPart
-	(*timestamppb.Timestamp)(nil),                  // 75: google.protobuf.Timestamp
-	(Prune)(0),                                     // 76: switchyard.v1.Prune
-	(OnFailure)(0),                                 // 77: switchyard.v1.OnFailure
-	(OnDisconnect)(0),                              // 78: switchyard.v1.OnDisconnect
-	(Hooks)(0),                                     // 79: switchyard.v1.Hooks
-	(*durationpb.Duration)(nil),                    // 80: google.protobuf.Duration
-	(Logs)(0),                                      // 81: switchyard.v1.Logs
-	(Operation)(0),                                 // 82: switchyard.v1.Operation
-	(*DesignRef)(nil),                              // 83: switchyard.v1.DesignRef
-	(*RunOptions)(nil),                             // 84: switchyard.v1.RunOptions
-	(*Component)(nil),                              // 85: switchyard.v1.Component
-	(*Chart)(nil),                                  // 86: switchyard.v1.Chart
+	(*DeletedData)(nil),                            // 47: switchyard.v1.DeletedData
+	(*ClusterState)(nil),                           // 48: switchyard.v1.ClusterState
+	(*SummaryRow)(nil),                             // 49: switchyard.v1.SummaryRow
+	(*WatchRunRequest)(nil),                        // 50: switchyard.v1.WatchRunRequest
+	(*WatchRunResponse)(nil),                       // 51: switchyard.v1.WatchRunResponse
+	(*ListRunsRequest)(nil),                        // 52: switchyard.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),                       // 53: switchyard.v1.ListRunsResponse
+	(*GetRunRequest)(nil),                          // 54: switchyard.v1.GetRunRequest
+	(*GetRunResponse)(nil),                         // 55: switchyard.v1.GetRunResponse
+	(*CancelRunRequest)(nil),                       // 56: switchyard.v1.CancelRunRequest
+	(*CancelRunResponse)(nil),                      // 57: switchyard.v1.CancelRunResponse
+	(*ExecutorServiceGetCapabilitiesRequest)(nil),  // 58: switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	(*ExecutorServiceGetCapabilitiesResponse)(nil), // 59: switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	(*RunInfo)(nil),                                // 60: switchyard.v1.RunInfo
+	(*FieldOwner)(nil),                             // 61: switchyard.v1.FieldOwner
+	nil,                                            // 62: switchyard.v1.DeployRequest.LabelsEntry
+	nil,                                            // 63: switchyard.v1.Start.LabelsEntry
+	nil,                                            // 64: switchyard.v1.RunStarted.LabelsEntry
+	nil,                                            // 65: switchyard.v1.RunSummary.CountsEntry
+	nil,                                            // 66: switchyard.v1.RunSummary.StandingsEntry
+	nil,                                            // 67: switchyard.v1.ListRunsRequest.LabelsEntry
+	nil,                                            // 68: switchyard.v1.RunInfo.LabelsEntry
+	(*PlanRequest)(nil),                            // 69: switchyard.v1.PlanRequest
+	(*Problem)(nil),                                // 70: switchyard.v1.Problem
+	(*Warning)(nil),                                // 71: switchyard.v1.Warning
+	(*PlanHeader)(nil),                             // 72: switchyard.v1.PlanHeader
+	(*PlanStep)(nil),                               // 73: switchyard.v1.PlanStep
+	(*PlanTrailer)(nil),                            // 74: switchyard.v1.PlanTrailer
+	(*EncodedPart)(nil),                            // 75: switchyard.v1.EncodedPart
+	(*timestamppb.Timestamp)(nil),                  // 76: google.protobuf.Timestamp
+	(Prune)(0),                                     // 77: switchyard.v1.Prune
+	(OnFailure)(0),                                 // 78: switchyard.v1.OnFailure
+	(OnDisconnect)(0),                              // 79: switchyard.v1.OnDisconnect
+	(Hooks)(0),                                     // 80: switchyard.v1.Hooks
+	(*durationpb.Duration)(nil),                    // 81: google.protobuf.Duration
+	(Logs)(0),                                      // 82: switchyard.v1.Logs
+	(Operation)(0),                                 // 83: switchyard.v1.Operation
+	(*DesignRef)(nil),                              // 84: switchyard.v1.DesignRef
+	(*RunOptions)(nil),                             // 85: switchyard.v1.RunOptions
+	(*Component)(nil),                              // 86: switchyard.v1.Component
+	(*Chart)(nil),                                  // 87: switchyard.v1.Chart
 }
 var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
-	68,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
+	69,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
 	26,  // 1: switchyard.v1.DeployRequest.access:type_name -> switchyard.v1.ClusterAccess
-	61,  // 2: switchyard.v1.DeployRequest.labels:type_name -> switchyard.v1.DeployRequest.LabelsEntry
+	62,  // 2: switchyard.v1.DeployRequest.labels:type_name -> switchyard.v1.DeployRequest.LabelsEntry
 	28,  // 3: switchyard.v1.DeployResponse.event:type_name -> switchyard.v1.ExecuteResponse
 	11,  // 4: switchyard.v1.DeployResponse.rollout:type_name -> switchyard.v1.RolloutStarted
-	69,  // 5: switchyard.v1.DeployResponse.problem:type_name -> switchyard.v1.Problem
-	70,  // 6: switchyard.v1.RolloutStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	71,  // 7: switchyard.v1.ExecuteRequest.header:type_name -> switchyard.v1.PlanHeader
-	72,  // 8: switchyard.v1.ExecuteRequest.step:type_name -> switchyard.v1.PlanStep
-	73,  // 9: switchyard.v1.ExecuteRequest.trailer:type_name -> switchyard.v1.PlanTrailer
+	70,  // 5: switchyard.v1.DeployResponse.problem:type_name -> switchyard.v1.Problem
+	71,  // 6: switchyard.v1.RolloutStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	72,  // 7: switchyard.v1.ExecuteRequest.header:type_name -> switchyard.v1.PlanHeader
+	73,  // 8: switchyard.v1.ExecuteRequest.step:type_name -> switchyard.v1.PlanStep
+	74,  // 9: switchyard.v1.ExecuteRequest.trailer:type_name -> switchyard.v1.PlanTrailer
 	26,  // 10: switchyard.v1.ExecuteRequest.cluster:type_name -> switchyard.v1.ClusterAccess
 	27,  // 11: switchyard.v1.ExecuteRequest.cancel:type_name -> switchyard.v1.Cancel
-	74,  // 12: switchyard.v1.ExecuteRequest.encoded:type_name -> switchyard.v1.EncodedPart
+	75,  // 12: switchyard.v1.ExecuteRequest.encoded:type_name -> switchyard.v1.EncodedPart
 	25,  // 13: switchyard.v1.ExecuteRequest.start:type_name -> switchyard.v1.Start
 	24,  // 14: switchyard.v1.ExecuteRequest.expect:type_name -> switchyard.v1.Expectation
 	22,  // 15: switchyard.v1.ExecuteRequest.stored:type_name -> switchyard.v1.StoredPlan
@@ -6579,19 +6679,19 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	20,  // 22: switchyard.v1.PlanSource.chart:type_name -> switchyard.v1.RenderedChart
 	21,  // 23: switchyard.v1.PlanSource.replaces:type_name -> switchyard.v1.HelmRelease
 	19,  // 24: switchyard.v1.PlanSource.provided_crds:type_name -> switchyard.v1.ProvidedCrd
-	74,  // 25: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
+	75,  // 25: switchyard.v1.HelmRelease.plan:type_name -> switchyard.v1.EncodedPart
 	20,  // 26: switchyard.v1.HelmRelease.chart:type_name -> switchyard.v1.RenderedChart
-	75,  // 27: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
-	76,  // 28: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
-	77,  // 29: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
-	78,  // 30: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
-	79,  // 31: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
+	76,  // 27: switchyard.v1.HelmRelease.time:type_name -> google.protobuf.Timestamp
+	77,  // 28: switchyard.v1.StoredPlan.prune:type_name -> switchyard.v1.Prune
+	78,  // 29: switchyard.v1.StoredPlan.on_failure:type_name -> switchyard.v1.OnFailure
+	79,  // 30: switchyard.v1.StoredPlan.on_disconnect:type_name -> switchyard.v1.OnDisconnect
+	80,  // 31: switchyard.v1.StoredPlan.hooks:type_name -> switchyard.v1.Hooks
 	23,  // 32: switchyard.v1.StoredPlan.revision:type_name -> switchyard.v1.StoredRevision
-	80,  // 33: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
-	81,  // 34: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
+	81,  // 33: switchyard.v1.StoredPlan.step_timeout:type_name -> google.protobuf.Duration
+	82,  // 34: switchyard.v1.StoredPlan.logs:type_name -> switchyard.v1.Logs
 	23,  // 35: switchyard.v1.StoredPlan.revisions:type_name -> switchyard.v1.StoredRevision
-	62,  // 36: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
-	75,  // 37: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
+	63,  // 36: switchyard.v1.Start.labels:type_name -> switchyard.v1.Start.LabelsEntry
+	76,  // 37: switchyard.v1.ExecuteResponse.time:type_name -> google.protobuf.Timestamp
 	33,  // 38: switchyard.v1.ExecuteResponse.run_started:type_name -> switchyard.v1.RunStarted
 	35,  // 39: switchyard.v1.ExecuteResponse.step_started:type_name -> switchyard.v1.StepStarted
 	37,  // 40: switchyard.v1.ExecuteResponse.target_result:type_name -> switchyard.v1.TargetResult
@@ -6609,16 +6709,16 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	44,  // 52: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
 	32,  // 53: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
 	34,  // 54: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
-	82,  // 55: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
-	83,  // 56: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
-	84,  // 57: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
-	63,  // 58: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
-	70,  // 59: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	83,  // 55: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
+	84,  // 56: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
+	85,  // 57: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
+	64,  // 58: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
+	71,  // 59: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
 	5,   // 60: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
 	0,   // 61: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
 	2,   // 62: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
 	44,  // 63: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
-	80,  // 64: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
+	81,  // 64: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
 	39,  // 65: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
 	5,   // 66: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
 	40,  // 67: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
@@ -6629,74 +6729,76 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	38,  // 72: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
 	44,  // 73: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
 	45,  // 74: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
-	60,  // 75: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
-	85,  // 76: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
+	61,  // 75: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
+	86,  // 76: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
 	1,   // 77: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
 	0,   // 78: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
 	37,  // 79: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
 	42,  // 80: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
 	43,  // 81: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	80,  // 82: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
+	81,  // 82: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
 	44,  // 83: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
 	42,  // 84: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
 	37,  // 85: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
 	44,  // 86: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
-	86,  // 87: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
+	87,  // 87: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
 	0,   // 88: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
 	44,  // 89: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
 	2,   // 90: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
 	45,  // 91: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
 	7,   // 92: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
-	64,  // 93: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
-	48,  // 94: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
-	80,  // 95: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
+	65,  // 93: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
+	49,  // 94: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
+	81,  // 95: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
 	8,   // 96: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
-	65,  // 97: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
+	66,  // 97: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
 	6,   // 98: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
-	47,  // 99: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
-	6,   // 100: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
-	1,   // 101: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
-	0,   // 102: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
-	43,  // 103: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	5,   // 104: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
-	28,  // 105: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	66,  // 106: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
-	7,   // 107: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
-	59,  // 108: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
-	59,  // 109: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
-	71,  // 110: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
-	46,  // 111: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
-	72,  // 112: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
-	59,  // 113: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
-	83,  // 114: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
-	82,  // 115: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
-	75,  // 116: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
-	75,  // 117: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
-	7,   // 118: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
-	67,  // 119: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
-	6,   // 120: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
-	75,  // 121: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
-	9,   // 122: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
-	12,  // 123: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
-	12,  // 124: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
-	49,  // 125: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
-	51,  // 126: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
-	53,  // 127: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
-	55,  // 128: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
-	57,  // 129: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	10,  // 130: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
-	28,  // 131: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
-	28,  // 132: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
-	50,  // 133: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
-	52,  // 134: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
-	54,  // 135: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
-	56,  // 136: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
-	58,  // 137: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	130, // [130:138] is the sub-list for method output_type
-	122, // [122:130] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	48,  // 99: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
+	47,  // 100: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
+	39,  // 101: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
+	6,   // 102: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
+	1,   // 103: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
+	0,   // 104: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
+	43,  // 105: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	5,   // 106: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
+	28,  // 107: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	67,  // 108: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
+	7,   // 109: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
+	60,  // 110: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
+	60,  // 111: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
+	72,  // 112: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
+	46,  // 113: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
+	73,  // 114: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
+	60,  // 115: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
+	84,  // 116: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
+	83,  // 117: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
+	76,  // 118: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
+	76,  // 119: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
+	7,   // 120: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
+	68,  // 121: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
+	6,   // 122: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
+	76,  // 123: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
+	9,   // 124: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
+	12,  // 125: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
+	12,  // 126: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
+	50,  // 127: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
+	52,  // 128: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
+	54,  // 129: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
+	56,  // 130: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
+	58,  // 131: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	10,  // 132: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
+	28,  // 133: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
+	28,  // 134: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
+	51,  // 135: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
+	53,  // 136: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
+	55,  // 137: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
+	57,  // 138: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
+	59,  // 139: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	132, // [132:140] is the sub-list for method output_type
+	124, // [124:132] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_executor_service_proto_init() }
@@ -6757,14 +6859,14 @@ func file_switchyard_v1_executor_service_proto_init() {
 		(*TargetResult_Cluster)(nil),
 		(*TargetResult_AdapterAddress)(nil),
 	}
-	file_switchyard_v1_executor_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_switchyard_v1_executor_service_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_switchyard_v1_executor_service_proto_rawDesc), len(file_switchyard_v1_executor_service_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1753,9 +1753,9 @@ type RunOptions struct {
 	// Whether to delete left-overs even if the plan does not look like a version of what the cluster has: it has no steps, or the
 	// design has no id and the plan has no object in common with the deployment that left them. False: they stay (IMPLAUSIBLE_PLAN).
 	AllowPruneAll bool `protobuf:"varint,18,opt,name=allow_prune_all,json=allowPruneAll,proto3" json:"allow_prune_all,omitempty"`
-	// Deploy: whether to delete an object and create it again if an immutable field changes (`TargetResult.recreated`). Does not apply
-	// to PersistentVolumeClaims and their owners, PersistentVolumes, Namespaces and CustomResourceDefinitions. False: such an object
-	// fails (IMMUTABLE), unless it has the annotation `switchyard.dev/on-immutable: recreate`.
+	// Deploy: whether to delete an object and create it again if an immutable field changes (`TargetResult.recreated`). The deletion
+	// is checked like any other, so an object with data also needs `delete_data`. False: such an object fails (IMMUTABLE), unless it
+	// has the annotation `switchyard.dev/on-immutable: recreate`.
 	RecreateImmutable bool `protobuf:"varint,19,opt,name=recreate_immutable,json=recreateImmutable,proto3" json:"recreate_immutable,omitempty"`
 	// Deploy: field managers, such as `helm` or `kubectl-edit`, whose fields become the design's; what of these is not in the design is
 	// removed. Never takes over an object of another design; see `existing`. Empty: none. At most 32 names of at most 128 bytes.
@@ -1764,7 +1764,7 @@ type RunOptions struct {
 	// steps have succeeded and, with `require_ready`, are ready. False: what a cancelled run has changed stays.
 	RollBackOnCancel bool `protobuf:"varint,21,opt,name=roll_back_on_cancel,json=rollBackOnCancel,proto3" json:"roll_back_on_cancel,omitempty"`
 	// Deploy: whether to leave a CustomResourceDefinition as it is, with a warning, if stored objects have a field or version that the
-	// planned one lacks. False: it is applied, with a warning, and the API server drops these fields.
+	// planned one lacks. False: the CRD fails (WOULD_DELETE_DATA). A CRD that `delete_data_of` names is applied in either case.
 	KeepCrdsInUse bool `protobuf:"varint,22,opt,name=keep_crds_in_use,json=keepCrdsInUse,proto3" json:"keep_crds_in_use,omitempty"`
 	// When the hooks of manifests run. Unspecified: same as HOOKS_ON_CHANGE.
 	Hooks Hooks `protobuf:"varint,23,opt,name=hooks,proto3,enum=switchyard.v1.Hooks" json:"hooks,omitempty"`
@@ -1794,7 +1794,15 @@ type RunOptions struct {
 	// Deploy: whether the store keeps the former state of each object, the values of Secrets included, for as long as it keeps the run,
 	// so that a FollowUp can revert the run. Needs ON_FAILURE_ROLL_BACK, which is then the default, and the feature `follow_up`. A later
 	// run of the same plan does not inherit it. False: the former states are erased when the run ends.
-	Revertible    bool `protobuf:"varint,32,opt,name=revertible,proto3" json:"revertible,omitempty"`
+	Revertible bool `protobuf:"varint,32,opt,name=revertible,proto3" json:"revertible,omitempty"`
+	// Whether the run may delete data: bound PersistentVolumeClaims, and PersistentVolumes that are or were bound. A keep annotation
+	// takes precedence, and neither an automatic rollback nor a later run of the plan inherits this permission. False: the volumes
+	// stay (HOLDS_DATA), and a deletion or change that would take one along fails (WOULD_DELETE_DATA).
+	DeleteData bool `protobuf:"varint,33,opt,name=delete_data,json=deleteData,proto3" json:"delete_data,omitempty"`
+	// The objects whose data the run may delete, as `KIND/NAME`. KIND is PersistentVolumeClaim, PersistentVolume or
+	// CustomResourceDefinition, or `pvc`, `pv` or `crd`. A change of a CRD that drops stored fields or versions needs its name here,
+	// even with `delete_data`. Empty: none. At most 1,000 names.
+	DeleteDataOf  []string `protobuf:"bytes,34,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,6 +2061,20 @@ func (x *RunOptions) GetRevertible() bool {
 	return false
 }
 
+func (x *RunOptions) GetDeleteData() bool {
+	if x != nil {
+		return x.DeleteData
+	}
+	return false
+}
+
+func (x *RunOptions) GetDeleteDataOf() []string {
+	if x != nil {
+		return x.DeleteDataOf
+	}
+	return nil
+}
+
 // The Kubernetes object that a component is.
 type ObjectIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2283,8 +2305,7 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x04file\x18\x06 \x01(\tR\x04file\"6\n" +
 	"\bPosition\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x16\n" +
-	"\x06column\x18\x02 \x01(\rR\x06column\"\xca\n" +
-	"\n" +
+	"\x06column\x18\x02 \x01(\rR\x06column\"\x91\v\n" +
 	"\n" +
 	"RunOptions\x12<\n" +
 	"\fstep_timeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\vstepTimeout\x12\"\n" +
@@ -2327,7 +2348,10 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\fkeep_objects\x18\x1f \x01(\bR\vkeepObjects\x12\x1e\n" +
 	"\n" +
 	"revertible\x18  \x01(\bR\n" +
-	"revertible\"w\n" +
+	"revertible\x12\x1f\n" +
+	"\vdelete_data\x18! \x01(\bR\n" +
+	"deleteData\x12$\n" +
+	"\x0edelete_data_of\x18\" \x03(\tR\fdeleteDataOf\"w\n" +
 	"\x0eObjectIdentity\x12\x1f\n" +
 	"\vapi_version\x18\x01 \x01(\tR\n" +
 	"apiVersion\x12\x12\n" +

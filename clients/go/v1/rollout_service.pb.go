@@ -2428,7 +2428,7 @@ type RolloutCluster struct {
 	// Whether it had this version before, and needs no soak and no tests: the version has passed those of its stage there, or no cluster
 	// of the rollout changes. False: it needs them.
 	Unchanged bool `protobuf:"varint,15,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	// Whether it has passed at some time in this rollout. A rollback then keeps its bound volume claims. False: it has not.
+	// Whether it has passed at some time in this rollout. False: it has not.
 	HasPassed bool `protobuf:"varint,16,opt,name=has_passed,json=hasPassed,proto3" json:"has_passed,omitempty"`
 	// The latest result of each check of its stage that has been evaluated with the new version. Earlier events have earlier results: one
 	// for each tenth of the soak, and for each new state or failure.

@@ -15,6 +15,7 @@ pub(super) mod hold;
 pub(super) mod other_managers;
 pub(super) mod protected;
 pub(super) mod refusal;
+pub(super) mod scale;
 
 use serde_json::Value;
 

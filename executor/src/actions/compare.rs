@@ -99,6 +99,10 @@ impl Actions for Compare {
         Needs::new()
     }
 
+    fn deleted_data(&self) -> Vec<v1::DeletedData> {
+        self.direct.cx.state.deleted_data()
+    }
+
     async fn left_overs(
         self: Arc<Self>,
         verdict: v1::Verdict,

@@ -123,11 +123,10 @@ pub(super) fn into_attempt(
     task: &ObjectTask<'_>,
     remove::RemovalOutcome { result, mut warnings, sent }: remove::RemovalOutcome,
 ) -> AttemptResult {
-    let remove::Removed { change, uid, proven_by_response, kept, about_owned } = match result {
+    let remove::Removed { change, uid, proven_by_response, kept } = match result {
         Ok(removed) => removed,
         Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };
-    warnings.extend(about_owned);
 
     let applied = AppliedObject {
         change,
@@ -141,8 +140,8 @@ pub(super) fn into_attempt(
     if let Some(kept) = &kept {
         match kept.as_failure(&classify::name(&task.subject)) {
             Some(failure) => result = Err(Verdict::Refused(failure)),
-            // The caller has asked for that.
-            None if kept.reason == KeepReason::Disowned => {}
+            // The caller has asked for that, or has not asked for anything else.
+            None if kept.reason == KeepReason::Disowned || kept.is_for_data() => {}
             // For clients that do not know `kept`.
             None => warnings.push(kept.about("it")),
         }

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     AttemptRequest, AttemptResult, Observed, UnitSuccess, Update,
-    apply::{crd, protected},
+    apply::{crd, hold::Prepared, protected, scale},
     context::Context,
     expected::Expectations,
     hook_state::HookState,
@@ -20,7 +20,6 @@ use super::{
         left_overs::{Dropped, LeftOverSearches},
     },
     last_look::LastLook,
-    pods,
     ready_observations::ReadyObservations,
     shown::ShownUnits,
     task::{ObjectTask, absent},
@@ -34,7 +33,8 @@ use crate::{
         objects::readiness,
     },
     plan::{
-        self, Work,
+        self, ManifestHead, Work,
+        kind::is_stateful_set,
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -114,11 +114,9 @@ impl DirectActions {
         first
     }
 
-    /// Searches for left-overs and pods before a step removes its object, which one of them may
-    /// need.
+    /// Searches for left-overs before a step removes its object, which one of them may need.
     pub(super) async fn search_before(&self, at: ClusterIx, order: &AttemptRequest) {
         self.dropped(at, deadline_of(order)).await;
-        Box::pin(pods::before_step(&self.cx, at, order)).await;
     }
 
     /// Records whether a unit of a dry run or a comparison would fail, since nothing is pruned
@@ -244,20 +242,42 @@ impl DirectActions {
             && plan.namespace_of(object) != plan.options.default_namespace;
         let applies =
             !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
-        let prepared = match applies {
-            true if task.is_protected() => Box::pin(protected::prepare(&mut task))
-                .await
-                .map_or(Ok(None), |attempt| Err(attempt.into())),
+        let ManifestHead { api_version, kind, .. } = &object.head;
+        let checked = match applies {
+            true if task.is_protected() => {
+                let left = Box::pin(protected::prepare(&mut task)).await;
+                Ok(left.map_or(Prepared::HARMLESS, |left| Prepared::LeftAsItIs(left.into())))
+            }
             true if object.head.is_crd() => Box::pin(crd::before_apply(&task)).await,
-            _ => Ok(None),
+            true if is_stateful_set(api_version, kind) => Box::pin(scale::before_apply(&task))
+                .await
+                .map(|deleted_data| Prepared::Write { deleted_data }),
+            _ => Ok(Prepared::HARMLESS),
         };
-        let mut attempt = match prepared {
-            Ok(warning) => {
-                let mut attempt = act(task).await.unwrap_or_else(AttemptResult::ended);
-                attempt.warnings.extend(warning);
+
+        let at = task.at;
+        let mut attempt = match checked {
+            Ok(Prepared::LeftAsItIs(attempt)) => *attempt,
+            Ok(Prepared::Write { deleted_data }) => {
+                let attempt = act(task).await.unwrap_or_else(AttemptResult::ended);
+                let is_refused = matches!(attempt.result, Err(Verdict::Refused(_)));
+                if !is_refused || attempt.changed.is_some() || plan.compares {
+                    self.cx.state.deletes_data(at, &deleted_data);
+                }
                 attempt
             }
-            Err(ended) => *ended,
+            // A comparison shows the differences all the same. Those who deploy may have more
+            // rights than those who compare.
+            Err(Verdict::Refused(failure)) if plan.compares => {
+                let mut attempt = act(task).await.unwrap_or_else(AttemptResult::ended);
+                if let Some(observed) = &mut attempt.observed
+                    && !classify::lacks_rights(&failure)
+                {
+                    observed.would_fail.get_or_insert(failure);
+                }
+                attempt
+            }
+            Err(verdict) => AttemptResult::ended(verdict),
         };
         if omits_namespace {
             attempt.warnings.insert(

@@ -174,6 +174,10 @@ impl Actions for DryRun {
         Pruner::new(&self.direct, &stop).before_steps().await
     }
 
+    fn deleted_data(&self) -> Vec<v1::DeletedData> {
+        self.direct.cx.state.deleted_data()
+    }
+
     async fn left_overs(
         self: Arc<Self>,
         verdict: v1::Verdict,

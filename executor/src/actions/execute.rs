@@ -262,6 +262,10 @@ impl Actions for Execute {
         Pruner::new(&self.direct, &stop).before_steps().await
     }
 
+    fn deleted_data(&self) -> Vec<v1::DeletedData> {
+        self.direct.cx.state.deleted_data()
+    }
+
     async fn left_overs(
         self: Arc<Self>,
         verdict: v1::Verdict,

@@ -290,7 +290,7 @@ impl RemovalWait<'_> {
             return Ok(None);
         }
 
-        let claims = cluster.dependents(DependentSearch::of_kept_claims(), deadline).await?;
+        let claims = cluster.dependents(DependentSearch::of_claims(), deadline).await?;
         let judge = DeletionJudge { state: &cx.state, at, step: None };
         Ok(judge.kept_in_need(&staying, in_need, &claims.objects).as_ref().map(Live::label))
     }

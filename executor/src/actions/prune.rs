@@ -33,7 +33,7 @@ use crate::{
         target::ClusterIx,
     },
     policy::{
-        deletion::{DeletionDecision, KeepDecision, Live},
+        deletion::{DeletionDecision, KeepDecision, Live, Purpose},
         ownership::tracking::Tracking,
         responses::{
             classify::{Subject, Verdict, lacks_rights},
@@ -339,33 +339,37 @@ impl<'a> Pruner<'a> {
         elsewhere
     }
 
-    /// Finds out which left-overs are still used by pods, and then whether the others are too many.
+    /// Finds out which left-overs are still in use, and then whether the others are too many.
     async fn prepare(&self, all: &[(ClusterIx, &Dropped)]) {
         let each: Vec<_> =
-            all.iter().map(|&(at, dropped)| self.check_pods(at, dropped).boxed()).collect();
+            all.iter().map(|&(at, dropped)| self.check_users(at, dropped).boxed()).collect();
         join_all(each).await;
         self.check_limit(all);
     }
 
-    async fn check_pods(&self, at: ClusterIx, dropped: &Dropped) {
+    async fn check_users(&self, at: ClusterIx, dropped: &Dropped) {
         let Self { cx, stop, .. } = *self;
-        let goes = |object: &Live<'_>| {
-            matches!(cx.judge(at, None).decide(*object, None), DeletionDecision::Delete(_))
-        };
-        let names: Vec<_> = dropped
-            .objects
-            .iter()
-            .map(Labelled::live)
-            .filter(goes)
-            .filter_map(|object| object.name())
-            .collect();
-        let until = Instant::now() + cx.plan.time_on_cluster();
+        let judge = cx.judge(at, None);
+        let mut going: Vec<_> = dropped.objects.iter().map(Labelled::live).collect();
+        going.retain(|object| {
+            !object.is_terminating() && judge.decide(*object) == DeletionDecision::Delete
+        });
+
         // A run that has waited has seen its rollouts end, so only pods that are shutting down will
-        // go. A dry run has seen none.
-        let wait =
-            pods::PodShutdownWait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
-        let wait = (cx.plan.options.wait_until_ready && !cx.plan.undeploys()).then_some(wait);
-        pods::PodCheck { cx, at, deadline: until + SEARCH, wait }.record(names).await;
+        // go.
+        let until = Instant::now() + cx.plan.time_on_cluster();
+        let wait = pods::PodShutdownWait { until, stop, replaces: &|_| false, begins: &|| {} };
+        let waits = cx.plan.options.wait_until_ready && !cx.plan.undeploys() && !cx.plan.dry_run;
+        let names = going.iter().filter_map(Live::name).collect();
+        let usage = pods::users_after(waits.then_some(wait), cx, at, names, until + SEARCH).await;
+
+        for object in going {
+            if let Some(kept) =
+                judge.objection(object, Purpose::Remove, &Default::default(), &usage)
+            {
+                judge.block(object, kept);
+            }
+        }
         note_needs(cx, at, &dropped.objects);
     }
 
@@ -381,16 +385,9 @@ impl<'a> Pruner<'a> {
     fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
         let Some(most) = self.cx.plan.options.prune_at_most else { return };
         let decisions = all.iter().flat_map(|(at, dropped)| {
-            dropped
-                .objects
-                .iter()
-                .map(|object| self.cx.judge(*at, None).decide(object.live(), None))
+            dropped.objects.iter().map(|object| self.cx.judge(*at, None).decide(object.live()))
         });
-        let number = decisions
-            .filter(|decision| {
-                matches!(decision, DeletionDecision::Delete(_) | DeletionDecision::ListContents)
-            })
-            .count();
+        let number = decisions.filter(|decision| *decision == DeletionDecision::Delete).count();
         if number > most {
             self.hold_all(
                 KeepReason::PruneLimit,
@@ -480,12 +477,8 @@ impl<'a> Pruner<'a> {
     /// Records which objects are about to be deleted, since a successor would not find them any
     /// more.
     async fn announce(&self, at: ClusterIx, wave: &[&Labelled]) {
-        let goes = |object: &Live<'_>| {
-            matches!(
-                self.cx.judge(at, None).decide(*object, None),
-                DeletionDecision::Delete(_) | DeletionDecision::ListContents
-            )
-        };
+        let goes =
+            |object: &Live<'_>| self.cx.judge(at, None).decide(*object) == DeletionDecision::Delete;
         let left_over = |live: Live<'_>| {
             let Metadata { namespace, name, uid, resource_version, .. } = live.metadata.clone();
             let api_version = live.api_version.into();
@@ -525,9 +518,8 @@ impl<'a> Pruner<'a> {
         let mut handled = Vec::new();
         for &found in wave {
             let handle = async move {
-                let mut warnings = Vec::new();
-                let (result, kept) = self.fate(at, found, &mut warnings).await;
-                LeftOverFate { result, kept, warnings }
+                let (result, kept) = self.fate(at, found).await;
+                LeftOverFate { result, kept, warnings: Vec::new() }
             };
             handled.push(handle.boxed());
         }
@@ -552,7 +544,6 @@ impl<'a> Pruner<'a> {
         &self,
         at: ClusterIx,
         found: &Labelled,
-        warnings: &mut Vec<String>,
     ) -> (LeftOverResult, Option<KeepDecision>) {
         let judge = self.cx.judge(at, None);
         let object = found.live();
@@ -565,24 +556,19 @@ impl<'a> Pruner<'a> {
                 KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run was stopped"),
             );
         }
-        let decision = judge.decide(object, None);
+        let decision = judge.decide(object);
         judge.record(object, &decision);
         let mut kept = match decision {
             DeletionDecision::Keep(kept) => kept,
             _ if !self.cx.plan.prunes() => return (LeftOverResult::Left, None),
             _ => match self.remove_left_over(at, found).await {
-                Ok(Removed { kept: Some(kept), .. }) => kept,
-                Ok(Removed { change, about_owned, .. }) => {
-                    *warnings = about_owned;
-                    return (LeftOverResult::Gone(change.into()), None);
-                }
                 // Those who deploy may have more rights than those who compare.
-                Err(Verdict::Refused(failure))
-                    if self.cx.plan.compares && lacks_rights(&failure) =>
-                {
+                result if self.cx.plan.compares && is_for_lack_of_rights(&result) => {
                     judge.removed(object);
                     return (LeftOverResult::Gone(v1::Change::Removed), None);
                 }
+                Ok(Removed { kept: Some(kept), .. }) => kept,
+                Ok(Removed { change, .. }) => return (LeftOverResult::Gone(change.into()), None),
                 Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
                     return (LeftOverResult::Failed(v1::Outcome::Indeterminate, failure), None);
                 }
@@ -637,6 +623,7 @@ impl<'a> Pruner<'a> {
             },
             resource: &found.kind.resource,
             judge: self.cx.judge(at, None),
+            purpose: Purpose::Remove,
             manifest: b"{}",
             default_objects: &self.cx.default_objects,
             attempt: 1,
@@ -668,5 +655,13 @@ impl<'a> Pruner<'a> {
             removal.attempt += 1;
             removal.lost_before = true;
         }
+    }
+}
+
+fn is_for_lack_of_rights(result: &Result<Removed, Verdict>) -> bool {
+    match result {
+        Ok(Removed { kept: Some(kept), .. }) => kept.failure == Some(Reason::Forbidden),
+        Err(Verdict::Refused(failure)) => lacks_rights(failure),
+        Ok(_) | Err(_) => false,
     }
 }

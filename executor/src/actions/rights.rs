@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use serde_json::Value;
 
-use super::{context::Context, inventory::Labelled};
+use super::{context::Context, inventory::Labelled, task::ObjectTask};
 use crate::plan::{
     Step,
-    relations::may_give_rights,
+    relations::{Relations, may_give_rights},
     removal::{self, OwnRights},
     target::{ClusterIx, StepIx},
 };
@@ -51,4 +52,18 @@ pub(super) async fn of_left_overs(cx: &Context, at: ClusterIx, objects: &[&Label
         own.add(user, objects);
     }
     own
+}
+
+/// Reports whether the `live` object of a step is one of them.
+pub(super) async fn is_own(task: &ObjectTask<'_>, live: &Value) -> bool {
+    let object = task.cx.plan.to_remove(task.object);
+    if !may_give_rights(object.api_version, object.kind) {
+        return false;
+    }
+    let Some(user) = task.cluster.user().await else { return false };
+
+    let relations = Relations::of(object.api_version, object.kind, object.namespace, live);
+    let mut own = OwnRights::default();
+    own.add(user, [(object, &relations)].into_iter());
+    own.include(object)
 }

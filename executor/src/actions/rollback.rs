@@ -8,7 +8,6 @@
 //! and the object stays. What then still differs is repaired or reported.
 
 mod absent;
-mod claims;
 mod restore;
 
 use std::{
@@ -153,6 +152,9 @@ impl Formers {
                     });
                 matches!(treatment, Some(WriteTreatment::Share(_) | WriteTreatment::Refuse(_)))
             };
+            if object.is_none() {
+                state.creates(at, step);
+            }
             let before = RollbackSnapshot {
                 object: object.clone(),
                 in_planned_version: in_planned_version.clone(),
@@ -241,6 +243,9 @@ impl Formers {
             in_planned_version: in_planned_version.clone(),
         };
         task.cx.recorder.commit(|| Checkpoint::Former(former)).await.map_err(Verdict::Refused)?;
+        if object.is_none() {
+            task.cx.state.creates(task.at, task.order.step);
+        }
         let before = Arc::new(RollbackSnapshot {
             object,
             in_planned_version,
@@ -379,16 +384,6 @@ impl Formers {
 
     async fn revert(&self, task: &ObjectTask<'_>, before: &RollbackSnapshot) -> AttemptResult {
         let Some(object) = &before.object else {
-            if task.cx.earlier.keeps_claims {
-                match Box::pin(claims::reason_to_keep(task)).await {
-                    Ok(Some(kept)) => {
-                        let refusal = AttemptResult::ended(not_deleted(&task.subject, &kept));
-                        return AttemptResult { kept: Some(Box::new(kept)), ..refusal };
-                    }
-                    Ok(None) => {}
-                    Err(verdict) => return AttemptResult::ended(verdict),
-                }
-            }
             self.await_pods(task).await;
             return revert_creation(task, before.written.get()).await;
         };
@@ -428,9 +423,8 @@ impl Formers {
             replaces,
             begins: &|| order.progress.written(),
         });
-        pods::PodCheck { cx, at: *at, deadline: order.deadline, wait }
-            .record(cx.plan.name_of(object).into_iter().collect())
-            .await;
+        let names = Vec::from_iter(cx.plan.name_of(object));
+        pods::users_after(wait, cx, *at, names, order.deadline).await;
     }
 
     /// Waits until an object that was restored is ready.
@@ -532,7 +526,7 @@ async fn restore_use(task: &ObjectTask<'_>, before: &Value) -> Result<(), Verdic
     records.set_user(&Metadata::of(&now), user.as_ref()).await
 }
 
-/// Fails if an object that the run has created, or one that it owns, is marked to be kept.
+/// Fails if an object that the run has created is marked to be kept, or stays for a dependent.
 async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
     // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster
@@ -546,15 +540,11 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
         return Err(refused(Reason::Cancelled, "it is marked to be kept".into()));
     }
 
-    let deadline = task.order.response_deadline;
-    let found =
-        remove::owned::candidates(task.cluster, &task.subject, live, false, deadline).await?;
-    match task.cx.judge(task.at, Some(task.order.step)).kept_with(live, &found.objects) {
-        Some(owned) => {
-            let text = format!("it owns {}, which is marked to be kept", owned.live().label());
-            Err(refused(Reason::Cancelled, text))
-        }
-        None => Ok(()),
+    let first_seen = OnceLock::new();
+    let removal = task.removal(&first_seen);
+    match remove::objection(task.cluster, &removal, metadata, task.order.response_deadline).await? {
+        Some(kept) if !kept.is_for_data() => Err(refused(Reason::Cancelled, kept.message)),
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -586,7 +576,9 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
         order.response_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
     let outcome = delete::remove_in_turn(task, &first_seen, None, response_deadline).await;
     let mut attempt = delete::into_attempt(task, outcome);
-    if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
+    if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept)
+        && !kept.is_for_data()
+    {
         attempt.result = Err(not_deleted(subject, kept));
     }
     attempt

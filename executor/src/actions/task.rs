@@ -34,6 +34,7 @@ use crate::{
         target::{ClusterIx, StepIx},
     },
     policy::{
+        deletion::Purpose,
         fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership::{self, Owner, is_of_a_design, tracking::Tracking},
         responses::{
@@ -284,6 +285,7 @@ impl<'a> ObjectTask<'a> {
             subject: self.subject.clone(),
             resource: &self.resource,
             judge: self.cx.judge(self.at, Some(self.order.step)),
+            purpose: Purpose::Remove,
             manifest: &self.object.manifest,
             default_objects: &self.cx.default_objects,
             attempt: self.order.attempt,

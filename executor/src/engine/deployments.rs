@@ -348,6 +348,8 @@ fn message(
         state: deployment.state.into(),
         in_progress: *in_progress,
         partial: deployment.partial,
+        only_data_left: deployment.is_only_data_left
+            && deployment.state == v1::DeploymentState::Undeployed,
         revision: deployment.revision,
         revisions: deployment.revisions.into_iter().map(revision).collect(),
         installing: deployment.is_installing,

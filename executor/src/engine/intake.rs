@@ -45,6 +45,7 @@ use crate::{
     plan::{
         AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Options, Plan, Step, Variants,
         Work,
+        data::DataPermission,
         target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
     },
     policy::{approval::ApprovalDigest, ownership::helm, resume::inherited::InheritedCheckpoints},
@@ -963,7 +964,10 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
             format!("must have at most {MAX_FLEET_NAME} bytes"),
         );
     }
+    let delete_data = DataPermission::parse(options.delete_data, &options.delete_data_of)
+        .or_else(|error| invalid("header.options.delete_data_of", error.to_string()))?;
     Ok(Options {
+        delete_data,
         history_max: options.history_max as usize,
         fleet_name: options.fleet_name,
         on_failure,

@@ -27,12 +27,14 @@ pub(crate) mod owners;
 mod pod_secrets;
 pub(crate) mod pods;
 pub(crate) mod readiness;
+mod recent;
 pub(crate) mod remove;
 mod replace;
 pub(crate) mod revisions;
 pub(crate) mod rights;
 mod states;
 mod user;
+pub(crate) mod users;
 mod watch;
 
 use std::{
@@ -46,7 +48,7 @@ use tokio::sync::OnceCell;
 use self::{
     ahead::PrefetchedCrds, deletions::DeletionWatches, dependents::DependentCache,
     finalizing::Finalizing, names::DesignNameCache, pods::PodListCache, readiness::CrdHintsCache,
-    states::Watches,
+    states::Watches, users::UserCache,
 };
 use crate::{
     kubernetes::client::Connection,
@@ -63,6 +65,7 @@ pub(crate) struct Cluster {
     watches: Watches,
     deletions: DeletionWatches,
     dependents: DependentCache,
+    users: UserCache,
     pub(crate) finalizing: Finalizing,
     /// Health rules of the installation.
     rules: Arc<HealthRules>,
@@ -135,6 +138,7 @@ impl Cluster {
             watches: Watches::default(),
             deletions: DeletionWatches::default(),
             dependents: DependentCache::default(),
+            users: UserCache::default(),
             finalizing: Finalizing::default(),
             rules,
             crd_hints: CrdHintsCache::default(),

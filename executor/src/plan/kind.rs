@@ -1,8 +1,19 @@
 //! Kinds that need special treatment.
 
+pub(crate) const CRD: &str = "CustomResourceDefinition";
+
+/// Reports whether the kind is PersistentVolumeClaim or PersistentVolume.
+pub(crate) fn is_volume(api_version: &str, kind: &str) -> bool {
+    api_version == "v1" && matches!(kind, "PersistentVolumeClaim" | "PersistentVolume")
+}
+
+pub(crate) fn is_stateful_set(api_version: &str, kind: &str) -> bool {
+    (group(api_version), kind) == ("apps", "StatefulSet")
+}
+
 /// Reports whether the kind is CustomResourceDefinition.
 pub(crate) fn is_crd(api_version: &str, kind: &str) -> bool {
-    kind == "CustomResourceDefinition" && group(api_version) == "apiextensions.k8s.io"
+    kind == CRD && group(api_version) == "apiextensions.k8s.io"
 }
 
 /// Reports whether the kind is Namespace.

@@ -1,25 +1,27 @@
 //! Decides whether an object is deleted. Pure.
 //!
-//! Undeploy, prune, rollback and the check of the contents of a Namespace or CRD all ask
-//! [`decide`], and so do their dry runs. A DELETE needs a [`Permit`], which nothing else can make.
-//! When in doubt the object stays: that costs a message, and a deleted volume cannot be brought
-//! back.
+//! There are two steps, and a dry run takes both. [`decide`] judges the object itself, from its
+//! metadata and the state of the run. [`check`] then judges everything that would disappear with
+//! the object, and only it can make the [`Permit`] that a DELETE needs. When in doubt the object
+//! stays: that costs a message, and a deleted volume cannot be brought back.
 //!
 //! [`DeletionState`] holds what a run has learned and done so far, and [`DeletionJudge`] collects
 //! the [`DeletionFacts`] about one object from it.
 
+pub(crate) mod check;
 mod copies;
+pub(crate) mod data;
 pub(crate) mod hook;
 mod judge;
 mod keep;
 pub(crate) mod owned;
-mod pods;
 mod recorded;
 mod state;
+pub(crate) mod users;
 
 use std::collections::BTreeSet;
 
-use switchyard_proto::v1::KeepReason;
+use switchyard_proto::v1::{self, KeepReason};
 use switchyard_service::wording::{
     by_client, by_input,
     phrases::SET_DELETE_FOREIGN,
@@ -28,9 +30,9 @@ use switchyard_service::wording::{
 
 use self::keep::DeletionTrigger;
 pub(crate) use self::{
+    check::Permit,
     copies::ExistingObject,
     judge::{ContentClass, DeletionJudge, is_kept_crd},
-    pods::Staying,
     state::DeletionState,
 };
 use crate::{
@@ -56,6 +58,21 @@ pub(crate) struct Live<'a> {
     pub(crate) metadata: &'a Metadata,
 }
 
+/// Why an object is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// An undeploy, a prune or a rollback.
+    Remove,
+    /// The object is created again at once, because an immutable field changes.
+    Recreate,
+    /// A hook's delete policy asks for it.
+    RemoveHook,
+    /// The object has the name of a hook, and is created again at once.
+    ReplaceHook,
+    /// Helm deletes the object of a release, together with its users.
+    Uninstall,
+}
+
 /// Everything that the decision depends on, beside the object.
 #[derive(Clone, Debug)]
 struct DeletionFacts<'a> {
@@ -71,10 +88,8 @@ struct DeletionFacts<'a> {
     unrecorded_user: Option<&'a str>,
     /// An object that stays and needs the object in question.
     need: Option<DependentObject>,
-    /// False if the run is held to a preview that has not shown this deletion.
-    is_approved: bool,
-    /// Contents of a Namespace or CRD; `None` until they have been listed.
-    contents: Option<&'a Contents>,
+    /// Set if the object holds data that the run may not delete.
+    for_data: Option<KeepDecision>,
 }
 
 /// Relation of the object to the plan.
@@ -123,10 +138,14 @@ struct DependentObject {
 /// counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stay {
+    /// The object is in use by others in its namespace, or is such a user.
+    InUse,
     /// The object has passed to another design.
     Passed,
     /// The object should have been removed, and is still there.
     Failed,
+    /// The object holds data.
+    Data,
     /// The object is meant to stay.
     Kept,
     /// The plan deploys the object.
@@ -137,34 +156,32 @@ enum Stay {
 }
 
 /// The objects in a Namespace or CRD that may not be deleted with it, each group as text.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Contents {
     pub(crate) kept: Option<String>,
+    /// Volumes with data that the run may not delete.
+    pub(crate) data: Option<String>,
     pub(crate) foreign: Option<String>,
     /// Whether all foreign objects are Secrets or ConfigMaps.
     pub(crate) is_configuration: bool,
     /// Objects of the design that the run has not removed.
     pub(crate) remaining: Option<String>,
+    /// Why one of the other objects may not be deleted after all, because of its own dependents or
+    /// users.
+    pub(crate) indirect: Option<KeepDecision>,
+    /// The volumes with data that are deleted if nothing prevents the deletion.
+    pub(crate) deleted_data: Vec<v1::ObjectRef>,
 }
 
 /// What happens to an object.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DeletionDecision {
-    Delete(Permit),
-    /// The decision depends on the contents: list them and ask again.
-    ListContents,
+    /// The object is deleted if it passes the [`check`].
+    Delete,
     /// The object stays, and the instance stops using it.
     Leave(Exit, KeepDecision),
     /// The object stays as it is.
     Keep(KeepDecision),
-}
-
-/// Permission to delete an object in the state in which it was judged.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Permit {
-    uid: String,
-    /// `None` if the object is terminating already, so that a DELETE changes nothing.
-    resource_version: Option<String>,
 }
 
 /// How an instance stops using an object that stays.
@@ -254,15 +271,25 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         };
     }
 
-    let Metadata { uid, resource_version, .. } = object.metadata;
     if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
-        return DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: None });
+        return DeletionDecision::Delete;
     }
 
     let exit = exit(object, relation, facts);
+    // The users of an object are in its Namespace, so the check of the contents finds them.
+    let need = facts.need.as_ref().filter(|need| {
+        need.stay != Stay::InUse || !kind::is_namespace(object.api_version, object.kind)
+    });
+    if let Some(kept) = &facts.for_data
+        && exit.is_none()
+        && need.is_none_or(|need| need.stay < Stay::Kept)
+    {
+        return DeletionDecision::Keep(kept.clone());
+    }
+
     // The instance goes on using an object that it still needs. A Namespace or CRD is safe anyway,
     // as long as it holds something.
-    if let Some(need) = &facts.need
+    if let Some(need) = need
         && (exit.is_none() || (need.stay != Stay::Passed && !object.has_contents()))
     {
         return DeletionDecision::Keep(needed(object, need));
@@ -271,27 +298,16 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         return DeletionDecision::Leave(exit, kept);
     }
 
-    if object.has_contents() {
-        let Some(contents) = facts.contents else { return DeletionDecision::ListContents };
-        if let Some(kept) = contents.objection() {
-            return DeletionDecision::Keep(kept);
-        }
-    } else if let Some(namespace) = facts.unrecorded_user {
+    if let Some(namespace) = facts.unrecorded_user
+        && !object.has_contents()
+    {
         let text = format!(
             "a copy of the {DESIGN} in namespace {namespace} may use it; deploy or undeploy that \
-             copy first, or delete the object by hand"
+             copy first"
         );
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
     }
-
-    if !facts.is_approved {
-        let text = "the preview has not shown its deletion; look at a new preview, and run again";
-        return DeletionDecision::Keep(KeepDecision::not_attempted(KeepReason::NotApproved, text));
-    }
-    DeletionDecision::Delete(Permit {
-        uid: uid.clone(),
-        resource_version: Some(resource_version.clone()),
-    })
+    DeletionDecision::Delete
 }
 
 /// Returns the evidence that the instance applied or shares this very object.
@@ -352,10 +368,7 @@ fn relation(
         (Owner::Ours, Some(_)) => Err(not_ours(
             role,
             KeepReason::Copy,
-            format!(
-                "its tracking annotation names another object or {DESIGN}, so it is a copy; \
-                 delete it by hand if it is not needed"
-            ),
+            format!("its tracking annotation names another object or {DESIGN}, so it is a copy"),
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => {
             Ok(Relation::Owner(None))
@@ -363,17 +376,14 @@ fn relation(
         (Owner::Ours, None) if !instance.has_applied(metadata) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            format!(
-                "it has the {DESIGN}'s label, but an adapter or somebody else created it; delete \
-                 it by hand if it is not needed"
-            ),
+            format!("it has the {DESIGN}'s label, but an adapter or somebody else created it"),
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => {
             Err(not_ours(
                 role,
                 KeepReason::PossibleCopy,
                 "it has no tracking annotation and may be a copy of what the plan has in another \
-                 namespace; delete it by hand if it is not needed"
+                 namespace"
                     .into(),
             ))
         }
@@ -438,8 +448,7 @@ fn untouchable(
         && may_be_deleted
     {
         let text = format!(
-            "{release} has it too; if that release no longer needs it, delete it by hand, or \
-             deploy it with `helm` in {TAKE_OVER_MANAGERS} first"
+            "{release} has it too; if that release no longer needs it, deploy it with `helm` in {TAKE_OVER_MANAGERS} first"
         );
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
@@ -527,12 +536,18 @@ fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> K
     let failure = match stay {
         Stay::Failed => Some(Reason::StillNeeded),
         Stay::Planned if object.has_contents() => Some(Reason::ForeignContents),
-        Stay::Passed | Stay::Kept | Stay::Planned | Stay::Withheld => None,
+        Stay::InUse | Stay::Passed | Stay::Data | Stay::Kept | Stay::Planned | Stay::Withheld => {
+            None
+        }
     };
-    KeepDecision {
-        failure,
-        ..KeepDecision::new(KeepReason::StillNeeded, format!("it is needed by {by}"))
-    }
+    let reason = match stay {
+        Stay::InUse => KeepReason::InUse,
+        Stay::Data => KeepReason::HoldsData,
+        Stay::Passed | Stay::Failed | Stay::Kept | Stay::Planned | Stay::Withheld => {
+            KeepReason::StillNeeded
+        }
+    };
+    KeepDecision { failure, ..KeepDecision::new(reason, format!("it is needed by {by}")) }
 }
 
 fn shared(with: &str, sharing: Sharing) -> KeepDecision {
@@ -628,6 +643,7 @@ impl Contents {
     pub(crate) fn objection(&self) -> Option<KeepDecision> {
         let (reason, failure, what) = match self {
             Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
+            Self { data: Some(what), .. } => return Some(data::namespace_stays(what)),
             Self { foreign: Some(what), is_configuration: true, remaining: None, .. } => {
                 return Some(holds_foreign(what, KeepDetail::ForeignConfiguration));
             }
@@ -637,16 +653,9 @@ impl Contents {
             Self { remaining: Some(what), .. } => {
                 (KeepReason::StillNeeded, Some(Reason::ForeignContents), what)
             }
-            _ => return None,
+            Self { indirect, .. } => return indirect.clone(),
         };
         Some(KeepDecision { failure, ..KeepDecision::new(reason, format!("it holds {what}")) })
-    }
-}
-
-impl Permit {
-    /// Returns the preconditions of the DELETE: the uid, and the resource version.
-    pub(crate) fn preconditions(&self) -> (&str, Option<&str>) {
-        (&self.uid, self.resource_version.as_deref())
     }
 }
 
@@ -686,6 +695,12 @@ impl KeepDecision {
     /// as operators leave behind. They need nothing else.
     pub(crate) fn holds_only_configuration(&self) -> bool {
         matches!(self.detail, KeepDetail::ForeignConfiguration(_))
+    }
+
+    /// Reports whether the object is a volume with data, or one of the few objects that such a
+    /// volume needs. Keeping these is no failure, even in a rollback.
+    pub(crate) fn is_for_data(&self) -> bool {
+        self.reason == KeepReason::HoldsData && self.failure.is_none()
     }
 
     /// Reports whether the object is no longer, or never was, the instance's to remove.

@@ -88,6 +88,9 @@ pub(crate) struct Deployment {
     /// The images of what was last applied; `None` if they are not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) images: Option<RecordedImages>,
+    /// Whether the last undeploy left only volumes with data, and the objects that they need.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_only_data_left: bool,
 }
 
 /// How a run has ended on a cluster.
@@ -120,6 +123,8 @@ impl DeploymentResult {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RemainingObjects {
     pub(crate) of_its_own: bool,
+    /// Whether all of its own objects stay for the sake of data.
+    pub(crate) is_only_data: bool,
     /// Objects that were deployed with another default namespace.
     pub(crate) of_copies: bool,
     /// Whether a search has proven that nothing remains.
@@ -330,6 +335,7 @@ impl Deployment {
             attempted: 0,
             is_rollback: false,
             rollback_target: None,
+            is_only_data_left: false,
             ..recorded
         };
         next.acknowledged.note(end.adapter_calls.iter().cloned());
@@ -448,6 +454,7 @@ impl Deployment {
                 next.partial = true;
             }
             DeploymentState::Undeployed if end.left.of_its_own => {
+                next.is_only_data_left = end.left.is_only_data;
                 next.objects = CompressedObjectList::pack([]);
                 next.images = None;
                 // The revisions hold the values of Secrets that are gone, and a later deployment

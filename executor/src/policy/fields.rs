@@ -14,7 +14,7 @@ use memchr::memmem;
 use serde_json::Value;
 
 use crate::{
-    plan::{ManifestHead, kind},
+    plan::ManifestHead,
     policy::{
         managed_fields::{self, entries},
         ownership::{OWNERSHIP_ANNOTATIONS, is_of_a_design},
@@ -96,18 +96,6 @@ impl Policy {
     /// field changes.
     pub(crate) fn asks_to_recreate(&self) -> bool {
         self.recreates
-    }
-
-    /// Reports whether an object is deleted and created again if an immutable field changes. The
-    /// option of a whole run, `by_run`, does not reach objects whose deletion destroys data.
-    pub(crate) fn recreates(&self, head: &ManifestHead, live: &Value, by_run: bool) -> bool {
-        let holds_data = kind::has_contents(&head.api_version, &head.kind)
-            || matches!(
-                (head.group(), head.kind.as_str()),
-                ("", "PersistentVolume" | "PersistentVolumeClaim")
-            )
-            || live["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete";
-        self.recreates || (by_run && !holds_data)
     }
 }
 

@@ -110,9 +110,6 @@ pub(crate) struct ResumeState {
     pub(crate) is_follow_up: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
     pub(crate) reverts: Option<String>,
-    /// Whether the rollback of the inherited steps keeps objects that hold data, because the
-    /// version has been in use.
-    pub(crate) keeps_claims: bool,
     /// Each cluster's record of the deployment before the inherited steps ran, and its record of
     /// the hooks if those steps have read that.
     pub(crate) former_records: HashMap<ClusterIx, Deployment>,
@@ -485,7 +482,7 @@ impl ResumeState {
                     0,
                 ));
             }
-            Checkpoint::KeepsClaims(()) => self.keeps_claims = true,
+            Checkpoint::KeepsClaims(()) => {}
             Checkpoint::Searched(searched) => self.searched = Some(searched),
             Checkpoint::Expected(checkpoint::ExpectationCheckpoint { step, cluster, uid }) => {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);

@@ -204,7 +204,8 @@ pub(crate) async fn run<F: Actions>(
         inventories: left_overs.inventories.clone(),
     })
     .await;
-    driver.account.run_ended(verdict, driver.actions.is_first_run(), warnings)
+    let deleted_data = driver.actions.deleted_data();
+    driver.account.run_ended(verdict, driver.actions.is_first_run(), warnings, deleted_data)
 }
 
 /// Executes the schedule's commands until it is finished.

@@ -28,8 +28,9 @@ use crate::{
         target::{Target, Targets},
     },
     policy::{
+        deletion::DeletionState,
         responses::failure::{Failure, Reason},
-        resume::{Error, ResumeState, UnitKey},
+        resume::{Error, Recorder, ResumeState, UnitKey},
     },
 };
 
@@ -210,13 +211,16 @@ pub(crate) fn conclude(
     }
 
     account.pruned_earlier(false);
+    let deletions = DeletionState::new(plan.clone());
+    deletions.resume(&earlier, Recorder::default());
+    let deleted_data = deletions.deleted_data();
     let facts = account.facts();
     let verdict = verdict::decide(VerdictFacts {
         gives_up,
         cancelled_indeterminate: facts.cancelled_indeterminate || lacks_tests,
         ..facts
     });
-    account.run_ended(verdict, false, Vec::new())
+    account.run_ended(verdict, false, Vec::new(), deleted_data)
 }
 
 fn schedule(

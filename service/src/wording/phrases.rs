@@ -56,6 +56,7 @@ macro_rules! options {
 options! {
     CLUSTERS = "`clusters`", "--context";
     DEFAULT_NAMESPACE = "`default_namespace`", "--namespace";
+    DELETE_DATA = "`delete_data`", "--delete-data";
     HISTORY_MAX = "history_max", "--history-max";
     PRUNE_AT_MOST = "`prune_at_most`", "--prune-at-most";
     PRUNE_DELETE = "PRUNE_DELETE", "--prune";

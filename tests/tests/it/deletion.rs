@@ -3,6 +3,7 @@
 mod cases;
 mod hanging;
 mod histories;
+mod losses;
 mod model;
 mod site;
 mod throttled;
@@ -91,6 +92,24 @@ impl Api {
     /// Sends a merge patch or, if it is a list, a JSON patch.
     pub(crate) async fn patch(&self, object: &Value, patch: &Value) -> Result<Value, u16> {
         self.send("PATCH", &path(object), patch).await
+    }
+
+    /// Gives a PVC without a StorageClass a volume, and waits until the controller has bound both.
+    pub(crate) async fn bind(&self, claim: &Value) {
+        let live = self.get(claim).await.unwrap();
+        let Value::Object(metadata) = &live["metadata"] else { unreachable!() };
+        let reference = json!({"namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]});
+        let spec = json!({
+            "accessModes": live["spec"]["accessModes"],
+            "capacity": live["spec"]["resources"]["requests"],
+            "csi": {"driver": "none.example.com", "volumeHandle": metadata["uid"]},
+            "claimRef": reference,
+        });
+
+        let volume = with(&object("PersistentVolume", text(&metadata["uid"]), ""), "spec", spec);
+        let created = self.restore(&volume).await;
+        assert!(matches!(created, Ok(_) | Err(409)), "{created:?}");
+        until(async || self.get(claim).await.unwrap()["status"]["phase"] == "Bound").await;
     }
 
     pub(crate) async fn delete(&self, object: &Value) {

@@ -2,6 +2,7 @@
 //! clusters with controllers. Timeouts and the order of requests are tested on scripted clusters.
 
 mod argo;
+mod data;
 mod deleting;
 mod gone;
 mod histories;
@@ -183,7 +184,7 @@ pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String 
 
 /// Returns a Deployment with one pod that mounts these objects. With the image `never`, the pod
 /// finds no node.
-fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
+pub(crate) fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
     let volume = |(ix, object): (usize, &&Value)| match (
         object["kind"].as_str(),
         &object["metadata"]["name"],

@@ -10,6 +10,7 @@ mod registry;
 mod rollouts;
 mod stored;
 mod stubs;
+mod volumes;
 mod webhooks;
 
 const RELEASES: [&str; 6] = ["9fe7bad", "1489aae", "b525fc5", "a56267d", "406ff50", "8315666e"];

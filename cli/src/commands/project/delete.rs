@@ -30,8 +30,8 @@ use crate::{
 };
 
 /// The reasons to keep an object that say nothing about the object itself.
-const OF_THE_RUN: [&str; 4] =
-    ["IMPLAUSIBLE_PLAN", "RUN_INCOMPLETE", "PRUNE_LIMIT", "FOREIGN_CONTENTS"];
+const OF_THE_RUN: [&str; 5] =
+    ["IMPLAUSIBLE_PLAN", "RUN_INCOMPLETE", "PRUNE_LIMIT", "FOREIGN_CONTENTS", "IN_USE"];
 
 /// Returns the left-over that an event is about.
 pub(super) fn found(left_over: &v1::LeftOver) -> Found {

@@ -257,8 +257,9 @@ impl ProjectContext<'_> {
 
         for left_over in left_overs(&mut preview) {
             let Found { object, is_kept } = found(left_over);
-            let is_full =
-                left_over.kept.as_ref().is_some_and(|kept| kept.reason == "FOREIGN_CONTENTS");
+            let reason = left_over.kept.as_ref().map(|kept| kept.reason.as_str());
+            let is_full = reason == Some("FOREIGN_CONTENTS");
+            let is_in_use = reason == Some("IN_USE");
             if is_kept {
                 continue;
             } else if is_undecided {
@@ -269,6 +270,8 @@ impl ProjectContext<'_> {
                 keep(left_over, why_spared(cause));
             } else if is_full && is_emptied_by_others(&object, position, all) {
                 delete_once_empty(left_over);
+            } else if is_in_use && may_be_freed_by_others(&object, position, all) {
+                delete_once_unused(left_over);
             }
         }
 
@@ -301,12 +304,22 @@ fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> 
 
 /// Makes the summary agree with the events, some of which may have been corrected.
 fn count_kept(preview: &mut RecordedRun) {
+    let staying = left_overs(preview).filter(|left_over| left_over.kept.is_some());
+    let staying: Vec<_> =
+        staying.filter_map(|left_over| Some(left_over.object.as_ref()?.uid.clone())).collect();
+
     let mut kept = 0;
     for response in &mut preview.events {
         match &mut response.event {
             Some(Event::LeftOver(left_over)) => kept += u32::from(left_over.kept.is_some()),
             Some(Event::TargetResult(result)) => kept += u32::from(result.kept.is_some()),
-            Some(Event::Summary(summary)) if summary.complete => summary.kept = kept,
+            Some(Event::Summary(summary)) if summary.complete => {
+                summary.kept = kept;
+                let spared = summary.deleted_data.extract_if(.., |deleted| {
+                    deleted.object.as_ref().is_some_and(|object| staying.contains(&object.uid))
+                });
+                summary.deleted_data_count -= spared.count() as u32;
+            }
             _ => {}
         }
     }
@@ -322,6 +335,20 @@ fn is_emptied_by_others(
     others
         .flat_map(|(_, found)| found.iter().flatten())
         .any(|found| container.contains(&found.object))
+}
+
+/// Reports whether other deployments delete objects in the namespace of an object, which may be its
+/// users.
+fn may_be_freed_by_others(
+    object: &ClusterObject,
+    position: usize,
+    all: &[Option<Vec<Found>>],
+) -> bool {
+    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
+    others.flat_map(|(_, found)| found.iter().flatten()).any(|Found { object: other, .. }| {
+        other.cluster == object.cluster
+            && (object.namespace.is_empty() || other.namespace == object.namespace)
+    })
 }
 
 fn would_write(result: &TargetResult) -> bool {
@@ -348,6 +375,18 @@ fn delete_once_empty(left_over: &mut LeftOver) {
         message += &format!("; now it holds {contents}");
     }
 
+    delete_on_condition(left_over, message);
+}
+
+/// Shows an object as deleted, since its users may belong to deployments that are undeployed first.
+/// The run that deletes it checks the users again.
+fn delete_once_unused(left_over: &mut LeftOver) {
+    let why = left_over.kept.take().unwrap_or_default().message;
+    let message = format!("only if it is unused once the other deployments are done; now {why}");
+    delete_on_condition(left_over, message);
+}
+
+fn delete_on_condition(left_over: &mut LeftOver, message: String) {
     left_over.error = Some(Failure { message, ..Failure::default() });
     left_over.set_outcome(Outcome::Succeeded);
     left_over.set_change(Change::Removed);

@@ -311,7 +311,15 @@ impl ProjectCommand<'_> {
         };
         let ownership =
             Ownership { owner: project.owner(), records: &records, likenesses: &HashMap::new() };
-        let open = ownership.open_questions(&self.clusters, |cluster| project.places_on(cluster));
+        let wanted = |cluster: &str| project.places_on(cluster);
+        let mut open = ownership.open_questions(&self.clusters, wanted);
+        if project.deletes_data() {
+            open.extend(ownership.questions_on_sharing(
+                &self.clusters,
+                &project.environments,
+                wanted,
+            ));
+        }
         let comparing =
             Box::pin(others.likenesses(project.environment(), &project.environments, open));
         let likenesses = stop.run_until_cancelled(comparing).await.ok_or(Error::Interrupted)?;

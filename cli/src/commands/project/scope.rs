@@ -41,6 +41,10 @@ impl ProjectCommand<'_> {
             removed.into_iter().partition(|removed| flags.prune && !removed.may_be_anothers);
         let width = tasks.iter().map(|task| task.name.len()).max().unwrap_or_default();
         tasks.extend(pruned.into_iter().map(|removed| self.task_of_removed(removed, width, mode)));
+
+        if self.project.deletes_data() {
+            tasks.iter_mut().for_each(|task| permit_deleting_data(task, ownership));
+        }
         Ok(left_over)
     }
 
@@ -135,6 +139,13 @@ pub(super) fn in_words(holder: &Holder) -> String {
         Holder::Values => {
             "this environment with other values of --var or of environment variables".into()
         }
+    }
+}
+
+/// Applies the environment's `deleteData` to a task, unless the data is another environment's too.
+fn permit_deleting_data(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
+    if !task.clusters.iter().any(|cluster| ownership.is_shared(task.place(), cluster)) {
+        task.inputs.request.options.get_or_insert_default().delete_data = true;
     }
 }
 

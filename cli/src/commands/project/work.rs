@@ -143,6 +143,9 @@ impl<'a> ProjectContext<'a> {
             Hooks::OnChange
         };
         StoredPlan {
+            // A rollback never inherits the permission, but a prune that was put off does.
+            delete_data: is_repair && options.delete_data,
+            delete_data_of: if is_repair { options.delete_data_of } else { Vec::new() },
             hooks: hooks.into(),
             force_conflicts: Some(options.force_conflicts),
             recreate_immutable: Some(options.recreate_immutable),

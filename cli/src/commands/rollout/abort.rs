@@ -82,7 +82,7 @@ async fn reversals(
     let runs = if flags.keep { Vec::new() } else { reversal::runs_to_revert(&follower.view) };
     let reading = stream::iter(runs).map(async |(cluster, run_id)| {
         let events = follower.events(run_id).await?;
-        Ok::<_, Error>((Reversal::of(cluster, &Run::read(&[], &events)), cluster.name.clone()))
+        Ok::<_, Error>((Reversal::of(&Run::read(&[], &events)), cluster.name.clone()))
     });
     Ok(reversal::grouped(reading.buffered(AT_ONCE).try_collect().await?))
 }

@@ -9,13 +9,15 @@ use switchyard_planner::document::{At, Entry, Map, Node, Value, form::NEEDS_QUOT
 
 use super::{
     Declared, Extent, ProjectFiles, is_word,
+    options::is_on,
     reader::{MappingField, ProjectReader, field, is_extension},
     suggestion,
     variables::{ClusterVariables, Trace, Variables},
 };
 use crate::sources::{error::ReadError, fleet::Fleet};
 
-pub(super) const OWN_KEYS: &[&str] = &["fleet", "vars"];
+pub(super) const OWN_KEYS: &[&str] = &["fleet", "vars", DELETE_DATA];
+const DELETE_DATA: &str = "deleteData";
 pub(super) const KEYS_OF_A_FLEET: &[&str] =
     &["clusters", "overrides", "stages", "onFailure", "prometheus"];
 /// The keys of an override that are read for each deployment and cluster.
@@ -25,6 +27,7 @@ pub(super) struct Environment {
     /// Its clusters and stages.
     pub(super) fleet: Fleet,
     pub(super) overrides: Vec<Override>,
+    pub(super) deletes_data: bool,
     /// The file that has the overrides, to which their paths are relative.
     pub(super) file: PathBuf,
     /// The names of the variables that the fleet has.
@@ -127,8 +130,15 @@ impl Environment {
         let mut file = files.project().to_owned();
         let mut root = node.clone();
         if let Value::Map(fields) = &mut root.value {
-            fields.0.retain(|entry| entry.key != "vars" && !is_extension(&entry.key));
+            fields.0.retain(|entry| {
+                !["vars", DELETE_DATA].contains(&&*entry.key) && !is_extension(&entry.key)
+            });
         }
+
+        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+        let deletes_data =
+            node.as_map().is_some_and(|fields| is_on(&mut reader, fields, DELETE_DATA));
+        reader.finish(Some(()))?;
 
         let mut trace = Trace::default();
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
@@ -179,6 +189,7 @@ impl Environment {
         Ok(Self {
             fleet,
             overrides,
+            deletes_data,
             file,
             used,
             trace,

@@ -142,7 +142,58 @@ fn counterpart(record: &v1::Deployment, environment: &str, cluster: &str) -> Cou
     }
 }
 
+impl NamespacedName<'_> {
+    fn counterpart(self, environment: &str, cluster: &str) -> Counterpart {
+        Counterpart {
+            environment: environment.to_owned(),
+            name: self.name.to_owned(),
+            namespace: self.namespace.to_owned(),
+            cluster: cluster.to_owned(),
+        }
+    }
+}
+
 impl<'a> Ownership<'a> {
+    /// Returns the counterparts whose likeness [`is_shared`](Self::is_shared) needs, for the
+    /// deployments `wanted` and for those that have left the file.
+    pub(crate) fn questions_on_sharing<'p>(
+        &self,
+        clusters: &[String],
+        environments: &[String],
+        wanted: impl Fn(&str) -> Vec<NamespacedName<'p>>,
+    ) -> BTreeSet<Counterpart> {
+        let mut questions = BTreeSet::new();
+        for cluster in clusters {
+            for other in environments.iter().filter(|name| *name != self.owner.environment) {
+                let of_file = wanted(cluster).into_iter();
+                questions.extend(of_file.map(|place| place.counterpart(other, cluster)));
+                questions
+                    .extend(self.own(cluster).map(|record| counterpart(record, other, cluster)));
+            }
+        }
+        questions
+    }
+
+    /// Reports whether another environment has a deployment on a cluster too, according to the file
+    /// or to the record. An environment that cannot be read may have it.
+    pub(crate) fn is_shared(&self, place: NamespacedName<'_>, cluster: &str) -> bool {
+        let is_declared = self.likenesses.iter().any(|(other, likeness)| {
+            *likeness != Likeness::Absent
+                && *other == place.counterpart(&other.environment, cluster)
+        });
+        let is_recorded = match self.record(place, cluster) {
+            Ok(None) => false,
+            Ok(Some(record)) => {
+                self.other_environments(record).next().is_some()
+                    || self.is_of_other_values(record)
+                    || (label(record, VALUES_LABEL) == Some(ANY_VALUES)
+                        && self.owner.values != NO_VALUES)
+            }
+            Err(_) => true,
+        };
+        is_declared || is_recorded
+    }
+
     /// Returns the counterparts whose likeness counts for a command with the deployments `wanted`.
     pub(crate) fn open_questions<'p>(
         &self,

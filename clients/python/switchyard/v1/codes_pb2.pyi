@@ -55,6 +55,7 @@ class FailureReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     FAILURE_REASON_NOT_AS_ASKED: _ClassVar[FailureReason]
     FAILURE_REASON_STILL_NEEDED: _ClassVar[FailureReason]
     FAILURE_REASON_HOOK_FAILED: _ClassVar[FailureReason]
+    FAILURE_REASON_WOULD_DELETE_DATA: _ClassVar[FailureReason]
 
 class KeepReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -78,6 +79,7 @@ class KeepReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     KEEP_REASON_DISOWNED: _ClassVar[KeepReason]
     KEEP_REASON_NOT_APPROVED: _ClassVar[KeepReason]
     KEEP_REASON_SPARED: _ClassVar[KeepReason]
+    KEEP_REASON_IN_USE: _ClassVar[KeepReason]
 
 class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -219,6 +221,7 @@ FAILURE_REASON_NOT_READY: FailureReason
 FAILURE_REASON_NOT_AS_ASKED: FailureReason
 FAILURE_REASON_STILL_NEEDED: FailureReason
 FAILURE_REASON_HOOK_FAILED: FailureReason
+FAILURE_REASON_WOULD_DELETE_DATA: FailureReason
 KEEP_REASON_UNSPECIFIED: KeepReason
 KEEP_REASON_NOT_OURS: KeepReason
 KEEP_REASON_COPY: KeepReason
@@ -239,6 +242,7 @@ KEEP_REASON_HELM_RELEASE: KeepReason
 KEEP_REASON_DISOWNED: KeepReason
 KEEP_REASON_NOT_APPROVED: KeepReason
 KEEP_REASON_SPARED: KeepReason
+KEEP_REASON_IN_USE: KeepReason
 ERROR_REASON_UNSPECIFIED: ErrorReason
 ERROR_REASON_DESIGN_INVALID: ErrorReason
 ERROR_REASON_REQUEST_INVALID: ErrorReason

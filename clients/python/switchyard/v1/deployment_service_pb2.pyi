@@ -130,7 +130,7 @@ class GetStatusResponse(_message.Message):
     def __init__(self, cluster: _Optional[str] = ..., deployment: _Optional[_Union[Deployment, _Mapping]] = ..., error: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., health: _Optional[_Union[Health, str]] = ..., objects: _Optional[_Iterable[_Union[ObjectStatus, _Mapping]]] = ..., objects_left_out: _Optional[int] = ...) -> None: ...
 
 class Deployment(_message.Message):
-    __slots__ = ("design_id", "name", "instance", "namespace", "default_namespace", "version", "labels", "caller", "time", "run_id", "state", "in_progress", "partial", "revision", "revisions", "last_good_revision", "installing", "images")
+    __slots__ = ("design_id", "name", "instance", "namespace", "default_namespace", "version", "labels", "caller", "time", "run_id", "state", "in_progress", "partial", "revision", "revisions", "last_good_revision", "installing", "images", "only_data_left")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -156,6 +156,7 @@ class Deployment(_message.Message):
     LAST_GOOD_REVISION_FIELD_NUMBER: _ClassVar[int]
     INSTALLING_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
+    ONLY_DATA_LEFT_FIELD_NUMBER: _ClassVar[int]
     design_id: str
     name: str
     instance: str
@@ -174,7 +175,8 @@ class Deployment(_message.Message):
     last_good_revision: int
     installing: bool
     images: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, design_id: _Optional[str] = ..., name: _Optional[str] = ..., instance: _Optional[str] = ..., namespace: _Optional[str] = ..., default_namespace: _Optional[str] = ..., version: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., run_id: _Optional[str] = ..., state: _Optional[_Union[_executor_service_pb2.DeploymentState, str]] = ..., in_progress: _Optional[bool] = ..., partial: _Optional[bool] = ..., revision: _Optional[int] = ..., revisions: _Optional[_Iterable[_Union[Revision, _Mapping]]] = ..., last_good_revision: _Optional[int] = ..., installing: _Optional[bool] = ..., images: _Optional[_Iterable[str]] = ...) -> None: ...
+    only_data_left: bool
+    def __init__(self, design_id: _Optional[str] = ..., name: _Optional[str] = ..., instance: _Optional[str] = ..., namespace: _Optional[str] = ..., default_namespace: _Optional[str] = ..., version: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., caller: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., run_id: _Optional[str] = ..., state: _Optional[_Union[_executor_service_pb2.DeploymentState, str]] = ..., in_progress: _Optional[bool] = ..., partial: _Optional[bool] = ..., revision: _Optional[int] = ..., revisions: _Optional[_Iterable[_Union[Revision, _Mapping]]] = ..., last_good_revision: _Optional[int] = ..., installing: _Optional[bool] = ..., images: _Optional[_Iterable[str]] = ..., only_data_left: _Optional[bool] = ...) -> None: ...
 
 class Revision(_message.Message):
     __slots__ = ("number", "digest", "version", "state", "time", "caller", "run_id", "is_rollback", "namespace", "unverified", "chart", "source_digest")

@@ -332,7 +332,7 @@ class HelmRelease(_message.Message):
     def __init__(self, plan: _Optional[_Iterable[_Union[_plan_pb2.EncodedPart, _Mapping]]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class StoredPlan(_message.Message):
-    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair")
+    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of")
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     FORCE_CONFLICTS_FIELD_NUMBER: _ClassVar[int]
@@ -353,6 +353,8 @@ class StoredPlan(_message.Message):
     LOGS_FIELD_NUMBER: _ClassVar[int]
     REVISIONS_FIELD_NUMBER: _ClassVar[int]
     IS_REPAIR_FIELD_NUMBER: _ClassVar[int]
+    DELETE_DATA_FIELD_NUMBER: _ClassVar[int]
+    DELETE_DATA_OF_FIELD_NUMBER: _ClassVar[int]
     run_id: str
     dry_run: bool
     force_conflicts: bool
@@ -373,7 +375,9 @@ class StoredPlan(_message.Message):
     logs: _plan_pb2.Logs
     revisions: _containers.RepeatedCompositeFieldContainer[StoredRevision]
     is_repair: bool
-    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ...) -> None: ...
+    delete_data: bool
+    delete_data_of: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StoredRevision(_message.Message):
     __slots__ = ("design_id", "namespace", "number", "clusters")
@@ -774,7 +778,7 @@ class Cause(_message.Message):
     def __init__(self, field: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class RunSummary(_message.Message):
-    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest")
+    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest", "deleted_data", "deleted_data_count")
     class CountsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -807,6 +811,8 @@ class RunSummary(_message.Message):
     CLUSTERS_FIELD_NUMBER: _ClassVar[int]
     CANCEL_REASON_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
+    DELETED_DATA_FIELD_NUMBER: _ClassVar[int]
+    DELETED_DATA_COUNT_FIELD_NUMBER: _ClassVar[int]
     verdict: Verdict
     counts: _containers.ScalarMap[str, int]
     rows: _containers.RepeatedCompositeFieldContainer[SummaryRow]
@@ -825,7 +831,17 @@ class RunSummary(_message.Message):
     clusters: _containers.RepeatedCompositeFieldContainer[ClusterState]
     cancel_reason: str
     digest: str
-    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ...) -> None: ...
+    deleted_data: _containers.RepeatedCompositeFieldContainer[DeletedData]
+    deleted_data_count: int
+    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ...) -> None: ...
+
+class DeletedData(_message.Message):
+    __slots__ = ("cluster", "object")
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    object: ObjectRef
+    def __init__(self, cluster: _Optional[str] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ...) -> None: ...
 
 class ClusterState(_message.Message):
     __slots__ = ("cluster", "state", "not_ready_after_rollback")

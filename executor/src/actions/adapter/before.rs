@@ -23,6 +23,7 @@ use crate::{
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
         deletion::KeepDecision,
+        deletion::Purpose,
         ownership,
         responses::{
             classify::{self, Subject, Verdict},
@@ -302,6 +303,7 @@ impl ByAdapter<'_> {
             subject: place.subject,
             resource: &place.resource,
             judge: self.cx.judge(at, Some(task.order.step)),
+            purpose: Purpose::Remove,
             manifest: &object.manifest,
             default_objects: &self.cx.default_objects,
             attempt: task.order.attempt,

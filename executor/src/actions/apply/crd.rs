@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use switchyard_proto::v1::Existing;
 
-use super::hold::UntouchedObject;
+use super::hold::{Prepared, UntouchedObject};
 use crate::{
-    actions::{AttemptResult, Ready, task::ObjectTask, wait},
+    actions::{Ready, task::ObjectTask, wait},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
     },
     policy::{
         crd::Replacement,
-        deletion::Live,
+        deletion::{Live, data},
         fields,
         proof::revert,
-        responses::{classify::Verdict, failure::capped},
+        responses::{
+            classify::{self, Subject, Verdict},
+            failure::{Failure, Reason, capped},
+        },
+        write::WriteTreatment,
     },
     wire::Metadata,
 };
@@ -24,44 +29,52 @@ use crate::{
 /// Number of fields that a message names.
 const NAMED: usize = 5;
 
-/// Checks a CRD that a deployment is about to change. Returns a warning if the change may destroy
-/// data.
+/// Checks a CRD that a deployment is about to change.
 ///
 /// # Errors
 ///
-/// Returns the step's result if the CRD is not to be applied.
-pub(in crate::actions) async fn before_apply(
-    task: &ObjectTask<'_>,
-) -> Result<Option<String>, Box<AttemptResult>> {
-    let keeps = task.options().keep_crds_in_use;
-    // A CRD that no list has shown may exist all the same. Only a run that takes the fields of
-    // other managers can change it, so in other runs a warning is not worth a read of each new CRD.
-    let may_adopt = task.options().force_conflicts
-        || !task.options().take_over_managers.is_empty()
+/// Fails if the change would delete data that the run may not delete.
+pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Prepared, Verdict> {
+    let options = task.options();
+    let keeps = options.keep_crds_in_use;
+    // A CRD that is not the deployment's can only be changed by taking the fields of its managers.
+    // In other runs, a list by the label saves a read of each new CRD.
+    let may_take = options.force_conflicts
+        || !options.take_over_managers.is_empty()
+        || options.existing == Existing::TakeOver
         || task.may_be_of_meshery();
-    if task.policy.is_create_only
-        || task.listed().await.map_or(!keeps && !may_adopt, |seen| seen.is_proven)
-    {
-        return Ok(None);
+    let is_as_planned = task.listed().await.map(|seen| seen.is_proven);
+    let is_listed = task.inventory.may_be_there(task.cx, task.at) && !task.is_unlisted();
+    if task.policy.is_create_only || is_as_planned.unwrap_or(is_listed && !keeps && !may_take) {
+        return Ok(Prepared::HARMLESS);
     }
 
-    let live = match task.read().await {
-        Ok(Some(live)) if !fields::is_held(&live) => live,
-        Err(verdict) if keeps || matches!(verdict, Verdict::Again { .. }) => {
-            return Err(AttemptResult::ended(verdict).into());
-        }
-        Ok(_) | Err(_) => return Ok(None),
+    let Some(live) = task.read().await?.filter(|live| !fields::is_held(live)) else {
+        return Ok(Prepared::HARMLESS);
     };
-
+    let metadata = &Metadata::of(&live);
     let change = Replacement { live: &live, target: &task.declared_beside(&live) };
     // The API server itself refuses a CRD that lacks a stored version.
-    if !keeps && change.stored_version().is_some() {
-        return Ok(None);
+    let is_refused_anyway = change.stored_version().is_some()
+        || matches!(task.treatment(metadata), WriteTreatment::Share(_) | WriteTreatment::Refuse(_));
+    if !keeps && is_refused_anyway {
+        return Ok(Prepared::HARMLESS);
     }
+    let Some(loss) = loss(task, change).await else { return Ok(Prepared::HARMLESS) };
 
-    let Some(loss) = loss(task, change).await else { return Ok(None) };
+    let Subject { api_version, kind, name, .. } = task.subject;
+    let crd = Live { api_version, kind, plural: &task.resource.plural, metadata };
+    if task.cx.judge(task.at, Some(task.order.step)).may_delete_data(crd) {
+        return Ok(Prepared::Write { deleted_data: vec![crd.reference()] });
+    }
     if !keeps {
-        return Ok(Some(capped(&format!("the new CRD may destroy data: {loss}"))));
+        let text = format!(
+            "{} was not changed, because that may delete data: {loss}; keep these fields in the \
+             CRD, or {} to delete them",
+            classify::name(&task.subject),
+            data::permission_for_crd(name)
+        );
+        return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, capped(&text))));
     }
 
     let warning = capped(&format!(
@@ -73,7 +86,7 @@ pub(in crate::actions) async fn before_apply(
         done.readiness =
             (task.options().wait_until_ready && !task.cx.plan.dry_run).then(Ready::served);
     }
-    Err(attempt.into())
+    Ok(Prepared::LeftAsItIs(attempt.into()))
 }
 
 /// Describes what stored objects would lose by the change, or why that is not known. Returns `None`

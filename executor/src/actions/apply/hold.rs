@@ -27,6 +27,19 @@ use crate::{
 
 const PAUSED: &str = "it is paused and was left as it is; remove its annotation \
                       `switchyard.dev/apply: paused` to resume";
+/// The result of the checks that some kinds need before an apply.
+pub(in crate::actions) enum Prepared {
+    /// The object is applied, which deletes the data of these objects.
+    Write {
+        deleted_data: Vec<switchyard_proto::v1::ObjectRef>,
+    },
+    LeftAsItIs(Box<AttemptResult>),
+}
+
+impl Prepared {
+    pub(in crate::actions) const HARMLESS: Self = Self::Write { deleted_data: Vec::new() };
+}
+
 /// Returns the warning for a paused object that no list has shown.
 pub(in crate::actions) fn pause_unseen() -> String {
     format!(

@@ -7,18 +7,16 @@
 use std::sync::OnceLock;
 
 use serde_json::{Value, json};
-use switchyard_service::wording::phrases::RECREATE_IMMUTABLE;
 
 use crate::{
-    actions::{pods, task::ObjectTask},
+    actions::{rights, task::ObjectTask},
     kubernetes::objects::{
         apply::{self, Patch, PatchOutcome},
-        listing::ListError,
-        owners,
-        remove::{self, Removed},
+        remove::{self, Removal, Removed},
     },
     plan::relations::is_custom,
     policy::{
+        deletion::Purpose,
         fields::{self, filled, refused},
         ownership::{is_of_a_design, manager_in, managers},
         responses::{
@@ -157,27 +155,16 @@ pub(super) async fn to_recreate(
     task: &ObjectTask<'_>,
     immutable: &Failure,
 ) -> Result<Option<Value>, Verdict> {
-    let head = &task.object.head;
-    let by_run = task.options().recreate_immutable;
-    if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
+    let is_wanted = task.options().recreate_immutable || task.policy.asks_to_recreate();
+    if task.is_of_an_adapter() || !is_wanted {
         return Ok(None);
     }
 
     let live = task.read().await?.ok_or_else(|| classify::gone_meanwhile(immutable.clone()))?;
-    let metadata = Metadata::of(&live);
-    if !task.policy.asks_to_recreate() {
-        let loss = claims_at_risk(task, &metadata).await?;
-        let loss = loss.or_else(|| {
-            (!task.policy.recreates(head, &live, by_run))
-                .then(|| "deleting it would destroy data".into())
-        });
-        if let Some(loss) = loss {
-            let why = format!(
-                "{loss}, so {RECREATE_IMMUTABLE} does not apply; only the annotation \
-                 `switchyard.dev/on-immutable: recreate` does"
-            );
-            return Err(not_recreated(task, immutable, &why));
-        }
+    if rights::is_own(task, &live).await {
+        let why = "it grants the credentials of this run their rights, so they might not be able to \
+                   create it again; give the new object another name, or use other credentials";
+        return Err(not_recreated(task, immutable, why));
     }
 
     validate_as_new(task, std::slice::from_ref(&live)).await.map_err(|verdict| {
@@ -188,50 +175,12 @@ pub(super) async fn to_recreate(
         verdict.with_message(capped(&text))
     })?;
 
-    // Any other object can be created again at once, but a claim would be terminating for as long
-    // as its pods run.
-    if head.kind == "PersistentVolumeClaim" {
-        pods::before_step(task.cx, task.at, task.order).await;
-    }
-
-    let uid = OnceLock::from(metadata.uid);
-    match remove::dry_run(task.cluster, &task.removal(&uid), task.order.response_deadline)
-        .await
-        .result?
-    {
+    let uid = OnceLock::from(Metadata::of(&live).uid);
+    let removal = Removal { purpose: Purpose::Recreate, ..task.removal(&uid) };
+    match remove::dry_run(task.cluster, &removal, task.order.response_deadline).await.result? {
         Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
         Removed { kept: None, .. } => Ok(Some(live)),
     }
-}
-
-/// Describes the PersistentVolumeClaims that would be deleted with an object, or says that they
-/// could not be checked. Returns `None` if there are none.
-pub(in crate::actions) async fn claims_at_risk(
-    task: &ObjectTask<'_>,
-    object: &Metadata,
-) -> Result<Option<String>, Verdict> {
-    const NAMED: usize = 5;
-
-    Ok(match owners::claims_of(task.cluster, object, task.order.response_deadline).await {
-        Ok(claims) if claims.is_empty() => None,
-        Ok(claims) => {
-            let more = if claims.len() > NAMED {
-                format!(" and {} more", claims.len() - NAMED)
-            } else {
-                String::new()
-            };
-            let names = claims[..claims.len().min(NAMED)].join(", ");
-            Some(format!(
-                "deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"
-            ))
-        }
-        // Of the built-in kinds only a StatefulSet owns claims, and its spec shows whether it does.
-        Err(ListError::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
-        Err(ListError::Forbidden(why)) => {
-            Some(format!("it may own PersistentVolumeClaims, which could not be checked ({why})"))
-        }
-        Err(ListError::Failed(why)) => return Err(classify::contents_unknown(&task.subject, &why)),
-    })
 }
 
 /// Checks that the object could be created if the objects in `gone` did not exist.

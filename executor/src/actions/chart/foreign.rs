@@ -1,26 +1,38 @@
-//! Protects objects of others that would be deleted with the CRDs and namespaces that helm
-//! removes.
+//! Checks what would be lost with the objects that helm removes: data, and the objects of others in
+//! CRDs and namespaces.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, OnceLock},
+};
 
+use switchyard_proto::v1::KeepReason;
 use switchyard_service::wording::phrases::SET_DELETE_FOREIGN;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     ChartInstaller, ChartTask, Failed, fetch::Fetched, manifest::ReleaseObject,
     release::ListedRelease,
 };
 use crate::{
-    kubernetes::objects::contents::{self, ContentDeletionRules},
-    plan::kind,
+    kubernetes::objects::{
+        contents::{self, ContentDeletionRules},
+        look::Unseen,
+        remove::{self, Removal, Removed},
+    },
+    plan::{kind, relations::is_custom},
     policy::{
-        deletion::{ContentClass, DeletionJudge, Live},
-        responses::failure::{self, Failure, Reason},
+        deletion::{ContentClass, DeletionJudge, KeepDecision, Live, Purpose},
+        responses::{
+            classify::{self, Subject},
+            failure::{self, Failure, Reason},
+        },
     },
     wire::Metadata,
 };
 
 impl ChartInstaller {
-    /// Refuses to remove a release while its CRDs and namespaces hold objects of others.
+    /// Refuses to remove a release if data or objects of others would be lost.
     pub(super) async fn may_be_removed(
         &self,
         task: &ChartTask<'_>,
@@ -28,17 +40,12 @@ impl ChartInstaller {
     ) -> Result<(), Failed> {
         let objects = self.objects(task, release).await?;
         let what = format!("{} is kept", task.place(release));
-        self.hold_nothing_of_others(
-            task,
-            release,
-            objects.iter().filter(|object| !object.is_kept),
-            &what,
-        )
-        .await
+        self.check_removal(task, release, objects.iter().filter(|object| !object.is_kept), &what)
+            .await
     }
 
-    /// Refuses an upgrade while a CRD or namespace that the new version or values leave out
-    /// holds objects of others: helm would remove it.
+    /// Refuses an upgrade if data or objects of others would be lost with the objects that the new
+    /// version or values leave out: helm would remove these.
     pub(super) async fn may_be_upgraded(
         &self,
         task: &ChartTask<'_>,
@@ -46,8 +53,9 @@ impl ChartInstaller {
         release: &ListedRelease,
     ) -> Result<(), Failed> {
         let objects = self.objects(task, release).await?;
-        let holds =
-            |object: &&ReleaseObject| !object.is_kept && (object.is_crd() || object.is_namespace());
+        let holds = |object: &&ReleaseObject| {
+            !object.is_kept && (object.is_crd() || object.is_namespace() || object.may_take_data())
+        };
         if !objects.iter().any(|object| holds(&object)) {
             return Ok(());
         }
@@ -62,7 +70,64 @@ impl ChartInstaller {
                 format!("{} is not changed to version {}", task.place(release), chart.about.version)
             }
         };
-        self.hold_nothing_of_others(task, release, goes, &what).await
+        self.check_removal(task, release, goes, &what).await
+    }
+
+    /// Checks the `objects` that helm would remove. `what` begins the message of a refusal.
+    async fn check_removal<'a>(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+        objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
+        what: &str,
+    ) -> Result<(), Failed> {
+        self.hold_nothing_of_others(task, release, objects.clone(), what).await?;
+
+        let with_data: Vec<_> = objects.filter(|object| object.may_take_data()).collect();
+        for object in with_data {
+            self.check_data(task, release, object).await.map_err(|failure| Failure {
+                message: failure::capped(&format!("{what}: {}", failure.message)),
+                ..failure
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn check_data(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+        ReleaseObject { api_version, kind, namespace, name, .. }: &ReleaseObject,
+    ) -> Result<(), Failure> {
+        let cluster = task.cluster;
+        let deadline = task.bounds.deadline;
+        let namespace = if namespace.is_empty() { &release.namespace } else { namespace };
+        let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
+        let place = match cluster.locate(&subject, deadline).await {
+            Ok(place) => place,
+            Err(Unseen::NotServed) => return Ok(()),
+            Err(Unseen::Unreadable(verdict)) => return Err(verdict.failure().clone()),
+        };
+
+        let removal = Removal {
+            subject: place.subject.clone(),
+            resource: &place.resource,
+            judge: DeletionJudge { state: &self.state, at: task.key.cluster, step: None },
+            purpose: Purpose::Uninstall,
+            manifest: b"{}",
+            default_objects: &self.default_objects,
+            attempt: 1,
+            lost_before: false,
+            first_seen: &OnceLock::new(),
+            stop: &CancellationToken::new(),
+        };
+        match Box::pin(remove::examine(cluster, &removal, deadline)).await {
+            Ok(Err(Removed { kept: Some(kept), .. })) => {
+                Err(refusal(&kept, kept.about(&classify::name(&place.subject))))
+            }
+            Ok(_) => Ok(()),
+            Err(verdict) => Err(verdict.failure().clone()),
+        }
     }
 
     /// Returns an error if the CRDs and namespaces among `objects`, which helm would remove,
@@ -78,14 +143,19 @@ impl ChartInstaller {
         let deadline = task.bounds.deadline;
         let judge = DeletionJudge { state: &self.state, at: task.key.cluster, step: None };
         let deletes_foreign = self.plan.options.delete_foreign;
-        let judge = |object: Live<'_>| match is_of_release(
-            object.metadata,
-            &release.name,
-            &release.namespace,
-        ) {
-            true if judge.is_asked_to_keep(object) => ContentClass::Kept,
-            true => ContentClass::NoLoss,
-            false => judge.content(object, deletes_foreign),
+        let deleted_data = Mutex::new(Vec::new());
+        let judge = |object: Live<'_>| {
+            if object.holds_data() {
+                let mut deleted =
+                    deleted_data.lock().expect("nothing panics while it holds the lock");
+                deleted.push(object.reference());
+            }
+            match is_of_release(object.metadata, &release.name, &release.namespace) {
+                true if judge.is_asked_to_keep(object) => ContentClass::Kept,
+                true if judge.protects_data(object) => ContentClass::Data,
+                true => ContentClass::NoLoss,
+                false => judge.content(object, deletes_foreign),
+            }
         };
         let deletes_crd = &|name: &str| self.state.deletes_crd(task.key.cluster, name);
         let own = ContentDeletionRules { judge: &judge, deletes_foreign, deletes_crd };
@@ -126,16 +196,30 @@ impl ChartInstaller {
                 return Err(Failure::new(Reason::ForeignContents, text).into());
             }
             if let Some(kept) = foreign.contents().objection() {
-                return Err(
-                    Failure::new(Reason::StillNeeded, format!("{what}: {}", kept.message)).into()
-                );
+                return Err(refusal(&kept, format!("{what}: {}", kept.message)).into());
             }
         }
+
+        let deleted = deleted_data.into_inner().expect("nothing panics while it holds the lock");
+        self.state.deletes_data(task.key.cluster, &deleted);
         Ok(())
     }
 }
 
+/// Helm cannot spare single objects, so any object that has to stay keeps the whole release.
+fn refusal(kept: &KeepDecision, message: String) -> Failure {
+    let is_for_data = kept.reason == KeepReason::HoldsData;
+    Failure::new(if is_for_data { Reason::WouldDeleteData } else { Reason::StillNeeded }, message)
+}
+
 impl ReleaseObject {
+    /// Reports whether the object is a volume, or can own one.
+    fn may_take_data(&self) -> bool {
+        kind::is_volume(&self.api_version, &self.kind)
+            || kind::is_stateful_set(&self.api_version, &self.kind)
+            || is_custom(&self.api_version)
+    }
+
     fn is_crd(&self) -> bool {
         kind::is_crd(&self.api_version, &self.kind)
     }

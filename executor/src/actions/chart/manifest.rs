@@ -16,6 +16,8 @@ use crate::{
 pub(super) struct ReleaseObject {
     pub(super) api_version: String,
     pub(super) kind: String,
+    /// Empty if the manifest names none.
+    pub(super) namespace: String,
     pub(super) name: String,
     /// Whether helm keeps it when the release is removed.
     pub(super) is_kept: bool,
@@ -133,6 +135,7 @@ fn gather(value: &Value, objects: &mut Vec<ReleaseObject>) {
     objects.push(ReleaseObject {
         api_version: text(&value["apiVersion"]),
         kind: text(&value["kind"]),
+        namespace: text(&value["metadata"]["namespace"]),
         name: text(&value["metadata"]["name"]),
         is_kept: value["metadata"]["annotations"]["helm.sh/resource-policy"].as_str().is_some_and(
             |policy| {

@@ -24,6 +24,7 @@ use crate::{
         remove::{self, Removal, Removed},
     },
     policy::{
+        deletion::Purpose,
         fields::filled,
         responses::{
             classify::{self, Verdict},
@@ -118,7 +119,8 @@ impl ApplyWriter for Writes {
         let first_seen = OnceLock::from(uid.clone());
         // A cancel between the two writes would leave no object at all.
         let never = CancellationToken::new();
-        let removal = Removal { stop: &never, ..task.removal(&first_seen) };
+        let removal =
+            Removal { stop: &never, purpose: Purpose::Recreate, ..task.removal(&first_seen) };
         let removed =
             remove::remove(cluster, &removal, None, order.response_deadline, order.deadline, || {})
                 .await;

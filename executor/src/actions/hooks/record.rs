@@ -19,7 +19,7 @@ use crate::{
         },
     },
     policy::{
-        deletion::hook::RECORD_OF,
+        deletion::{Purpose, hook::RECORD_OF},
         hooks::HookRecord,
         responses::{
             classify::{Subject, Verdict},
@@ -168,7 +168,7 @@ impl<'a> HookRunner<'a> {
         match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await
         {
             Ok(ReadResult::There(Bare { metadata })) => {
-                self.delete(&place, &metadata.uid, b"{}", deadline).await
+                self.delete(&place, &metadata.uid, Purpose::ReplaceHook, b"{}", deadline).await
             }
             Ok(ReadResult::NotThere) => Ok(()),
             // Credentials without rights to Secrets have written no record either.

@@ -35,7 +35,7 @@ use crate::{
     plan::Hook,
     policy::{
         deletion::{
-            Live, Permit,
+            Live, Purpose,
             hook::{self, HookDeletionFacts, HookKind, HookTreatment, Present, RUN},
         },
         fields::{self, Policy, refused},
@@ -184,8 +184,10 @@ impl HookRun<'_> {
             }
             HookTreatment::Replace => {
                 // Deleting the object of an earlier run is no attempt at the hook, unless it fails.
-                let deleted =
-                    self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await;
+                let deleted = self
+                    .runner
+                    .delete(&place, &metadata.uid, Purpose::ReplaceHook, &object.manifest, deadline)
+                    .await;
                 deleted.inspect_err(|_| log.sent += 1)?;
                 log.changed = Some(v1::Change::Removed);
                 self.write(&patch, log).await?
@@ -484,6 +486,7 @@ impl HookRunner<'_> {
         self,
         place: &ObjectLocation<'_>,
         uid: &str,
+        purpose: Purpose,
         manifest: &[u8],
         deadline: Instant,
     ) -> Result<(), Verdict> {
@@ -492,18 +495,22 @@ impl HookRunner<'_> {
             subject: place.subject.clone(),
             resource: &place.resource,
             judge: cx.judge(self.at, None),
+            purpose,
             manifest,
             default_objects: &cx.default_objects,
             attempt: 1,
             lost_before: false,
-            first_seen: &OnceLock::new(),
+            first_seen: &OnceLock::from(uid.to_owned()),
             // A cancel between a deletion and the creation that follows would leave no object at
             // all.
             stop: &CancellationToken::new(),
         };
-        Box::pin(remove::permitted(cx.cluster(self.at), &removal, &Permit::of_hook(uid), deadline))
-            .await
-            .map(drop)
+        let removing =
+            remove::remove(cx.cluster(self.at), &removal, None, deadline, deadline, || {});
+
+        let Some(kept) = Box::pin(removing).await.result?.kept else { return Ok(()) };
+        let reason = kept.failure.unwrap_or(Reason::StillNeeded);
+        Err(Verdict::Refused(Failure::new(reason, kept.about(&classify::name(&place.subject)))))
     }
 
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for
@@ -521,7 +528,7 @@ impl HookRunner<'_> {
         for ObjectId { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {
             let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
             let deleted = match cluster.locate(&subject, deadline).await {
-                Ok(place) => self.delete(&place, uid, b"{}", deadline).await,
+                Ok(place) => self.delete(&place, uid, Purpose::RemoveHook, b"{}", deadline).await,
                 Err(Unseen::NotServed) => Ok(()),
                 Err(Unseen::Unreadable(verdict)) => Err(verdict),
             };

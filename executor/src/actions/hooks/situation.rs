@@ -191,11 +191,7 @@ impl HookRunner<'_> {
     async fn deletes_left_overs(self) -> bool {
         let Self { plan, direct, at, .. } = self;
         let is_deleted = |live: Live<'_>| {
-            let decision = direct.cx.judge(at, None).decide(live, None);
-            matches!(
-                decision,
-                deletion::DeletionDecision::Delete(_) | deletion::DeletionDecision::ListContents
-            )
+            direct.cx.judge(at, None).decide(live) == deletion::DeletionDecision::Delete
         };
         plan.options.prune == v1::Prune::Delete
             && direct

@@ -15,10 +15,13 @@ use std::{
 
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::{join, join_all},
+    future::{OptionFuture, join, join_all},
     stream,
 };
-use switchyard_proto::v1::{Change, KeepReason};
+use switchyard_proto::{
+    references,
+    v1::{Change, KeepReason},
+};
 use switchyard_service::wording::phrases::{DESIGN, PRUNE_DELETE};
 use tokio::{sync::OnceCell, time::Instant};
 
@@ -36,11 +39,13 @@ use crate::{
             dependents::DependentSearch,
             lease,
             listing::{self, ListError},
+            users::UserSearch,
         },
     },
     plan::{
         Plan,
         kind::{self, group},
+        relations::can_be_in_use,
         target::{ClusterIx, Clusters},
     },
     policy::{
@@ -197,7 +202,7 @@ impl LeftOverSearch<'_> {
             }
             return self.dropped;
         }
-        let (lists, ()) = join(inventory.lists(cx, at, deadline), self.list_owned().boxed()).await;
+        let (lists, ()) = join(inventory.lists(cx, at, deadline), self.prefetch().boxed()).await;
         let mut recorded = match design_history {
             Some(DesignHistory::Kinds(recorded)) => recorded.clone(),
             _ => lease::KindInventory {
@@ -252,17 +257,29 @@ impl LeftOverSearch<'_> {
         dropped
     }
 
-    /// Lists what the objects of an undeploy may own, so that its first deletion need not wait for
-    /// that.
-    async fn list_owned(&self) {
+    /// Lists the possible dependents and users of the objects of an undeploy, so that its first
+    /// deletion need not wait for that.
+    async fn prefetch(&self) {
         let Self { cx, at, deadline, .. } = *self;
         if !cx.plan.undeploys() || cx.plan.compares || cx.plan.options.keep_objects {
             return;
         }
 
-        let searches = namespaces(cx, at).into_iter().take(AT_ONCE).map(|namespace| {
-            let search = DependentSearch::new("v1", &namespace, cx.plan.dry_run);
-            cx.cluster(at).dependents(search, deadline)
+        let kinds = self.inventory.kinds(&cx.plan, at);
+        let usable: Vec<_> = kinds
+            .keys()
+            .filter_map(|(api_version, kind)| references::Kind::of(group(api_version), kind))
+            .filter(|kind| can_be_in_use(*kind))
+            .collect();
+        let has_users = !usable.is_empty();
+        let has_secrets = usable.contains(&references::Kind::Secret);
+
+        let cluster = cx.cluster(at);
+        let users = UserSearch::new(cluster, cx.judge(at, None), deadline);
+        let searches = namespaces(cx, at).into_iter().take(AT_ONCE).map(|namespace| async move {
+            let dependents = cluster.dependents(DependentSearch::new("v1", &namespace), deadline);
+            let users = has_users.then(|| users.prefetch(&namespace, has_secrets));
+            drop(join(dependents, OptionFuture::from(users)).await);
         });
         // A search that fails is repeated by the deletion that needs it.
         join_all(searches).await;

@@ -20,10 +20,6 @@ use crate::{
     wire::Metadata,
 };
 
-/// Longest annotation of others that stays in memory. Those that decide a deletion are short; long
-/// ones may hold whole manifests.
-const LONGEST_ANNOTATION: usize = 1024;
-
 /// Where and what to list.
 pub(in crate::actions) struct Query<'a> {
     pub(in crate::actions) cluster: &'a Cluster,
@@ -115,10 +111,7 @@ impl Query<'_> {
 
 impl Labelled {
     pub(super) fn new(kind: &Arc<Kind>, object: &Value) -> Self {
-        let mut metadata = Metadata::of(object);
-        metadata.annotations.retain(|key, value| {
-            value.len() <= LONGEST_ANNOTATION || key.contains("switchyard.dev/")
-        });
+        let metadata = Metadata::of(object).without_long_annotations();
         let relations = Relations::of(&kind.api_version, &kind.kind, &metadata.namespace, object);
         Self { kind: kind.clone(), metadata, relations }
     }

@@ -43,8 +43,8 @@ pub(super) async fn record(
         lists.seen.iter().filter_map(|(step, seen)| Some((*step, seen.labelled.as_ref()?.live())))
     {
         let judge = cx.judge(at, Some(step));
-        if judge.is_asked_to_keep(object) {
-            judge.record(object, &judge.decide(object, None));
+        if judge.is_asked_to_keep(object) || judge.protects_data(object) {
+            judge.record(object, &judge.decide(object));
         }
     }
     if !plan.undeploys() && !left_overs.is_empty() {
@@ -133,10 +133,12 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     let mut needed = None;
     while needed.replace(cx.state.needed(at)) != needed {
         for object in ordered.iter().map(|found| found.live()) {
-            match judge.decide(object, None) {
-                DeletionDecision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
-                DeletionDecision::Delete(_) if object.is_terminating() => judge.not_removed(object),
-                DeletionDecision::Delete(_) if !goes_with_another(object) => {
+            match judge.decide(object) {
+                DeletionDecision::Delete if cx.plan.prunes() || !cx.plan.undeploys() => {}
+                DeletionDecision::Delete if object.is_terminating() => judge.not_removed(object),
+                DeletionDecision::Delete
+                    if !object.has_contents() && !goes_with_another(object) =>
+                {
                     judge.not_pruned(object, has_crd(object))
                 }
                 decision => judge.record(object, &decision),

@@ -10,7 +10,7 @@ use super::{RollbackSnapshot, read_value, refused};
 use crate::{
     actions::{
         AttemptResult,
-        apply::crd,
+        apply::{crd, scale},
         task::{ObjectTask, done},
         wait,
     },
@@ -20,6 +20,7 @@ use crate::{
         metadata::MetadataPatcher,
     },
     mask::Secrets,
+    plan::kind,
     policy::{
         crd::Replacement,
         diff::changes,
@@ -121,6 +122,11 @@ async fn prepare<'a>(
     let mut manifest = former_manifest(task, &former, &found);
     // The run has not changed them, and an autoscaler may have.
     ignore::adjust(&mut manifest, &found, &task.policy.ignored, manager);
+    if kind::is_stateful_set(subject.api_version, subject.kind) {
+        let mut target = former.clone();
+        ignore::overlay(&mut target, &found, &task.policy.ignored);
+        Box::pin(scale::check(task, &found, &target)).await?;
+    }
     let patch = Patch {
         subject,
         resource,

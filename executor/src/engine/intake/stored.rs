@@ -341,6 +341,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
     options.is_repair = stored.is_repair;
     options.revertible = false;
+    options.delete_data = stored.delete_data;
+    options.delete_data_of.clone_from(&stored.delete_data_of);
     if stored.is_repair {
         // What the first run has taken over, somebody else may have taken since.
         if options.existing() == v1::Existing::TakeOver {

@@ -140,10 +140,7 @@ async fn inheritance(work: &RolloutWork<'_>) -> Result<Vec<Bytes>, Error> {
         &history.counted(history.store.checkpoints(&cluster.first_dry_run).await)?,
     );
     let checkpoints = history.counted(history.store.checkpoints(&cluster.deployed_by).await)?;
-    let mut rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
-    if work.purpose == Purpose::RollBack && cluster.shown.has_passed {
-        rest.push(inherited::keeping_claims());
-    }
+    let rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
     Ok([vec![inherited::of_record(before.as_ref())], rest].concat())
 }
 

@@ -25,7 +25,7 @@ use crate::{
     backoff::Backoff,
     kubernetes::client::discovery::Resource,
     policy::{
-        deletion::{ContentClass, Contents, Live},
+        deletion::{ContentClass, Contents, Live, data::missing_right},
         responses::classify::Subject,
     },
     wire::crd::{Spec, StoredCrd},
@@ -49,7 +49,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 pub(crate) struct ContentDeletionRules<'a> {
     pub(crate) judge: &'a (dyn Fn(Live<'_>) -> ContentClass + Sync),
     /// Whether foreign objects may be deleted too. If so, it does not matter that the credentials
-    /// or the cluster keep some objects from being listed.
+    /// or the cluster keep some objects from being listed, unless these are PVCs.
     pub(crate) deletes_foreign: bool,
     /// Reports whether the caller is deleting the CRD with this name, or has done so.
     pub(crate) deletes_crd: &'a (dyn Fn(&str) -> bool + Sync),
@@ -129,11 +129,13 @@ impl Foreign {
             kept: self
                 .named(ContentClass::Kept)
                 .map(|names| format!("objects that are kept: {names}")),
+            data: self.named(ContentClass::Data),
             foreign: (self.count > 0).then_some(foreign),
             is_configuration: self.count > 0 && !self.more && !self.has_other_kinds,
             remaining: self
                 .named(ContentClass::Remaining)
                 .map(|names| format!("objects that were not removed: {names}")),
+            ..Contents::default()
         }
     }
 
@@ -278,7 +280,12 @@ async fn look_into_namespace(
         {
             return Ok(ListResult { items: Vec::new(), more: false });
         }
-        rules.tolerate(listed)
+        match listed {
+            Err(ListError::Forbidden(_)) if kind.kind == "PersistentVolumeClaim" => {
+                Err(format!("it may hold PersistentVolumeClaims, {}", missing_right(namespace)))
+            }
+            listed => rules.tolerate(listed),
+        }
     });
 
     let lists: Vec<_> = lists.buffered(AT_ONCE).try_collect().await?;

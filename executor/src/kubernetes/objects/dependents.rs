@@ -1,5 +1,4 @@
-//! Finds the objects that the garbage collector would delete with their owners, as far as they
-//! matter: those that have to stay, claims, and those that an operator has to finalize.
+//! Finds the objects that the garbage collector would delete with their owners.
 //!
 //! Kubernetes cannot list objects by their owner, so whole kinds are listed, once for all deletions
 //! in a namespace.
@@ -10,32 +9,24 @@ use std::{
 };
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use tokio::{
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use tokio::time::{Duration, Instant};
 
 use super::{
     Cluster,
     listing::{self, Kind, ListError},
     owners,
+    recent::{self, RecentSearches},
 };
 use crate::{
-    kubernetes::client::discovery::{Resource, aggregated},
+    kubernetes::client::discovery::aggregated,
     plan::relations::is_custom,
     policy::deletion::{
         Live,
-        owned::{OwnedObject, OwnerChain},
+        owned::{Dependents, OwnedObject, OwnerChain},
     },
     wire::{Metadata, OwnerReference},
 };
 
-/// Least and longest time for which a search is used again.
-const FRESH: Duration = Duration::from_secs(2);
-const OLDEST: Duration = Duration::from_secs(60);
-/// A search that took long is used for this many times as long, so that a large undeploy does not
-/// spend its time on lists.
-const REUSE_FACTOR: u32 = 50;
 /// Time limit for the list of a kind that rarely holds data. Its server may be down.
 const LONGEST_LIST: Duration = Duration::from_secs(10);
 /// Number of concurrent lists.
@@ -56,8 +47,6 @@ pub(crate) struct DependentSearch {
     /// Empty for all namespaces.
     namespace: String,
     kinds: SearchedKinds,
-    /// Whether claims are wanted even if they need not stay. Each may cost a read of its owner.
-    with_claims: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -67,28 +56,13 @@ enum SearchedKinds {
     All,
 }
 
-/// Result of a search.
-#[derive(Default)]
-pub(crate) struct Dependents {
-    pub(crate) objects: Vec<OwnedObject>,
-    /// Whether the credentials may not list claims.
-    pub(crate) lacks_claims: bool,
-    /// The kinds whose lists have failed, although the credentials may list them.
-    pub(crate) unlisted: Vec<String>,
-}
-
-/// A search, and the time up to which it is used.
-type CachedSearch = Option<(Arc<Dependents>, Instant)>;
-
-/// The searches of a run on one cluster.
-#[derive(Default)]
-pub(super) struct DependentCache(Mutex<HashMap<DependentSearch, Arc<Mutex<CachedSearch>>>>);
+pub(super) type DependentCache = RecentSearches<DependentSearch, Dependents>;
 
 impl DependentSearch {
     /// Returns the search for an owner of this API version. An operator may give its resources
     /// objects of any kind. For other owners, listing every kind would cost more than the undeploy
     /// itself.
-    pub(crate) fn new(api_version: &str, namespace: &str, with_claims: bool) -> Self {
+    pub(crate) fn new(api_version: &str, namespace: &str) -> Self {
         let kinds = if is_custom(api_version) {
             SearchedKinds::All
         } else if namespace.is_empty() {
@@ -96,18 +70,12 @@ impl DependentSearch {
         } else {
             SearchedKinds::WithData
         };
-        Self { namespace: namespace.to_owned(), kinds, with_claims }
+        Self { namespace: namespace.to_owned(), kinds }
     }
 
-    /// Returns the search for the claims that have to stay, in all namespaces.
-    pub(crate) fn of_kept_claims() -> Self {
-        Self { namespace: String::new(), kinds: SearchedKinds::Claims, with_claims: false }
-    }
-
-    fn wants(&self, object: Live<'_>) -> bool {
-        object.may_have_to_stay()
-            || (self.with_claims && object.is_claim())
-            || (self.kinds == SearchedKinds::All && object.has_finalizer_of_an_operator())
+    /// Returns the search for the PVCs in all namespaces.
+    pub(crate) fn of_claims() -> Self {
+        Self { namespace: String::new(), kinds: SearchedKinds::Claims }
     }
 }
 
@@ -116,26 +84,14 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a message if discovery has failed, or if claims, Secrets or ConfigMaps could not be
-    /// listed for another reason than missing rights.
+    /// Returns a message if discovery or a list has failed for another reason than missing rights.
     pub(crate) async fn dependents(
         &self,
         search: DependentSearch,
         deadline: Instant,
     ) -> Result<Arc<Dependents>, String> {
-        let cell = self.dependents.0.lock().await.entry(search.clone()).or_default().clone();
-        let mut cached = cell.lock().await;
-        if let Some((found, until)) = &*cached
-            && Instant::now() < *until
-        {
-            return Ok(found.clone());
-        }
-
-        let began = Instant::now();
-        let found = Arc::new(find(self, &search, deadline).boxed().await?);
-        let until = Instant::now() + (began.elapsed() * REUSE_FACTOR).clamp(FRESH, OLDEST);
-        *cached = Some((found.clone(), until));
-        Ok(found)
+        let finding = find(self, &search, deadline).boxed();
+        self.dependents.get(search.clone(), recent::LONGEST, finding).await
     }
 }
 
@@ -150,30 +106,41 @@ async fn find(
     let lists: Vec<_> = stream::iter(lists).buffered(AT_ONCE).collect().await;
 
     let mut dependents = Dependents::default();
-    let mut chains = ChainReader { cluster, deadline, known: HashMap::new() };
-    let mut wanted = Vec::new();
+    let mut links = OwnerLinks::default();
     for (kind, list) in kinds.iter().zip(lists) {
-        match list {
-            Ok(objects) => {
-                for ListedDependent { uid, owners, metadata } in objects {
-                    chains.known.insert(uid, Ok(owners));
-                    wanted.extend(metadata.map(|metadata| (kind, metadata)));
-                }
+        let objects = match list {
+            Ok(objects) => objects,
+            Err(ListError::Forbidden(_)) => {
+                dependents.lacks_claims |= kind.kind == CLAIMS.0;
+                continue;
             }
-            Err(ListError::Forbidden(_)) => dependents.lacks_claims |= kind.kind == CLAIMS.0,
-            Err(ListError::Failed(why)) if holds_data(kind) => return Err(why),
-            Err(ListError::Failed(_)) => dependents.unlisted.push(kind.kind.clone()),
+            Err(ListError::Failed(why)) => return Err(why),
+        };
+
+        for ListedObject { uid, owned } in objects {
+            let owners = owned.iter().flat_map(|metadata| metadata.owner_references.clone());
+            links.0.insert(uid, Ok(owners.collect()));
+            dependents.objects.extend(owned.map(|metadata| OwnedObject {
+                api_version: kind.api_version.clone(),
+                kind: kind.kind.clone(),
+                plural: kind.resource.plural.clone(),
+                metadata: *metadata,
+                owners: OwnerChain::default(),
+            }));
         }
     }
 
-    for (kind, metadata) in wanted {
-        dependents.objects.push(OwnedObject {
-            api_version: kind.api_version.clone(),
-            kind: kind.kind.clone(),
-            plural: kind.resource.plural.clone(),
-            owners: chains.of(&metadata).await,
-            metadata: *metadata,
-        });
+    // Each owner that no list has shown costs a read, so only the objects that matter most get one.
+    let is_traced = |object: &Live<'_>| {
+        object.may_have_to_stay()
+            || (search.kinds == SearchedKinds::All && object.has_finalizer_of_an_operator())
+    };
+    let traced: Vec<_> =
+        dependents.objects.iter().map(OwnedObject::live).filter(is_traced).collect();
+    links.complete(cluster, &traced, deadline).await;
+
+    for object in &mut dependents.objects {
+        object.owners = links.chain(&object.metadata).0;
     }
     Ok(dependents)
 }
@@ -184,7 +151,8 @@ async fn kinds_to_list(
     deadline: Instant,
 ) -> Result<Vec<Kind>, String> {
     let core = if search.kinds == SearchedKinds::Claims { &[CLAIMS][..] } else { &WITH_DATA };
-    let mut kinds: Vec<Kind> = core.iter().copied().map(core_kind).collect();
+    let mut kinds: Vec<Kind> =
+        core.iter().map(|(kind, plural)| Kind::built_in("v1", kind, plural)).collect();
     if search.kinds != SearchedKinds::All {
         return Ok(kinds);
     }
@@ -202,21 +170,15 @@ async fn kinds_to_list(
     Ok(kinds)
 }
 
-fn core_kind((kind, plural): (&str, &str)) -> Kind {
-    let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
-    Kind { api_version: "v1".into(), kind: kind.into(), resource }
-}
-
 fn holds_data(kind: &Kind) -> bool {
     kind.api_version == "v1" && WITH_DATA.iter().any(|(name, _)| *name == kind.kind)
 }
 
 /// What is kept of a listed object.
-struct ListedDependent {
+struct ListedObject {
     uid: String,
-    owners: Vec<OwnerReference>,
-    /// Set if the search is for this object, which is otherwise only a link in a chain.
-    metadata: Option<Box<Metadata>>,
+    /// Set if the object has owners. Otherwise it is only the end of a chain.
+    owned: Option<Box<Metadata>>,
 }
 
 /// Lists a kind. A failure is tried once more, since a server may just have restarted.
@@ -225,18 +187,15 @@ async fn list(
     kind: &Kind,
     search: &DependentSearch,
     deadline: Instant,
-) -> Result<Vec<ListedDependent>, ListError> {
+) -> Result<Vec<ListedObject>, ListError> {
     let deadline =
         if holds_data(kind) { deadline } else { deadline.min(Instant::now() + LONGEST_LIST) };
-    let keep = |metadata: Metadata| {
-        let Kind { api_version, kind, resource } = kind;
-        let object = Live { api_version, kind, plural: &resource.plural, metadata: &metadata };
-        let is_wanted = !metadata.owner_references.is_empty() && search.wants(object);
-        ListedDependent {
-            uid: metadata.uid.clone(),
-            owners: metadata.owner_references.clone(),
-            metadata: is_wanted.then(|| Box::new(metadata)),
-        }
+    let keep = |metadata: Metadata| ListedObject {
+        uid: metadata.uid.clone(),
+        owned: match metadata.owner_references.is_empty() {
+            true => None,
+            false => Some(metadata.without_long_annotations().into()),
+        },
     };
 
     let attempt = || listing::list(cluster, kind, &search.namespace, deadline, keep, |_| false);
@@ -247,51 +206,57 @@ async fn list(
     Ok(listed?.items)
 }
 
-/// Follows owner references, and reads the owners that no list has shown.
-struct ChainReader<'a> {
-    cluster: &'a Cluster,
-    deadline: Instant,
-    /// The owners of each object by its uid, or why it could not be read.
-    known: HashMap<String, Result<Vec<OwnerReference>, String>>,
-}
+/// The owners of each object by its uid, or why the object could not be read.
+#[derive(Default)]
+struct OwnerLinks(HashMap<String, Result<Vec<OwnerReference>, String>>);
 
-impl ChainReader<'_> {
-    async fn of(&mut self, object: &Metadata) -> OwnerChain {
-        let mut pending = object.owner_references.clone();
+impl OwnerLinks {
+    /// Reads the owners of these objects that are not known yet, and then their owners.
+    async fn complete(&mut self, cluster: &Cluster, objects: &[Live<'_>], deadline: Instant) {
+        loop {
+            let mut unknown = HashMap::new();
+            for object in objects {
+                for owner in self.chain(object.metadata).1 {
+                    unknown.insert(owner.uid.clone(), (owner, object.metadata.namespace.clone()));
+                }
+            }
+            if unknown.is_empty() {
+                return;
+            }
+
+            let reads = unknown.into_iter().map(|(uid, (owner, namespace))| async move {
+                let read = owners::read(cluster, &owner, &namespace, deadline).await;
+                (uid, read.map(|found| found.unwrap_or_default().owner_references))
+            });
+            let reads: Vec<_> = reads.map(|read| read.boxed()).collect();
+            self.0.extend(stream::iter(reads).buffered(AT_ONCE).collect::<Vec<_>>().await);
+        }
+    }
+
+    /// Returns the chain of an object as far as it is known, and the owners at which it breaks off.
+    fn chain(&self, object: &Metadata) -> (OwnerChain, Vec<OwnerReference>) {
+        let mut pending: Vec<_> = object.owner_references.iter().collect();
         let mut chain = OwnerChain { has_branches: pending.len() > 1, ..OwnerChain::default() };
         let mut seen = HashSet::new();
+        let mut unknown = Vec::new();
 
         while let Some(owner) = pending.pop() {
-            if !seen.insert(owner.uid.clone()) || seen.len() > MOST_OWNERS {
+            if !seen.insert(&owner.uid) || seen.len() > MOST_OWNERS {
                 continue;
             }
             chain.uids.push(owner.uid.clone());
-            // What a pod owns is scratch space, which is deleted whenever the pod is replaced.
-            if owner.kind == "Pod" {
-                continue;
-            }
 
-            match self.owners_of(&owner, &object.namespace).await {
-                Ok(owners) => {
+            match self.0.get(&owner.uid) {
+                // What a pod owns is scratch space, which is deleted whenever the pod is replaced.
+                _ if owner.kind == "Pod" => {}
+                Some(Ok(owners)) => {
                     chain.has_branches |= owners.len() > 1;
                     pending.extend(owners);
                 }
-                Err(why) => chain.unread = Some(why),
+                Some(Err(why)) => chain.unread = Some(why.clone()),
+                None => unknown.push(owner.clone()),
             }
         }
-        chain
-    }
-
-    async fn owners_of(
-        &mut self,
-        owner: &OwnerReference,
-        namespace: &str,
-    ) -> Result<Vec<OwnerReference>, String> {
-        if !self.known.contains_key(&owner.uid) {
-            let read = owners::read(self.cluster, owner, namespace, self.deadline).await;
-            let owners = read.map(|found| found.unwrap_or_default().owner_references);
-            self.known.insert(owner.uid.clone(), owners);
-        }
-        self.known[&owner.uid].clone()
+        (chain, unknown)
     }
 }

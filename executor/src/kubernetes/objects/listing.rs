@@ -49,6 +49,13 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
+    /// Returns one of Kubernetes' own kinds, for which no discovery is needed.
+    pub(crate) fn built_in(api_version: &str, kind: &str, plural: &str) -> Self {
+        let namespaced = kind != "PersistentVolume";
+        let resource = Resource { plural: plural.into(), namespaced, has_status: false };
+        Self { api_version: api_version.into(), kind: kind.into(), resource }
+    }
+
     pub(super) fn group(&self) -> &str {
         kind::group(&self.api_version)
     }
@@ -88,6 +95,8 @@ pub(super) enum ListSelector<'a> {
     All,
     /// The objects with this label and value.
     Label((&'a str, &'a str)),
+    /// The objects that lack this label.
+    WithoutLabel(&'a str),
     /// The objects with this name, in any namespace.
     Name(&'a str),
 }
@@ -129,11 +138,22 @@ pub(super) async fn list<T>(
     mut keep: impl FnMut(Metadata) -> T,
     enough: impl Fn(&[T]) -> bool,
 ) -> Result<ListResult<T>, ListError> {
-    let ask = Ask { accept: METADATA_LIST, selector: ListSelector::All, whole: false };
+    // Only a whole volume shows whether it is bound.
+    let is_volume = kind::is_volume(&kind.api_version, &kind.kind);
+    let accept = if is_volume { "application/json" } else { METADATA_LIST };
+
+    let ask = Ask { accept, selector: ListSelector::All, whole: false };
     pages(cluster, kind, namespace, ask, deadline, |listed: &mut ListResult<T>, reply| {
-        let page: List<object::Bare> = page(kind, reply)?;
-        let next = page.next();
-        listed.items.extend(page.items.into_iter().map(|item| keep(item.metadata)));
+        let next = if is_volume {
+            let page: List<serde_json::Value> = page(kind, reply)?;
+            listed.items.extend(page.items.iter().map(|item| keep(Metadata::of(item))));
+            page.next()
+        } else {
+            let page: List<object::Bare> = page(kind, reply)?;
+            let next = page.next();
+            listed.items.extend(page.items.into_iter().map(|item| keep(item.metadata)));
+            next
+        };
         listed.more = next.is_some() && enough(&listed.items);
         Ok(next.filter(|_| !listed.more))
     })
@@ -160,9 +180,21 @@ pub(crate) async fn each<C: Default>(
     kind: &Kind,
     namespace: &str,
     deadline: Instant,
+    visit: impl FnMut(&mut C, &serde_json::Value),
+) -> Result<C, ListError> {
+    each_selected(cluster, kind, namespace, ListSelector::All, deadline, visit).await
+}
+
+/// Does the same as [`each`] for the objects that match a selector.
+pub(super) async fn each_selected<C: Default>(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    selector: ListSelector<'_>,
+    deadline: Instant,
     mut visit: impl FnMut(&mut C, &serde_json::Value),
 ) -> Result<C, ListError> {
-    let ask = Ask { accept: "application/json", selector: ListSelector::All, whole: true };
+    let ask = Ask { accept: "application/json", selector, whole: true };
     pages(cluster, kind, namespace, ask, deadline, |collected: &mut C, reply| {
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
@@ -290,6 +322,7 @@ fn page_path(path: &str, selector: ListSelector<'_>, token: &str) -> String {
         ListSelector::Label((key, value)) => {
             path += &format!("&labelSelector={}%3D{}", encode(key), encode(value))
         }
+        ListSelector::WithoutLabel(key) => path += &format!("&labelSelector=%21{}", encode(key)),
         ListSelector::Name(name) => {
             path += &format!("&fieldSelector=metadata.name%3D{}", encode(name))
         }

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Kind, ListError},
     object::{self, Bare, METADATA_ONLY, ReadResult},
 };
 use crate::{
@@ -129,50 +128,4 @@ pub(crate) async fn resource_of(
             format!("{kind} of {api_version} is not served")
         }
     })
-}
-
-/// Returns the claims that the garbage collector would delete with an object, as `namespace/name`.
-/// Claims of the object's pods do not count: they are scratch space that is deleted with each pod
-/// anyway. Fails with [`ListError::Forbidden`] if no claim is found and the owner of some claim
-/// cannot be read.
-pub(crate) async fn claims_of(
-    cluster: &Cluster,
-    object: &Metadata,
-    deadline: Instant,
-) -> Result<Vec<String>, ListError> {
-    let resource =
-        Resource { plural: "persistentvolumeclaims".into(), namespaced: true, has_status: true };
-    let kind = Kind { api_version: "v1".into(), kind: "PersistentVolumeClaim".into(), resource };
-    let claims =
-        listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false)
-            .await?;
-
-    let mut owners = OwnerReader::new(cluster, deadline);
-    let mut owned = Vec::new();
-    let mut unread = None;
-    for claim in claims.items {
-        match owners.find(&claim, &|owner| judge_claim_owner(owner, object)).await {
-            Ok(finding) => {
-                owned.extend(finding.map(|()| format!("{}/{}", claim.namespace, claim.name)))
-            }
-            Err(why) => unread = Some(why),
-        }
-    }
-
-    match unread {
-        Some(why) if owned.is_empty() => Err(ListError::Forbidden(why)),
-        _ => Ok(owned),
-    }
-}
-
-/// Ends the search among the owners of a claim: with a finding at `object`, and without one at any
-/// other pod.
-fn judge_claim_owner(owner: Live<'_>, object: &Metadata) -> ControlFlow<Option<()>> {
-    if owner.metadata.uid == object.uid {
-        ControlFlow::Break(Some(()))
-    } else if owner.kind == "Pod" {
-        ControlFlow::Break(None)
-    } else {
-        ControlFlow::Continue(())
-    }
 }

@@ -1,5 +1,5 @@
-//! The pods of a namespace that have not ended, and what they use. Pods that were evicted for their
-//! own limits are listed too.
+//! The pods of a namespace that have not ended. Pods that were evicted for their own limits are
+//! listed too.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::Resource,
-    plan::relations::{Name, Relations},
     policy::readiness::{
         containers::Container,
         pod_health::{self, PodHealth},
@@ -29,7 +28,6 @@ pub(crate) const FRESH: Duration = Duration::from_millis(500);
 /// A pod that runs, is about to, is shutting down, or was evicted.
 pub(crate) struct ListedPod {
     pub(crate) metadata: Metadata,
-    pub(crate) uses: Vec<Name>,
     /// Restarts of the pod's containers; 0 for the pod of a Job, whose restarts are retries.
     pub(crate) restarts: u64,
     /// The whole pod, if `restarts` is not 0.
@@ -65,7 +63,7 @@ impl Cluster {
         let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
 
         let pods = listing::each(self, &kind, namespace, deadline, |pods: &mut Vec<_>, pod| {
-            pods.extend(summarize(pod, namespace))
+            pods.extend(summarize(pod))
         })
         .await?;
         Ok(Arc::new(pods))
@@ -73,7 +71,7 @@ impl Cluster {
 }
 
 /// Returns what is kept of a listed pod; `None` if the pod has ended and is of no further interest.
-fn summarize(pod: &Value, namespace: &str) -> Option<ListedPod> {
+fn summarize(pod: &Value) -> Option<ListedPod> {
     let health = PodHealth::of(pod);
     let has_ended = pod_health::has_ended(pod);
     if has_ended && health.is_none() {
@@ -82,18 +80,11 @@ fn summarize(pod: &Value, namespace: &str) -> Option<ListedPod> {
 
     let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };
     if has_ended {
-        return Some(ListedPod {
-            metadata,
-            uses: Vec::new(),
-            restarts: 0,
-            restarted: None,
-            health,
-        });
+        return Some(ListedPod { metadata, restarts: 0, restarted: None, health });
     }
 
     let restarts = Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
     let restarts = if health.is_some() { restarts } else { 0 };
     let restarted = (restarts > 0).then(|| pod.clone());
-    let uses = Relations::of("v1", "Pod", namespace, pod).uses;
-    Some(ListedPod { metadata, uses, restarts, restarted, health })
+    Some(ListedPod { metadata, restarts, restarted, health })
 }

@@ -7,10 +7,11 @@
 //! exist, or returns one with another UID. Finalizers are never changed.
 
 mod container;
-pub(crate) mod owned;
+mod impact;
+mod related;
 mod response;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
@@ -18,11 +19,13 @@ use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use self::response::{After, after};
+use self::{
+    impact::Checked,
+    response::{After, after},
+};
 use super::{
     Change, Cluster, Storing,
     contents::DefaultObjects,
-    dependents::Dependents,
     metadata::MetadataPatcher,
     object::{self, METADATA_ONLY, ReadResult},
 };
@@ -33,9 +36,9 @@ use crate::{
         warnings,
     },
     mask::Secrets,
-    plan::relations::is_custom,
+    plan::{kind, relations::is_custom},
     policy::{
-        deletion::{DeletionDecision, DeletionJudge, KeepDecision, Live, Permit},
+        deletion::{DeletionDecision, DeletionJudge, KeepDecision, Live, Permit, Purpose},
         responses::{
             classify::{self, RequestEffect, Subject, Verdict},
             failure::{Failure, Reason},
@@ -57,6 +60,7 @@ pub(crate) struct Removal<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
     pub(crate) judge: DeletionJudge<'a>,
+    pub(crate) purpose: Purpose,
     /// The object in the design, as JSON. Its secrets are redacted.
     pub(crate) manifest: &'a [u8],
     /// Objects that controllers create in every namespace. They do not keep a namespace from being
@@ -89,14 +93,11 @@ pub(crate) struct Removed {
     pub(crate) proven_by_response: bool,
     /// Why the object stays, if it does.
     pub(crate) kept: Option<KeepDecision>,
-    /// Warnings about the objects that the garbage collector deletes with it.
-    pub(crate) about_owned: Vec<String>,
 }
 
 impl Removed {
     fn new(change: Change, uid: impl Into<String>) -> Self {
-        let about_owned = Vec::new();
-        Self { change, uid: uid.into(), proven_by_response: false, kept: None, about_owned }
+        Self { change, uid: uid.into(), proven_by_response: false, kept: None }
     }
 }
 
@@ -128,27 +129,6 @@ pub(crate) async fn remove(
     log.outcome(cluster, what, result)
 }
 
-/// Removes an object that has been judged already, and waits until it is gone.
-pub(crate) async fn permitted(
-    cluster: &Cluster,
-    what: &Removal<'_>,
-    permit: &Permit,
-    deadline: Instant,
-) -> Result<Removed, Verdict> {
-    let mut log = RemovalProgress::default();
-    log.judged.uid = permit.preconditions().0.to_owned();
-    let deleted = delete(cluster, what, permit, Storing::Yes, deadline, &mut log).await?;
-    conclude(
-        cluster,
-        what,
-        deleted.ok_or_else(|| classify::changed_meanwhile(&what.subject))?,
-        deadline,
-        || {},
-        &mut log,
-    )
-    .await
-}
-
 /// Removes the object in a dry run.
 pub(crate) async fn dry_run(
     cluster: &Cluster,
@@ -160,16 +140,31 @@ pub(crate) async fn dry_run(
     log.outcome(cluster, what, result)
 }
 
-/// Does everything but the DELETE, for an object that an adapter removes. The inner error is the
-/// result if there is nothing for the adapter to do.
+/// Does everything but the DELETE, for an object that an adapter or helm removes. The inner error
+/// is the result if the object is absent or has to stay.
 pub(crate) async fn examine(
     cluster: &Cluster,
     what: &Removal<'_>,
     deadline: Instant,
 ) -> Result<Result<Metadata, Removed>, Verdict> {
     let mut log = RemovalProgress::default();
-    let permit = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
-    Ok(permit.map(|_| log.judged))
+    let checked = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
+    Ok(checked.map(|Checked { permit, .. }| {
+        what.judge.state.deletes_data(what.judge.at, permit.deleted_data());
+        log.judged
+    }))
+}
+
+/// Returns why an object would be kept for its dependents. Its users may still change.
+pub(crate) async fn objection(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    metadata: &Metadata,
+    deadline: Instant,
+) -> Result<Option<KeepDecision>, Verdict> {
+    let object = what.live(metadata);
+    let (dependents, _) = related::dependents_and_users(cluster, what, object, deadline).await?;
+    Ok(what.judge.objection(object, what.purpose, &dependents, &Default::default()))
 }
 
 async fn try_dry_run(
@@ -178,8 +173,8 @@ async fn try_dry_run(
     deadline: Instant,
     log: &mut RemovalProgress,
 ) -> Result<Removed, Verdict> {
-    let permit = match permit(cluster, what, None, Storing::No, deadline, log).await? {
-        Ok(permit) => permit,
+    let checked = match permit(cluster, what, None, Storing::No, deadline, log).await? {
+        Ok(checked) => checked,
         Err(settled) => return Ok(settled),
     };
 
@@ -193,7 +188,12 @@ async fn try_dry_run(
         return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
     }
 
-    match delete(cluster, what, &permit, Storing::No, deadline, log).await? {
+    let deleted = delete(cluster, what, &checked.permit, Storing::No, deadline, log).await;
+    // Those who deploy may have more rights than those who compare.
+    if deleted.is_ok() || what.judge.state.only_compares() {
+        log.accept(what, checked);
+    }
+    match deleted? {
         Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
         _ if finalizers.is_empty() => {}
         _ => log.warnings.push(format!("it has finalizers: {finalizers}")),
@@ -207,36 +207,40 @@ struct RemovalProgress {
     sent: u32,
     /// The object as it was last judged.
     judged: Metadata,
-    /// Names of the left-overs that are deleted with the object.
-    left_overs: Option<String>,
-    /// The objects among which are those that the object owns.
-    dependents: Option<Arc<Dependents>>,
+    /// The check that the DELETE was based on, once the API server has accepted that.
+    accepted: Option<Checked>,
 }
 
 impl RemovalProgress {
+    fn accept(&mut self, what: &Removal<'_>, checked: Checked) {
+        what.judge.state.deletes_data(what.judge.at, checked.permit.deleted_data());
+        self.accepted = Some(checked);
+    }
+
     fn outcome(
         mut self,
         cluster: &Cluster,
         what: &Removal<'_>,
-        mut result: Result<Removed, Verdict>,
+        result: Result<Removed, Verdict>,
     ) -> RemovalOutcome {
-        if let Ok(removed) = &mut result
-            && removed.change == Change::Removed
+        if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed)
             && !self.judged.uid.is_empty()
         {
             let object = what.live(&self.judged);
-            what.judge.removed(object);
-
-            let dependents = self.dependents.unwrap_or_default();
-            removed.about_owned = owned::warnings(object, &dependents);
-            if is_custom(object.api_version) {
-                cluster.finalizing.deleted(object, &dependents.objects);
+            // A replaced hook is back at once under the same name.
+            if what.purpose != Purpose::ReplaceHook {
+                what.judge.removed(object);
             }
 
-            self.warnings.extend(
-                self.left_overs
-                    .map(|names| format!("left-overs of the {DESIGN} go with it: {names}")),
-            );
+            if let Some(Checked { dependents, left_overs, .. }) = self.accepted {
+                if is_custom(object.api_version) {
+                    cluster.finalizing.deleted(object, &dependents.objects);
+                }
+                self.warnings.extend(
+                    left_overs
+                        .map(|names| format!("left-overs of the {DESIGN} go with it: {names}")),
+                );
+            }
         }
         RemovalOutcome { result, warnings: self.warnings, sent: self.sent }
     }
@@ -253,16 +257,25 @@ async fn attempt(
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
     let deleted = loop {
-        let permit =
+        let checked =
             match permit(cluster, what, listed.take(), Storing::Yes, response_deadline, log).await?
             {
-                Ok(permit) => permit,
+                Ok(checked) => checked,
                 Err(settled) => return Ok(settled),
             };
-        match delete(cluster, what, &permit, Storing::Yes, response_deadline, log).await? {
-            Some(deleted) => break deleted,
-            None if log.sent < TRIES => {}
-            None => return Err(classify::changed_meanwhile(subject)),
+        match delete(cluster, what, &checked.permit, Storing::Yes, response_deadline, log).await {
+            Ok(Some(deleted)) => {
+                log.accept(what, checked);
+                break deleted;
+            }
+            Ok(None) if log.sent < TRIES => {}
+            Ok(None) => return Err(classify::changed_meanwhile(subject)),
+            // The DELETE may have been carried out.
+            Err(lost @ (Verdict::Unknown(_) | Verdict::Again { lost: true, .. })) => {
+                log.accept(what, checked);
+                return Err(lost);
+            }
+            Err(refused) => return Err(refused),
         }
     };
 
@@ -316,22 +329,26 @@ async fn permit(
     storing: Storing,
     deadline: Instant,
     log: &mut RemovalProgress,
-) -> Result<Result<Permit, Removed>, Verdict> {
-    let Removal { subject, resource, judge, first_seen, .. } = what;
+) -> Result<Result<Checked, Removed>, Verdict> {
+    let Removal { subject, resource, judge, first_seen, purpose, .. } = what;
+    let decide = |metadata| match purpose.needs_ownership() {
+        true => judge.decide(what.live(metadata)),
+        false => DeletionDecision::Delete,
+    };
+
     // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a
     // read.
     if let Some(listed) = listed
-        && let DeletionDecision::Delete(permit) = judge.decide(what.live(listed), None)
-        && !owns_what_stays(cluster, what, listed, storing, deadline, log).await?
+        && !what.live(listed).has_contents()
+        && decide(listed) == DeletionDecision::Delete
+        && let Ok(checked) = Box::pin(impact::check(cluster, what, listed, deadline)).await?
     {
         first_seen.get_or_init(|| listed.uid.clone());
         log.judged = listed.clone();
-        return Ok(Ok(permit));
+        return Ok(Ok(checked));
     }
 
-    let ReadResult::There(Bare { metadata }) =
-        object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
-    else {
+    let Some(metadata) = read_metadata(cluster, what, deadline).await? else {
         let seen = first_seen.get().map(String::as_str);
         let was_there = what.lost_before || seen.is_some();
         return Ok(Err(Removed::new(
@@ -346,58 +363,54 @@ async fn permit(
         return Ok(Err(Removed::new(Change::Removed, first)));
     }
 
-    let mut contents = None;
-    let kept = loop {
-        let mut decision = judge.decide(what.live(&metadata), contents.as_ref());
-        if matches!(decision, DeletionDecision::Delete(_))
-            && owns_what_stays(cluster, what, &metadata, storing, deadline, log).await?
-        {
-            decision = judge.decide(what.live(&metadata), contents.as_ref());
+    let decision = match decide(&metadata) {
+        DeletionDecision::Delete => {
+            match Box::pin(impact::check(cluster, what, &metadata, deadline)).await? {
+                Ok(checked) => {
+                    log.judged = metadata.clone();
+                    return Ok(Ok(checked));
+                }
+                Err(kept) => DeletionDecision::Keep(kept),
+            }
         }
-
-        judge.record(what.live(&metadata), &decision);
-        match decision {
-            DeletionDecision::Delete(permit) => {
-                log.judged = metadata;
-                return Ok(Ok(permit));
-            }
-            DeletionDecision::ListContents => {
-                contents =
-                    Some(Box::pin(container::judge_contents(cluster, what, deadline, log)).await?);
-            }
-            DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
-                log.sent += 1;
-                let records = MetadataPatcher {
-                    cluster,
-                    subject,
-                    resource,
-                    instance: judge.instance(),
-                    deadline,
-                };
-                Box::pin(records.leave(&metadata, &exit)).await?;
-                break kept;
-            }
-            DeletionDecision::Leave(_, kept) | DeletionDecision::Keep(kept) => break kept,
-        }
+        decision => decision,
     };
+    if purpose.needs_ownership() {
+        judge.record(what.live(&metadata), &decision);
+    }
 
-    Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
+    let kept = match decision {
+        DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
+            log.sent += 1;
+            let instance = judge.instance();
+            let records = MetadataPatcher { cluster, subject, resource, instance, deadline };
+            Box::pin(records.leave(&metadata, &exit)).await?;
+            kept
+        }
+        DeletionDecision::Leave(_, kept) | DeletionDecision::Keep(kept) => kept,
+        DeletionDecision::Delete => unreachable!("the check has replaced this decision"),
+    };
+    Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, &metadata.uid) }))
 }
 
-/// Reports whether the object owns one that has to stay, and tells the judge if so.
-async fn owns_what_stays(
+/// Returns `None` if the object does not exist. Only a whole volume shows whether it is bound.
+async fn read_metadata(
     cluster: &Cluster,
-    what: &Removal<'_>,
-    metadata: &Metadata,
-    storing: Storing,
+    Removal { subject, resource, .. }: &Removal<'_>,
     deadline: Instant,
-    log: &mut RemovalProgress,
-) -> Result<bool, Verdict> {
-    let object = what.live(metadata);
-    let is_preview = storing == Storing::No;
-    let search = owned::candidates(cluster, &what.subject, object, is_preview, deadline);
-    let found = log.dependents.insert(Box::pin(search).await?);
-    Ok(what.judge.keep_for_owned(object, &found.objects))
+) -> Result<Option<Metadata>, Verdict> {
+    let is_volume = kind::is_volume(subject.api_version, subject.kind);
+    let accept = if is_volume { "application/json" } else { METADATA_ONLY };
+
+    match object::read(cluster, subject, resource, accept, deadline).await? {
+        ReadResult::NotThere => Ok(None),
+        ReadResult::There(object) => match Metadata::of(&object) {
+            metadata if metadata.name.is_empty() => {
+                Err(classify::unexpected_response(subject, "it is not an object"))
+            }
+            metadata => Ok(Some(metadata)),
+        },
+    }
 }
 
 /// Returns the warning about a new object, with this UID, that has the name of the deleted one.

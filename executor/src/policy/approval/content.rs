@@ -31,8 +31,10 @@ pub(crate) fn outline(plan: &Plan, units: &[(StepIx, ClusterIx)]) -> Sha256Hash 
     hasher.add(plan.operation.as_str_name());
     hasher.add(options.existing.as_str_name());
     hasher.add(hash_of(sorted(&options.take_over_managers)));
+    hasher.add(hash_of(&options.delete_data.named));
     hasher.add(
         [
+            options.delete_data.all_volumes,
             plan.partial,
             options.force_conflicts,
             options.recreate_immutable,

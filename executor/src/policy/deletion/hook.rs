@@ -9,7 +9,7 @@ use switchyard_proto::{
     hooks::{self, Role},
 };
 
-use super::{Live, Permit, keep::DeletionTrigger};
+use super::{Live, keep::DeletionTrigger};
 use crate::{
     plan::kind::{group, runs_to_an_end},
     policy::ownership::{COMPONENT_ID, Instance, Owner, helm, owner},
@@ -131,14 +131,6 @@ pub(crate) fn may_delete_after(facts: HookDeletionFacts, is_new: bool, is_crd: b
         _ if facts.is_kept || facts.stands_in || is_crd => false,
         HookKind::Data => is_new,
         HookKind::Secret | HookKind::Other => true,
-    }
-}
-
-impl Permit {
-    /// Returns the permit to delete the object of a hook, once this module has allowed that, or to
-    /// delete the record of the hooks.
-    pub(crate) fn of_hook(uid: &str) -> Self {
-        Self { uid: uid.to_owned(), resource_version: None }
     }
 }
 

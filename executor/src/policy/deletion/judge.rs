@@ -3,18 +3,21 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use switchyard_proto::v1::{Existing, KeepReason};
+use switchyard_proto::{
+    references,
+    v1::{Existing, KeepReason},
+};
 use switchyard_service::wording::phrases::{DESIGN, SET_PRUNE_DELETE};
 
 use super::{
-    Contents, DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live,
-    PlanRelation, Plausible, Stay, decide,
+    DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live, PlanRelation,
+    Plausible, Stay, decide,
     keep::{self, DeletionTrigger},
     state::{ClusterDeletionState, DeletionKey, DeletionState, to_delete_later},
 };
 use crate::{
     plan::{
-        self, kind,
+        self,
         relations::{Name, may_have_pods, may_serve_an_operator},
         target::{ClusterIx, Clusters, StepIx},
     },
@@ -43,6 +46,8 @@ pub(crate) enum ContentClass {
     Foreign,
     /// The object is meant to stay.
     Kept,
+    /// The object holds data that the run may not delete.
+    Data,
     /// The object is the design's, and the run has not removed it.
     Remaining,
 }
@@ -76,12 +81,12 @@ impl DeletionJudge<'_> {
     /// run's to delete.
     pub(crate) fn is_of_another_copy(&self, object: Live<'_>) -> bool {
         matches!(
-            self.decide(object, None),
+            self.decide(object),
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::OtherInstance, .. })
         )
     }
 
-    pub(crate) fn decide(&self, object: Live<'_>, contents: Option<&Contents>) -> DeletionDecision {
+    pub(crate) fn decide(&self, object: Live<'_>) -> DeletionDecision {
         let DeletionState { plan, instance, .. } = self.state;
         let clusters = self.state.lock();
         let state = &clusters[self.at];
@@ -124,26 +129,20 @@ impl DeletionJudge<'_> {
             state.untracked_deployment.as_deref().or(state.tracked_deployment.as_deref())
         };
 
-        let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
-        let by_owned = state.by_owned.get(&metadata.uid).cloned();
-        let needs = [self.need(&clusters, object), by_pods, by_owned];
-        let need = needs.into_iter().flatten().max_by_key(|need| need.stay);
-
-        // Without a prune, a left-over is only reported, and needs no approval for that.
-        let needs_approval = if self.step.is_some() { plan.undeploys() } else { plan.prunes() };
-
         let facts = DeletionFacts {
-            is_approved: !needs_approval || state.approves(&metadata.uid),
             instance,
             same: &state.same,
             trigger: self.trigger(),
             keeps_objects: plan.options.keep_objects,
             role,
             unrecorded_user,
-            need,
-            contents,
+            need: self.need(&clusters, object),
+            for_data: self.volume_stays(object),
         };
         match decide(object, &facts) {
+            DeletionDecision::Delete if let Some(kept) = state.blocked.get(&metadata.uid) => {
+                DeletionDecision::Keep(kept.clone())
+            }
             // A deployment accepts an existing create-only object without adopting it, so keeping
             // the object is no failure.
             DeletionDecision::Keep(kept)
@@ -229,6 +228,15 @@ impl DeletionJudge<'_> {
             return ContentClass::NoLoss;
         }
 
+        // An object with an owner would otherwise count as no loss if its owner does.
+        let can_hold_state = object.holds_data() || (is_owned && object.name().is_some());
+        if can_hold_state && !object.is_terminating() && self.is_asked_to_keep(object) {
+            return ContentClass::Kept;
+        }
+        if self.protects_data(object) {
+            return ContentClass::Data;
+        }
+
         let step = self.state.step_of(self.at, object);
         if step.is_none() && object.is_record_of(self.instance()) {
             return ContentClass::NoLoss;
@@ -255,8 +263,8 @@ impl DeletionJudge<'_> {
             ContentClass::NoLoss
         };
 
-        match (DeletionJudge { step, ..*self }).decide(object, None) {
-            DeletionDecision::Delete(_) | DeletionDecision::ListContents
+        match (DeletionJudge { step, ..*self }).decide(object) {
+            DeletionDecision::Delete
                 if !self.removes_all()
                     || had_its_turn
                     || object.is_terminating()
@@ -264,7 +272,7 @@ impl DeletionJudge<'_> {
             {
                 ContentClass::Remaining
             }
-            DeletionDecision::Delete(_) | DeletionDecision::ListContents => {
+            DeletionDecision::Delete => {
                 step.map_or(ContentClass::LeftOver, |_| ContentClass::NoLoss)
             }
             DeletionDecision::Leave(Exit::User(None), _) => foreign,
@@ -274,6 +282,9 @@ impl DeletionJudge<'_> {
                 | KeepReason::Copy
                 | KeepReason::PossibleCopy
                 | KeepReason::Shared => foreign,
+                // Its users are in the same namespace, and are judged themselves.
+                KeepReason::InUse if deletes_foreign => ContentClass::NoLoss,
+                KeepReason::InUse => ContentClass::Foreign,
                 _ if failure.is_some()
                     || step
                         .is_some_and(|step| self.state.lock()[self.at].failed.contains(&step)) =>
@@ -299,8 +310,9 @@ impl DeletionJudge<'_> {
     /// instance's needs none of the instance's objects.
     pub(crate) fn record(&self, object: Live<'_>, decision: &DeletionDecision) {
         match decision {
-            DeletionDecision::Delete(_) if kind::is_crd(object.api_version, object.kind) => {
-                self.state.lock()[self.at].going.insert(object.metadata.name.clone());
+            DeletionDecision::Keep(kept) if kept.is_for_data() => self.stays_for_data(object),
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::InUse, .. }) => {
+                self.stays(object, Stay::InUse, "which is in use")
             }
             DeletionDecision::Leave(Exit::PassTo(_), _) => {
                 self.stays(object, Stay::Passed, &format!("which another {DESIGN} uses"))
@@ -372,9 +384,7 @@ impl DeletionJudge<'_> {
                 .then(|| DeletionKey::PodsOf(uid.clone())),
         );
 
-        let listed = self.state.lock()[self.at].uses.get(uid).cloned();
-        let uses = listed.or_else(|| self.find_planned_uses());
-        keys.extend(uses.into_iter().flatten().map(DeletionKey::Named));
+        keys.extend(self.uses(object).into_iter().map(DeletionKey::Named));
 
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {
@@ -385,9 +395,30 @@ impl DeletionJudge<'_> {
             None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
 
-        let need = DependentObject { by: format!("{}, {why}", object.label()), stay };
+        self.record_need(keys, DependentObject { by: format!("{}, {why}", object.label()), stay });
+    }
+
+    /// Records the little that data needs: the Namespace and the PV of a PVC, and the credentials
+    /// of a PV. The declared dependencies and the StorageClass are needed only to create a volume.
+    fn stays_for_data(&self, object: Live<'_>) {
+        let mut uses = self.uses(object);
+        uses.retain(|used| used.kind != references::Kind::StorageClass);
+        let keys = object.containers().into_iter().chain(uses.into_iter().map(DeletionKey::Named));
+
+        let why = if object.holds_data() { "which holds data" } else { "which a volume needs" };
+        let by = format!("{}, {why}", object.label());
+        self.record_need(keys.collect(), DependentObject { by, stay: Stay::Data });
+    }
+
+    fn record_need(&self, keys: Vec<DeletionKey>, need: DependentObject) {
         self.state.note_needed(self.at, &keys, &need);
         self.state.lock()[self.at].need(keys, &need);
+    }
+
+    /// Returns what an object used when it was listed, or else what its manifest uses.
+    fn uses(&self, object: Live<'_>) -> Vec<Name> {
+        let listed = self.state.lock()[self.at].uses.get(&object.metadata.uid).cloned();
+        listed.or_else(|| self.find_planned_uses()).unwrap_or_default()
     }
 
     /// Returns what the step's object uses according to its manifest.

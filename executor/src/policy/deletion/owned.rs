@@ -2,13 +2,27 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{DeletionJudge, DependentObject, Live, Stay};
-use crate::{plan::relations::is_custom, wire::Metadata};
+use switchyard_service::wording::phrases::DESIGN;
 
-/// Number of claims that a message names; the rest is counted.
-const NAMED: usize = 5;
+use super::{
+    DeletionJudge, DependentObject, Live, Purpose, Stay, state::DeletionKey, users::Usage,
+};
+use crate::{
+    plan::relations::{Name, is_custom},
+    policy::ownership::tracking::Tracking,
+    wire::Metadata,
+};
 
-/// An object that has owners, and whose deletion matters.
+/// The result of a search for dependents.
+#[derive(Default)]
+pub(crate) struct Dependents {
+    /// The objects with owners, among which are all dependents.
+    pub(crate) objects: Vec<OwnedObject>,
+    /// Whether the credentials may not list PVCs.
+    pub(crate) lacks_claims: bool,
+}
+
+/// An object that has owners.
 #[derive(Debug)]
 pub(crate) struct OwnedObject {
     pub(crate) api_version: String,
@@ -40,13 +54,23 @@ impl OwnedObject {
 }
 
 impl Live<'_> {
-    pub(crate) fn is_claim(&self) -> bool {
-        (self.api_version, self.kind) == ("v1", "PersistentVolumeClaim")
-    }
-
     /// Reports whether some kind of run would have to leave the object in place.
     pub(crate) fn may_have_to_stay(&self) -> bool {
-        !self.is_terminating() && (self.is_kept() || self.is_paused())
+        !self.is_terminating() && (self.is_kept() || self.is_paused() || self.holds_data())
+    }
+
+    /// Reports whether the object existed before `owner`, which must then have adopted it.
+    fn was_adopted_by(&self, owner: Live<'_>) -> bool {
+        let created = &self.metadata.creation_timestamp;
+        if *created != owner.metadata.creation_timestamp {
+            return *created < owner.metadata.creation_timestamp;
+        }
+
+        // The times have whole seconds. A Secret or ConfigMap that a controller has just created
+        // has no other field manager yet.
+        let managers: HashSet<_> =
+            self.metadata.managed_fields.iter().map(|entry| &entry.manager).collect();
+        matches!(self.kind, "Secret" | "ConfigMap") && managers.len() > 1
     }
 
     /// Reports whether the object cannot go without a controller that Kubernetes does not have.
@@ -59,31 +83,67 @@ impl Live<'_> {
 }
 
 impl DeletionJudge<'_> {
-    /// Returns the first of the `candidates` that has to stay, and would go with `object`.
-    pub(crate) fn kept_with<'o>(
+    /// Returns why `owner` has to stay for one of its dependents, apart from that dependent's data.
+    /// `users` is set if the users of the dependent matter.
+    pub(super) fn need_of_dependent(
         &self,
-        object: Live<'_>,
-        candidates: &'o [OwnedObject],
-    ) -> Option<&'o OwnedObject> {
-        candidates.iter().find(|owned| owned.is_owned_by(object) && self.has_to_stay(owned))
+        owner: Live<'_>,
+        dependent: Live<'_>,
+        purpose: Purpose,
+        users: Option<(Name, &Usage)>,
+    ) -> Option<DependentObject> {
+        let why = if dependent.is_paused() {
+            "is paused".to_owned()
+        } else if self.is_asked_to_keep(dependent) {
+            "has a keep annotation".to_owned()
+        } else if self.is_of_another_deployment(dependent) {
+            format!("belongs to another {DESIGN}")
+        } else if purpose == Purpose::Remove && self.predates_rollback(dependent, owner) {
+            "existed earlier".to_owned()
+        } else {
+            let (name, usage) = users?;
+            let DependentObject { by, stay } = self.need_of_name(&name, usage)?;
+            let by = format!(
+                "{}, which would be deleted with its owner and is needed by {by}",
+                dependent.label()
+            );
+            return Some(DependentObject { by, stay });
+        };
+
+        let by = format!("{}, which {why} and would be deleted with its owner", dependent.label());
+        Some(DependentObject { by, stay: Stay::Kept })
     }
 
-    /// Records that an object has to stay if it owns one of the `candidates` that has to. Reports
-    /// whether that is so.
-    pub(crate) fn keep_for_owned(&self, object: Live<'_>, candidates: &[OwnedObject]) -> bool {
-        let need = match self.kept_with(object, candidates) {
-            Some(owned) => Some(need_of_kept(owned.live())),
-            None => self.need_in_doubt(object, candidates),
-        };
-        let Some(need) = need else { return false };
+    /// Returns who needs a dependent: an object of the plan that stays, or a user in the cluster.
+    fn need_of_name(&self, name: &Name, usage: &Usage) -> Option<DependentObject> {
+        let recorded =
+            self.state.lock()[self.at].needs.get(&DeletionKey::Named(name.clone())).cloned();
+        // A rollback does not restore the new version, whose needs the run may have recorded.
+        let recorded = recorded.filter(|_| !self.state.is_rolling_back());
+        recorded.or_else(|| self.need_of_users(name, usage, true))
+    }
 
-        self.state.lock()[self.at].by_owned.insert(object.metadata.uid.clone(), need);
-        true
+    /// Controllers copy labels and annotations, so only an annotation that names the object counts.
+    fn is_of_another_deployment(&self, object: Live<'_>) -> bool {
+        Tracking::on(object.metadata).is_some_and(|tracking| {
+            tracking.id != self.instance().id && tracking.object == object.address()
+        })
+    }
+
+    /// Reports whether this is a rollback, and the run that it undoes did not create the dependent.
+    fn predates_rollback(&self, dependent: Live<'_>, owner: Live<'_>) -> bool {
+        let rolls_back = self.state.is_rolling_back() || self.state.plan.options.is_rollback;
+        rolls_back && dependent.was_adopted_by(owner) && !self.was_created_by_run(dependent)
+    }
+
+    pub(super) fn was_created_by_run(&self, object: Live<'_>) -> bool {
+        let step = self.state.step_of(self.at, object);
+        step.is_some_and(|step| self.state.lock()[self.at].created.contains(&step))
     }
 
     /// Only operators build long chains of owners, so an owner that cannot be read keeps only
     /// custom resources. Otherwise it would stop every undeploy in its namespace.
-    fn need_in_doubt(
+    pub(super) fn need_in_doubt(
         &self,
         object: Live<'_>,
         candidates: &[OwnedObject],
@@ -92,10 +152,14 @@ impl DeletionJudge<'_> {
             return None;
         }
 
-        let mut kept = candidates.iter().filter(|owned| self.has_to_stay(owned));
-        let (owned, why) = kept.find_map(|owned| Some((owned, owned.owners.unread.as_ref()?)))?;
+        let mut staying = candidates
+            .iter()
+            .filter(|owned| self.has_to_stay(owned) || self.protects_data(owned.live()));
+        let (owned, why) =
+            staying.find_map(|owned| Some((owned, owned.owners.unread.as_ref()?)))?;
+        let what = if self.has_to_stay(owned) { "is marked to be kept" } else { "holds data" };
         let by = format!(
-            "{}, which is marked to be kept, and whose owners could not be checked: {why}",
+            "{}, which {what}, and whose owners could not be checked: {why}",
             owned.live().label()
         );
         Some(DependentObject { by, stay: Stay::Failed })
@@ -116,10 +180,13 @@ impl DeletionJudge<'_> {
                 continue;
             }
 
-            let is_kept_for_owned = self.state.lock()[self.at].by_owned.contains_key(uid);
+            let blocked = self.state.lock()[self.at].blocked.get(uid).map(|kept| kept.failure);
+            let is_kept_for_owned = blocked == Some(None);
             if is_kept_for_owned
                 || self.is_asked_to_keep(object)
-                || self.kept_with(object, candidates).is_some()
+                || candidates
+                    .iter()
+                    .any(|owned| owned.is_owned_by(object) && self.has_to_stay(owned))
             {
                 return Some(object);
             }
@@ -133,32 +200,4 @@ impl DeletionJudge<'_> {
     fn has_to_stay(&self, owned: &OwnedObject) -> bool {
         !owned.live().is_terminating() && self.is_asked_to_keep(owned.live())
     }
-}
-
-fn need_of_kept(owned: Live<'_>) -> DependentObject {
-    let mark = if owned.is_paused() { "is paused" } else { "has a keep annotation" };
-    let by = format!("{}, which {mark} and would be deleted with its owner", owned.label());
-    DependentObject { by, stay: Stay::Kept }
-}
-
-/// Returns the sentence that names the claims among the `candidates` that go with an object; `None`
-/// if there are none.
-pub(crate) fn claims_going_with(object: Live<'_>, candidates: &[OwnedObject]) -> Option<String> {
-    let claims: Vec<String> = candidates
-        .iter()
-        .filter(|owned| owned.live().is_claim() && owned.is_owned_by(object))
-        .map(|OwnedObject { metadata, .. }| format!("{}/{}", metadata.namespace, metadata.name))
-        .collect();
-    if claims.is_empty() {
-        return None;
-    }
-
-    let mut names = claims[..claims.len().min(NAMED)].join(", ");
-    if claims.len() > NAMED {
-        names += &format!(" and {} more", claims.len() - NAMED);
-    }
-    Some(format!(
-        "the PersistentVolumeClaims that it owns are deleted with it: {names}; annotate a claim \
-         with `switchyard.dev/keep=true` to keep both"
-    ))
 }

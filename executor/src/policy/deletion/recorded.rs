@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use switchyard_proto::{
     references::Kind,
-    v1::{KeepReason, SparedObject},
+    v1::{KeepReason, ObjectRef, SparedObject},
 };
 
 use super::{
@@ -28,7 +28,15 @@ use crate::{
 };
 
 /// The reasons to stay, indexed by their stored numbers.
-const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned, Stay::Withheld];
+const STAYS: [Stay; 7] = [
+    Stay::Passed,
+    Stay::Failed,
+    Stay::Kept,
+    Stay::Planned,
+    Stay::Withheld,
+    Stay::Data,
+    Stay::InUse,
+];
 
 impl DeletionState {
     /// Restores what earlier owners of the run have found, removed and kept. From now on,
@@ -48,6 +56,7 @@ impl DeletionState {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
             state.gone.extend(fact.gone.iter().filter_map(DeletionKey::restored));
+            state.add_deleted_data(&fact.deleted_data);
             let stay = STAYS.get(fact.stay as usize).copied().unwrap_or(Stay::Kept);
             state.need(
                 fact.needed.iter().filter_map(DeletionKey::restored),
@@ -96,6 +105,10 @@ impl DeletionState {
             why: by.clone(),
             ..Fact::default()
         });
+    }
+
+    pub(super) fn note_deleted_data(&self, at: ClusterIx, objects: &[ObjectRef]) {
+        self.note(at, || Fact { deleted_data: objects.to_vec(), ..Fact::default() });
     }
 
     pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {

@@ -2,14 +2,14 @@
 //! decides on the same facts.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use switchyard_proto::v1::KeepReason;
+use switchyard_proto::v1::{self, KeepReason};
 
 use super::{
     DependentObject, KeepDecision, Live, Stay,
@@ -47,17 +47,15 @@ pub(super) struct ClusterDeletionState {
     pub(super) needs: HashMap<DeletionKey, DependentObject>,
     /// The deletable objects that each listed object uses, by the listed object's uid.
     pub(super) uses: HashMap<String, Vec<Name>>,
-    /// The objects that pods use. Unlike `needs`, these are looked up on demand, and again by the
-    /// run's next owner.
-    pub(super) by_pods: HashMap<Name, DependentObject>,
-    /// The owners of objects that have to stay, by uid. They are looked up in the same way.
-    pub(super) by_owned: HashMap<String, DependentObject>,
+    /// Why the check has kept an object, by its uid. Unlike `needs`, this is searched for again by
+    /// the run's next owner.
+    pub(super) blocked: HashMap<String, KeepDecision>,
+    /// The steps whose objects did not exist before the run, if it can be rolled back.
+    pub(super) created: HashSet<StepIx>,
+    /// The objects whose data was deleted, by kind, namespace and name.
+    pub(super) deleted_data: BTreeMap<[String; 3], v1::ObjectRef>,
     /// What the plan's objects used before the run, each with one of its users.
     pub(super) used_before: HashMap<Name, String>,
-    /// Whether `needs` has a [`DeletionKey::PodsOf`].
-    pub(super) keeps_pods: bool,
-    /// Whether the plan has an object here that can have pods.
-    pub(super) deploys_pods: OnceLock<bool>,
     /// CRDs that may be deleted, by name.
     pub(super) going: HashSet<String>,
     /// Other default namespaces with which this same deployment was made.
@@ -124,6 +122,10 @@ impl DeletionState {
     /// Records that the run goes back from now on, so that its deletions are those of a rollback.
     pub(crate) fn roll_back(&self) {
         self.is_rolling_back.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn only_compares(&self) -> bool {
+        self.plan.compares
     }
 
     pub(crate) fn is_rolling_back(&self) -> bool {
@@ -211,7 +213,7 @@ impl DeletionState {
                 stay: Stay::Planned,
             };
             state.need(uses.into_iter().map(DeletionKey::Named).chain(pods), &need);
-        } else {
+        } else if may_have_pods(object.api_version, object.kind) {
             state.used_before.extend(uses.into_iter().map(|name| (name, label.clone())));
         }
     }
@@ -283,6 +285,31 @@ impl DeletionState {
             stay: Stay::Planned,
         };
         self.lock()[at].need(object.owners(), &need);
+    }
+
+    /// Records that the object of a step did not exist before the run.
+    pub(crate) fn creates(&self, at: ClusterIx, step: StepIx) {
+        self.lock()[at].created.insert(step);
+    }
+
+    /// Records that the data of these objects is deleted.
+    pub(crate) fn deletes_data(&self, at: ClusterIx, objects: &[v1::ObjectRef]) {
+        if !objects.is_empty() {
+            self.lock()[at].add_deleted_data(objects);
+            self.note_deleted_data(at, objects);
+        }
+    }
+
+    /// Returns the objects whose data was deleted, on all clusters.
+    pub(crate) fn deleted_data(&self) -> Vec<v1::DeletedData> {
+        let mut all = Vec::new();
+        for (state, cluster) in self.lock().iter().zip(&self.plan.clusters) {
+            all.extend(state.deleted_data.values().map(|object| v1::DeletedData {
+                cluster: cluster.clone(),
+                object: Some(object.clone()),
+            }));
+        }
+        all
     }
 
     /// Records that the run has applied an object, or found it unchanged.
@@ -415,6 +442,13 @@ impl DeletionState {
 }
 
 impl ClusterDeletionState {
+    pub(super) fn add_deleted_data(&mut self, objects: &[v1::ObjectRef]) {
+        for object in objects {
+            let key = [&object.kind, &object.namespace, &object.name].map(String::clone);
+            self.deleted_data.insert(key, object.clone());
+        }
+    }
+
     pub(super) fn approves(&self, uid: &str) -> bool {
         self.approved.as_ref().is_none_or(|approved| approved.contains(uid))
     }
@@ -425,7 +459,6 @@ impl ClusterDeletionState {
         need: &DependentObject,
     ) {
         for key in keys {
-            self.keeps_pods |= matches!(key, DeletionKey::PodsOf(_));
             if self.needs.get(&key).is_none_or(|recorded| recorded.stay < need.stay) {
                 self.needs.insert(key, need.clone());
             }

@@ -22,10 +22,10 @@ enum KeepCondition {
     EmptyPlan,
     OtherOrigin,
     Spared,
-    NotApproved,
+    HoldsData,
 }
 
-const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 19] = [
+const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 20] = [
     (KeepCondition::Paused, KeepReason::Paused),
     (KeepCondition::OtherLabel, KeepReason::NotOurs),
     (KeepCondition::Renamed, KeepReason::Copy),
@@ -41,26 +41,18 @@ const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 19] = [
     (KeepCondition::Needed(Stay::Planned), KeepReason::StillNeeded),
     (KeepCondition::Current, KeepReason::InPlan),
     (KeepCondition::Spared, KeepReason::Spared),
-    (KeepCondition::NotApproved, KeepReason::NotApproved),
+    (KeepCondition::HoldsData, KeepReason::HoldsData),
+    (KeepCondition::Needed(Stay::Data), KeepReason::HoldsData),
     (KeepCondition::Held, KeepReason::PruneLimit),
     (KeepCondition::EmptyPlan, KeepReason::ImplausiblePlan),
     (KeepCondition::OtherOrigin, KeepReason::ImplausiblePlan),
 ];
 
-fn decided(
-    kind: &str,
-    conditions: &[KeepCondition],
-    contents: Option<&Contents>,
-) -> DeletionDecision {
-    decided_with(kind, conditions, contents, false)
+fn decided(kind: &str, conditions: &[KeepCondition]) -> DeletionDecision {
+    decided_with(kind, conditions, false)
 }
 
-fn decided_with(
-    kind: &str,
-    conditions: &[KeepCondition],
-    contents: Option<&Contents>,
-    keeps_objects: bool,
-) -> DeletionDecision {
+fn decided_with(kind: &str, conditions: &[KeepCondition], keeps_objects: bool) -> DeletionDecision {
     let has = |condition| conditions.contains(&condition);
     let either =
         |condition, yes: &'static str, no: &'static str| if has(condition) { yes } else { no };
@@ -128,18 +120,17 @@ fn decided_with(
         role,
         unrecorded_user: None,
         need,
-        contents,
-        is_approved: !has(KeepCondition::NotApproved),
+        for_data: has(KeepCondition::HoldsData)
+            .then(|| KeepDecision::new(KeepReason::HoldsData, "")),
     };
     decide(Live { api_version: "v1", kind, plural: "", metadata: &metadata }, &facts)
 }
 
 #[test]
 fn each_keep_condition_keeps_the_object_for_its_own_reason() {
-    let permit = Permit { uid: "u".into(), resource_version: Some("7".into()) };
-    assert_eq!(decided("PersistentVolume", &[], None), DeletionDecision::Delete(permit));
+    assert_eq!(decided("PersistentVolume", &[]), DeletionDecision::Delete);
     for (condition, reason) in KEEP_CONDITIONS {
-        let decision = decided("PersistentVolume", &[condition], None);
+        let decision = decided("PersistentVolume", &[condition]);
         assert!(
             matches!(
                 &decision,
@@ -152,16 +143,13 @@ fn each_keep_condition_keeps_the_object_for_its_own_reason() {
 }
 
 #[test]
-fn namespace_is_deleted_only_if_its_contents_are_known_to_be_no_loss() {
-    assert_eq!(decided("Namespace", &[], None), DeletionDecision::ListContents);
-    for some in 0..8 {
-        let [kept, foreign, remaining] = [1, 2, 4].map(|bit| (some & bit != 0).then(String::new));
-        let decision = decided(
-            "Namespace",
-            &[],
-            Some(&Contents { is_configuration: false, kept, foreign, remaining }),
-        );
-        assert_eq!(matches!(decision, DeletionDecision::Delete(_)), some == 0, "{decision:?}");
+fn any_content_that_would_be_a_loss_keeps_a_namespace() {
+    for some in 0..32 {
+        let [kept, data, foreign, remaining, indirect] =
+            [1, 2, 4, 8, 16].map(|bit| (some & bit != 0).then(String::new));
+        let indirect = indirect.map(|why| KeepDecision::new(KeepReason::StillNeeded, why));
+        let contents = Contents { kept, data, foreign, remaining, indirect, ..Contents::default() };
+        assert_eq!(contents.objection().is_none(), some == 0, "{contents:?}");
     }
 }
 
@@ -181,13 +169,13 @@ proptest! {
         conditions in prop::sample::subsequence(KEEP_CONDITIONS.map(|case| case.0).to_vec(), 1..5),
         kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
     ) {
-        let decision = decided(kind, &conditions, Some(&Contents::default()));
+        let decision = decided(kind, &conditions);
         let may_leave = conditions.iter().all(|concern| {
             matches!(
                 concern,
                 KeepCondition::Shared
                     | KeepCondition::SecondDefaultNamespace
-                    | KeepCondition::NotApproved
+                    | KeepCondition::HoldsData
                     | KeepCondition::Needed(_),
             )
         });
@@ -206,16 +194,15 @@ proptest! {
         ),
         kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
     ) {
-        let decision = decided_with(kind, &conditions, None, true);
+        let decision = decided_with(kind, &conditions, true);
         prop_assert!(
             matches!(decision, DeletionDecision::Keep(_) | DeletionDecision::Leave(..)),
             "{decision:?}",
         );
-        // The preview of such a run shows no deletion, so it approves none.
         let only_stays = |condition: &KeepCondition| {
             matches!(
                 condition,
-                KeepCondition::Annotated | KeepCondition::Needed(_) | KeepCondition::NotApproved,
+                KeepCondition::Annotated | KeepCondition::Needed(_) | KeepCondition::HoldsData,
             )
         };
         prop_assert_eq!(

@@ -77,26 +77,6 @@ fn annotations_of_other_tools_mean_the_same() {
 }
 
 #[test]
-fn option_of_the_run_recreates_nothing_that_holds_data() {
-    let claims =
-        json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}});
-    for (version, kind, live, by_run) in [
-        ("batch/v1", "Job", &Value::Null, true),
-        ("apps/v1", "StatefulSet", &Value::Null, true),
-        ("apps/v1", "StatefulSet", &claims, false),
-        ("v1", "PersistentVolumeClaim", &Value::Null, false),
-        ("v1", "PersistentVolume", &Value::Null, false),
-        ("v1", "Namespace", &Value::Null, false),
-        ("apiextensions.k8s.io/v1", "CustomResourceDefinition", &Value::Null, false),
-    ] {
-        let head = head(&json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}}));
-        assert_eq!(Policy::default().recreates(&head, live, true), by_run, "{kind}");
-        assert!(!Policy::default().recreates(&head, live, false));
-        assert!(policy(kind, &json!({ON_IMMUTABLE: "recreate"})).recreates(&head, live, false));
-    }
-}
-
-#[test]
 fn only_placeholders_are_left_out() {
     let without = |manifest: &Value| -> Value {
         serde_json::from_slice(&without_placeholders(&head(manifest), manifest.to_string().into()))

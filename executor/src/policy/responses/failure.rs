@@ -99,6 +99,7 @@ reasons! {
     NotAsAsked "NOT_AS_ASKED" FINAL;
     StillNeeded "STILL_NEEDED" RETRYABLE;
     HookFailed "HOOK_FAILED" RETRYABLE;
+    WouldDeleteData "WOULD_DELETE_DATA" FINAL;
 }
 
 impl Reason {

@@ -84,8 +84,8 @@ pub(crate) enum Checkpoint {
     /// Why the inherited steps are rolled back.
     #[prost(string, tag = "20")]
     Reverts(String),
-    /// The rollback keeps bound claims. An executor that does not know this checkpoint cannot
-    /// continue the run, and so deletes no claim.
+    /// Only in stored runs of 8315666e and earlier releases. It is ignored, because every rollback
+    /// keeps data.
     #[prost(message, tag = "21")]
     KeepsClaims(()),
     /// Committed with the first event, for each cluster, if the run may delete and is held to a
@@ -250,6 +250,9 @@ pub(crate) struct Fact {
     /// The message for `needed` or `hold`.
     #[prost(string, tag = "6")]
     pub(crate) why: String,
+    /// The objects whose data was deleted.
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) deleted_data: Vec<v1::ObjectRef>,
 }
 
 #[derive(Clone, PartialEq, Message)]

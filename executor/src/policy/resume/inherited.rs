@@ -49,7 +49,7 @@ pub(crate) fn to_revert(
     reason: String,
 ) -> InheritedCheckpoints {
     let mut checkpoints = after(events, checkpoints, Some(reason));
-    checkpoints.extend([keeping_claims(), encoded(Checkpoint::FollowsUp(()))]);
+    checkpoints.push(encoded(Checkpoint::FollowsUp(())));
     InheritedCheckpoints(checkpoints)
 }
 
@@ -70,11 +70,6 @@ pub(crate) fn formers_in(checkpoints: &[Bytes]) -> HashMap<StepIx, Bytes> {
         }
     }
     formers
-}
-
-/// Returns the checkpoint that makes a rollback keep bound claims.
-pub(crate) fn keeping_claims() -> Bytes {
-    encoded(Checkpoint::KeepsClaims(()))
 }
 
 /// Returns the checkpoints of a run that follows the run with these events and checkpoints. The new

@@ -173,6 +173,7 @@ fn plan(text: &str) -> Arc<Plan> {
             take_over_managers: Vec::new(),
             roll_back_on_cancel: false,
             keep_crds_in_use: false,
+            delete_data: Default::default(),
             hooks: v1::Hooks::Unspecified,
             logs: v1::Logs::Unspecified,
             is_rollback: false,

@@ -715,6 +715,7 @@ impl RunReport {
         mut verdict: v1::Verdict,
         is_first_run: bool,
         more_warnings: Vec<String>,
+        mut deleted_data: Vec<v1::DeletedData>,
     ) -> Finished {
         let VerdictFacts { steps: counts, mut stopped_by, .. } = self.facts();
         let elapsed = self.elapsed();
@@ -763,7 +764,11 @@ impl RunReport {
             cancelled_by: stopped_by.unwrap_or_default(),
             elapsed,
         };
+        let deleted_data_count = deleted_data.len() as u32;
+        deleted_data.truncate(summary::MAX_DELETED_DATA);
         let of_run = v1::RunSummary {
+            deleted_data,
+            deleted_data_count,
             left_overs: total,
             kept,
             warnings,

@@ -30,6 +30,8 @@ pub(crate) struct LeftOverSummary {
     pub(super) kept: u32,
     /// Those that still exist, and the objects of the plan that an undeploy has kept.
     left: usize,
+    /// How many of the objects in `left` stay for the sake of data.
+    left_for_data: usize,
     /// Objects of the design that were deployed with another default namespace, and how many of
     /// them count in `left`.
     of_copies: usize,
@@ -136,6 +138,7 @@ impl LeftOverSummary {
         self.of_copies += usize::from(is_of_a_copy);
         self.left_of_copies += usize::from(is_of_a_copy && !is_of_others);
         self.left += usize::from(!is_of_others);
+        self.left_for_data += usize::from(is_kept_for_data(kept));
     }
 
     /// Reports whether there was a search, and it can have missed nothing.
@@ -151,6 +154,7 @@ impl LeftOverSummary {
     pub(crate) fn left(&self) -> RemainingObjects {
         RemainingObjects {
             of_its_own: self.left > self.left_of_copies,
+            is_only_data: self.left == self.left_of_copies + self.left_for_data,
             of_copies: self.of_copies > 0,
             is_nothing: self.none_left(),
         }
@@ -213,4 +217,8 @@ pub(super) fn is_ownership_removed(kept: &v1::KeptObject) -> bool {
     [v1::KeepReason::Protected, v1::KeepReason::Disowned]
         .into_iter()
         .any(|reason| kept.reason == keep_reason_name(reason))
+}
+
+fn is_kept_for_data(kept: &v1::KeptObject) -> bool {
+    kept.reason == keep_reason_name(v1::KeepReason::HoldsData)
 }

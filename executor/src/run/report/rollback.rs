@@ -249,6 +249,8 @@ impl Rollback {
                 _ if stays.elapsed.is_none() => text.to_owned(),
                 _ => format!("could not be rolled back: {text}"),
             });
+        } else if let Some(kept) = targets.values().find_map(|target| target.kept.as_ref()) {
+            notes.push(format!("kept by the rollback: {}", kept.message));
         } else if !targets.is_empty() && ended.outcome == v1::Outcome::Succeeded {
             ended.outcome = v1::Outcome::RolledBack;
             notes.push(format!("rolled back, because {}", self.because));
@@ -276,8 +278,9 @@ impl Rollback {
             .chain(notes)
             .filter(|text| !text.is_empty());
         ended.because = because.collect::<Vec<_>>().join("; ");
-        let reverted =
-            targets.iter().filter(|(_, result)| result.outcome() == v1::Outcome::Succeeded);
+        let reverted = targets.iter().filter(|(_, result)| {
+            result.outcome() == v1::Outcome::Succeeded && result.kept.is_none()
+        });
         for cluster in reverted.filter_map(|(target, _)| target.cluster()) {
             ended.fulfilled_by.retain(|name| *name != plan.clusters[cluster]);
         }

@@ -25,6 +25,8 @@ const MAX_NEEDED: usize = 128 * 1024;
 /// Maximum size of the critical path, in bytes of step ids.
 const MAX_PATH: usize = 256 * 1024;
 
+/// Maximum number of objects in `deleted_data`.
+pub(super) const MAX_DELETED_DATA: usize = 100;
 /// Maximum number of warnings, beside the one that counts the rest.
 const MAX_WARNINGS: usize = 99;
 

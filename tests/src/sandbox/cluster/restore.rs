@@ -14,9 +14,14 @@ impl Cluster {
         let mut object = object.clone();
         let folder = match object["kind"].as_str() {
             Some("Service") => "services/specs".to_owned(),
-            Some(kind @ ("ConfigMap" | "Deployment" | "Lease" | "Namespace" | "Secret")) => {
-                kind.to_lowercase() + "s"
-            }
+            Some(
+                kind @ ("ConfigMap"
+                | "Deployment"
+                | "Lease"
+                | "Namespace"
+                | "PersistentVolumeClaim"
+                | "Secret"),
+            ) => kind.to_lowercase() + "s",
             other => anyhow::bail!("the key in etcd is not known for the kind {other:?}"),
         };
         let metadata = object["metadata"].as_object_mut().context("the object has no metadata")?;

@@ -151,3 +151,38 @@ async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     assert!(outcome.result("foreign").unwrap().prerequisites.is_empty());
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
 }
+
+#[tokio::test]
+async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
+    let stand = Stand::shared().await;
+    let namespace = namespace("charts_data").await;
+    let name = unique("data");
+    let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: \
+                 {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+    let chart = Chart::new(&name).file("templates/claim.yaml", claim);
+    let url = stand.registry.push(&chart).await.unwrap();
+    let design = Design::new().needs("m", "a", &namespace, &[]);
+    let request = deploy(&design, &["east"], &[("m", &url, "")]);
+    let east = stand.pair.world.east();
+
+    // This cluster has no controller that binds the PVC, or that clears its finalizer.
+    let api = crate::deletion::Api::of(east).await;
+    let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data");
+    let binding = async {
+        let patch =
+            serde_json::json!({"metadata": {"finalizers": null}, "status": {"phase": "Bound"}});
+        crate::deletion::until(async || api.send("PATCH", &path, &patch).await.is_ok()).await;
+        api.send("PATCH", &format!("{path}/status"), &patch).await.unwrap();
+    };
+    tokio::join!(stand.run(request.clone()), binding);
+
+    let refused = stand.run(removing(&request)).await;
+    let failure = need(&refused, "a", "east").error.as_ref().unwrap();
+    assert_eq!(failure.reason, "WOULD_DELETE_DATA", "{failure:?}");
+    assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
+
+    let mut with_data = removing(&request);
+    with_data.options.get_or_insert_default().delete_data = true;
+    assert_eq!(stand.run(with_data).await.summary.deleted_data_count, 1);
+    assert_eq!(releases(east, &namespace).await, []);
+}

@@ -115,7 +115,7 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
     let others: Vec<_> =
         others.iter().map(|seen| format!("{} {}?{}", seen.method, seen.path, seen.query)).collect();
     let (of_owned, others): (Vec<_>, Vec<_>) = others.iter().partition(|seen| {
-        seen.starts_with("GET /api/v1/namespaces/") && seen.ends_with("?limit=500")
+        seen.starts_with("GET ") && seen.contains("/namespaces/") && seen.contains("?limit=500")
     });
     assert_eq!(
         others.iter().filter(|seen| seen.contains("/configmaps?")).count(),
@@ -123,9 +123,10 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
         "{others:#?}"
     );
     assert!(others.len() <= ONCE, "{others:#?}");
-    // The search for what the objects own has three kinds, and is repeated only after two seconds.
+    // The check lists three kinds of dependents and seven of users, and again only after two
+    // seconds.
     let searches = 1 + took.as_secs() as usize / 2;
-    assert!((3..=3 * searches).contains(&of_owned.len()), "{of_owned:#?}");
+    assert!((10..=10 * searches).contains(&of_owned.len()), "{of_owned:#?}");
     for name in ["map-0", "map-199"] {
         assert!(!deployed.has(name).await);
     }

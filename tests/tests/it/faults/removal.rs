@@ -399,7 +399,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     // The object is found and its DELETE sent; from then on a page is returned there.
     stage.east.clear();
     stage.east.forget();
-    stage.east.add(Rule::get(&format!("/apis/{group}"), Fault::Respond(page())).after(2));
+    stage.east.add(Rule::get(&format!("/apis/{group}"), Fault::Respond(page())).after(3));
     let outcome = stage.run(&down).await;
     assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE), 1, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["cr"], Outcome::Indeterminate, "{:?}", outcome.results);

@@ -146,15 +146,16 @@ async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
 }
 
 #[tokio::test]
-async fn option_of_the_run_does_not_recreate_a_claim() {
+async fn option_of_the_run_does_not_recreate_a_bound_claim() {
     let place = Place::new("claim-stays").await;
-    let claim = place.object("PersistentVolumeClaim", "data");
+    let claim =
+        with(&place.object("PersistentVolumeClaim", "data"), "spec volumeName", "claim-stays");
     place.request(&[&claim]).run(Verdict::Succeeded).await;
     let request = place.request(&[&with(&claim, "spec accessModes", json!(["ReadWriteMany"]))]);
     assert_refused(
         &request.options(|options| options.recreate_immutable = true),
         "IMMUTABLE",
-        "would destroy data",
+        "it holds data",
     )
     .await;
     assert!(place.get(&claim).await["metadata"]["deletionTimestamp"].is_null());

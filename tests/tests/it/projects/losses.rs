@@ -319,13 +319,77 @@ async fn going_back_keeps_a_new_object_that_owns_a_claim() {
         "claim.yaml",
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, ownerReferences: \
          [{apiVersion: ID.example.com/v1, kind: Issuer, name: main, uid: OWNER}]}, spec: \
-         {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
+         {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, volumeName: none}}",
     );
     let owner = "kubectl get issuers.ID.example.com main -o jsonpath='{.metadata.uid}'";
     team.given(&format!("sed s/OWNER/$({owner})/ claim.yaml | kubectl create -f -")).await;
     going.interrupt();
 
-    going.end().await.ends(130, &["PersistentVolumeClaims that it owns", "1 rolled back"]);
+    going.end().await.ends(130, &["it owns volumes with data", "1 rolled back"]);
     team.given(owner).await;
     assert_eq!(team.modes(0, "a").await, "1");
+}
+
+fn bound_claim(name: &str) -> String {
+    format!(
+        "---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: {name}}}\n\
+         spec: {{volumeName: {name}}}\n"
+    )
+}
+
+#[tokio::test]
+async fn environment_deletes_its_own_data_on_request_and_never_shared_data() {
+    let mut team = Team::scripted("project-data", &["east"]).await;
+    let has = |team: &Team, name: &str| {
+        let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{name}", team.id);
+        team.clusters[0].proxy().scripted().get(&path).is_some()
+    };
+    team.write("a.yaml", &(config_map("common", "1") + &bound_claim("shared")));
+    team.write("staging.yaml", &bound_claim("own"));
+    team.write("prod.yaml", &config_map("prod", "1"));
+    let deployments =
+        [TWO[0], "name: 'ID-${{ environment }}', manifests: '${{ environment }}.yaml'"];
+
+    team.project_with_staging(&deployments, "");
+    team.run("deploy -e staging -y").await.ends(0, &["2 installed"]);
+    team.run("undeploy -e staging -y").await.ends(0, &["stays without --delete-data"]);
+    assert!(has(&team, "shared") && has(&team, "own"));
+
+    // Only the file says that prod shares the first deployment.
+    team.environment += ", deleteData: true";
+    team.project_with_staging(&deployments, "");
+    team.run("deploy -e staging -y").await.ends(0, &[]);
+    let preview = team.run("undeploy -e staging --dry-run").await;
+    let last_line = preview.ends(0, &[]).out.trim_end().lines().last();
+    assert_eq!(
+        last_line,
+        Some("This DELETES DATA: PersistentVolumeClaim ID/own on east"),
+        "{}",
+        preview.out
+    );
+    team.run("undeploy -e staging --dry-run -o json").await.ends(0, &[r#""deletesData":true"#]);
+
+    team.run("undeploy -e staging -y").await.ends(0, &["Data was deleted"]);
+    assert!(has(&team, "shared") && !has(&team, "own"));
+}
+
+#[tokio::test]
+async fn preview_shows_the_deletion_of_an_object_that_only_the_project_uses() {
+    let team = Team::scripted("project-in-use", &["east"]).await;
+    let user = NEVER_READY
+        .replace("nodeSelector: {has: nothing}", "volumes: [{name: v, configMap: {name: common}}]");
+    assert_ne!(user, NEVER_READY);
+    team.write("a.yaml", &config_map("common", "1"));
+    team.write("b.yaml", &user);
+    team.project(
+        &[TWO[0], "name: ID-b, manifests: b.yaml, needs: [{name: ID-a, until: applied}]"],
+        "",
+    );
+    team.run("deploy -y").await.ends(0, &[]);
+
+    team.run("undeploy --dry-run")
+        .await
+        .ends(0, &["DELETE ConfigMap ID/common", "only if it is unused"]);
+    team.run("undeploy -y").await.ends(0, &["2 undeployed"]);
+    assert_eq!(team.modes(0, "common").await, "-");
 }

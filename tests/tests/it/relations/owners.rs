@@ -8,9 +8,9 @@ use switchyard_tests::{
 };
 use tokio::time::{Duration, sleep};
 
-use super::{CRD, PVC, ScriptedCase, controlled_stage, in_shop, manifests, workload};
+use super::{CRD, PVC, controlled_stage, in_shop, manifests, workload};
 use crate::{
-    deletion::{left_overs, object, path, with},
+    deletion::{Request, left_overs, object, path, with},
     stage::Stage,
 };
 
@@ -20,7 +20,7 @@ pub(super) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Valu
     cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
 }
 
-fn owned_by(owner: &Value, object: &Value) -> Value {
+pub(super) fn owned_by(owner: &Value, object: &Value) -> Value {
     let reference = json!({
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -51,12 +51,23 @@ pub(super) fn warnings(outcome: &Outcome) -> String {
         .join("\n")
 }
 
+/// Returns a PVC that counts as bound on a scripted cluster.
+pub(super) fn bound(claim: &Value) -> Value {
+    with(claim, "spec volumeName", "disk")
+}
+
+/// Returns the names of the objects whose data a run has deleted.
+pub(super) fn deleted_data(outcome: &Outcome) -> Vec<&str> {
+    let objects = outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
+    objects.map(|object| object.name.as_str()).collect()
+}
+
 fn kept(object: &Value) -> Value {
     with(object, "metadata annotations", json!({"switchyard.dev/keep": "true"}))
 }
 
 /// Returns the requests that would delete `doomed`: two undeploys and a prune.
-fn removals(doomed: &[&Value], staying: &Value) -> [PlanRequest; 3] {
+pub(super) fn removals(doomed: &[&Value], staying: &Value) -> [PlanRequest; 3] {
     let all = [doomed, &[staying]].concat();
     [
         manifests(&all).undeploy().0,
@@ -105,43 +116,28 @@ async fn owner_of_a_kept_object_stays_at_any_depth_with_what_it_uses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn preview_names_the_claims_that_go_with_their_owner() {
+async fn only_the_claims_of_the_owner_itself_count_and_not_those_of_its_pods() {
     let other = in_shop("ConfigMap", "other");
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
 
     for removal in removals(&[&web], &other) {
         let stage = controlled_stage().await;
         stage.run_design(manifests(&[&web, &other]).0).await;
-        create_owned(&stage, &web, &in_shop(PVC, "data"));
+        create_owned(&stage, &web, &bound(&in_shop(PVC, "data")));
         // A ReplicaSet keeps the annotations that its Deployment once had.
         let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web-1", "namespace": "shop"}});
         create_owned(&stage, &web, &kept(&set));
         let pod = with(&with(&set, "apiVersion", "v1"), "kind", "Pod");
         create_owned(&stage, &set, &pod);
-        create_owned(&stage, &pod, &kept(&in_shop(PVC, "scratch")));
+        create_owned(&stage, &pod, &kept(&bound(&in_shop(PVC, "scratch"))));
 
+        let removal = Request(removal).options(|options| options.delete_data = true).0;
         let preview = stage.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
-        assert!(
-            warnings(&preview).contains("deleted with it: shop/data;"),
-            "{:#?}",
-            preview.events
-        );
+        assert_eq!(deleted_data(&preview), ["data"], "{:#?}", preview.events);
 
         assert_eq!(stage.run_design(removal).await.verdict(), Verdict::Succeeded);
         assert!(!exists(&stage, &web));
     }
-}
-
-#[tokio::test]
-async fn command_shows_the_claims_before_an_undeploy_by_name() {
-    let case = ScriptedCase::on_loopback().await;
-    let settings = case.object("ConfigMap", "settings");
-    case.run("deploy", &[&settings]).await.ends(0, &[]);
-    case.cluster.create(&owned_by(&case.get(&settings).unwrap(), &case.object(PVC, "data")));
-
-    let preview = case.user.run("switchyard undeploy shop --dry-run").await;
-
-    preview.ends(0, &["ConfigMap shop/settings: the PersistentVolumeClaims", "with it: shop/data"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -164,7 +160,7 @@ async fn rollback_leaves_a_new_owner_of_a_kept_claim() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_deleted_while_the_claims_cannot_be_checked_unless_that_is_forbidden() {
+async fn possible_owner_of_claims_stays_while_they_cannot_be_checked() {
     let stage = controlled_stage().await;
     define_widgets(&stage);
     let widget = in_shop("Widget", "one");
@@ -182,8 +178,9 @@ async fn nothing_is_deleted_while_the_claims_cannot_be_checked_unless_that_is_fo
     assert!(exists(&stage, &widget));
 
     let forbidden = undeploy_with(403).await;
-    assert!(warnings(&forbidden).contains("may not list PersistentVolumeClaims"));
-    assert!(!exists(&stage, &widget));
+    let right = "`list` on persistentvolumeclaims in namespace shop";
+    assert!(forbidden.summary.rows[0].because.contains(right), "{:#?}", forbidden.summary);
+    assert!(exists(&stage, &widget));
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,7 +195,7 @@ async fn crd_stays_if_a_resource_that_would_go_with_it_owns_a_kept_claim() {
     let outcome = stage.run_design(undeploy.0).await;
 
     assert!(
-        warnings(&outcome).contains("widgets shop/theirs, which owns"),
+        warnings(&outcome).contains("widgets shop/theirs would go with it"),
         "{:#?}",
         outcome.events
     );

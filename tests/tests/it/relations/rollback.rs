@@ -72,7 +72,7 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
         .run(&format!("switchyard rollback --to {run} -y"))
         .await
         .ends(0, &["left as it is", "spec.backup"]);
-    case.run("deploy --dry-run", &[&old]).await.ends(0, &["may destroy data", "spec.backup"]);
+    case.run("deploy --dry-run", &[&old]).await.ends(4, &["may delete data", "spec.backup"]);
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null)));
     proxy.add(

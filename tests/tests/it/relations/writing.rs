@@ -128,7 +128,7 @@ async fn create_only_counts_on_the_live_object() {
 }
 
 #[tokio::test]
-async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
+async fn owner_of_a_bound_claim_is_recreated_only_if_its_data_may_be_deleted() {
     let case = Case::new("recreate-owner").await;
     let rule = json!([{"rule": "self == oldSelf", "message": "size is immutable"}]);
     let crd = case.crd(json!({"size": {"type": "integer", "x-kubernetes-validations": rule}}));
@@ -141,7 +141,7 @@ async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
         "name": "db",
         "uid": uid,
     }]);
-    let claim = case.object(PVC, "data");
+    let claim = with(&case.object(PVC, "data"), "spec volumeName", &*case.id);
     let between = case.object("ConfigMap", "between");
     let between =
         case.api.restore(&with(&between, "metadata ownerReferences", owner.clone())).await.unwrap();
@@ -155,27 +155,28 @@ async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
 
     let proxy = Proxy::before(case.cluster).await.unwrap();
     proxy.add(Rule::get(
-        "/configmaps/between",
+        "/configmaps",
         Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null))),
     ));
     case.user.write("narrow", &proxy.kubeconfig().to_string());
     let narrow = format!("deploy --recreate-immutable --kubeconfig narrow -n {}", case.id);
     case.run(&narrow, &[&crd, &database(2)])
         .await
-        .ends(4, &["may own PersistentVolumeClaims", "between"]);
+        .ends(4, &["whose owners could not be checked", "between"]);
     case.run("deploy --recreate-immutable", &[&crd, &database(2)])
         .await
-        .ends(4, &["that it owns", "data"]);
+        .ends(4, &["it owns volumes with data", "data"]);
 
     case.api.edit(&claim, json!({"ownerReferences": owner})).await;
     for arguments in ["deploy --recreate-immutable --dry-run", "deploy --recreate-immutable"] {
         case.run(arguments, &[&crd, &database(2)])
             .await
-            .ends(4, &["PersistentVolumeClaims that it owns", "data"]);
+            .ends(4, &["it owns volumes with data", "data"]);
     }
     assert_eq!(case.live(&database(1)).await["metadata"]["uid"], uid);
     let asked = with(&database(2), "metadata annotations switchyard.dev/on-immutable", "recreate");
-    case.run("deploy", &[&crd, &asked]).await.ends(0, &[]);
+    case.run("deploy", &[&crd, &asked]).await.ends(4, &["only with --delete-data"]);
+    case.run("deploy --delete-data", &[&crd, &asked]).await.ends(0, &["Data was deleted"]);
     assert_eq!(case.live(&asked).await["spec"]["size"], 2);
 }
 

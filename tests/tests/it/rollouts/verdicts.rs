@@ -187,7 +187,11 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {"name": "data", "ownerReferences": [owner]},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Gi"}},
+            "volumeName": "data",
+        },
     });
     site.user.write("claim.json", &claim.to_string());
     site.kubectl("a", "create -f claim.json").await;

@@ -1,10 +1,11 @@
 //! Checks what would be deleted with a Namespace or CRD that is about to be removed.
 
-use std::sync::Mutex;
+use std::{collections::BTreeMap, sync::Mutex};
 
+use switchyard_proto::v1::KeepReason;
 use tokio::time::Instant;
 
-use super::{Removal, RemovalProgress, owned};
+use super::{Removal, related::dependents_and_users};
 use crate::{
     kubernetes::objects::{
         Cluster,
@@ -12,65 +13,79 @@ use crate::{
     },
     plan::kind,
     policy::{
-        deletion::{ContentClass, Contents, Live},
+        deletion::{ContentClass, Contents, KeepDecision, Live, check},
         responses::{
             classify::{self, Verdict},
-            failure::{Failure, Reason},
+            failure::{Failure, Reason, capped},
         },
     },
     wire::Metadata,
 };
 
-/// Returns what speaks against deleting the contents of a Namespace or CRD.
+/// Returns the objects that block the deletion of a Namespace or CRD, and the names of the
+/// left-overs that would be deleted with it.
 pub(super) async fn judge_contents(
     cluster: &Cluster,
     what: &Removal<'_>,
     deadline: Instant,
-    log: &mut RemovalProgress,
-) -> Result<Contents, Verdict> {
+) -> Result<(Contents, Option<String>), Verdict> {
     let going = Mutex::default();
     let foreign = list_contents(cluster, what, &going, deadline).await?;
-    log.left_overs = foreign.named(ContentClass::LeftOver);
-
     let mut contents = foreign.contents();
-    if contents.objection().is_none() {
-        let going = going.into_inner().expect("nothing panics while it holds the lock");
-        let owners: Vec<Live<'_>> = going.iter().map(GoingResource::live).collect();
-        let kept = owned::kept_with_any(cluster, &what.subject, what.judge, owners, deadline);
-        contents.kept = kept.await?;
+    if contents.objection().is_some() {
+        return Ok((contents, None));
     }
-    Ok(contents)
+
+    let is_namespace = kind::is_namespace(what.subject.api_version, what.subject.kind);
+    let going = going.into_inner().expect("nothing panics while it holds the lock");
+    for object in going.values().map(GoingObject::live) {
+        let (dependents, usage) = dependents_and_users(cluster, what, object, deadline).await?;
+        let objection = what.judge.objection(object, what.purpose, &dependents, &usage);
+
+        // The users in a Namespace are deleted with it.
+        if let Some(kept) = objection
+            && !(is_namespace && kept.reason == KeepReason::InUse)
+        {
+            let message = capped(&format!("{} would go with it: {}", object.label(), kept.message));
+            contents.indirect = Some(KeepDecision { message, ..kept });
+            break;
+        }
+        contents.deleted_data.extend(check::data_going_with(object, &dependents.objects));
+    }
+    Ok((contents, foreign.named(ContentClass::LeftOver)))
 }
 
-/// A custom resource that would be deleted with its CRD.
-struct GoingResource {
+/// An object that would be deleted with its Namespace or CRD.
+struct GoingObject {
     api_version: String,
+    kind: String,
     plural: String,
     metadata: Metadata,
 }
 
-impl GoingResource {
+impl GoingObject {
     fn of(object: Live<'_>) -> Self {
-        let Metadata { name, namespace, uid, .. } = object.metadata.clone();
         Self {
             api_version: object.api_version.to_owned(),
+            kind: object.kind.to_owned(),
             plural: object.plural.to_owned(),
-            metadata: Metadata { name, namespace, uid, ..Metadata::default() },
+            metadata: object.metadata.clone().without_long_annotations(),
         }
     }
 
     fn live(&self) -> Live<'_> {
-        let Self { api_version, plural, metadata } = self;
-        Live { api_version, kind: "", plural, metadata }
+        let Self { api_version, kind, plural, metadata } = self;
+        Live { api_version, kind, plural, metadata }
     }
 }
 
-/// Lists the objects that would be deleted with a Namespace or CRD. Adds those of a CRD to `going`
-/// if nothing speaks against that, since they may own objects of other kinds.
+/// Lists the objects that would be deleted with a Namespace or CRD. Adds those to `going`, by uid,
+/// that need a check of their own: the objects of a CRD may own others, a Secret may be in use
+/// outside its namespace, and a PVC may hold data.
 async fn list_contents(
     cluster: &Cluster,
     what: &Removal<'_>,
-    going: &Mutex<Vec<GoingResource>>,
+    going: &Mutex<BTreeMap<String, GoingObject>>,
     deadline: Instant,
 ) -> Result<Foreign, Verdict> {
     let subject = &what.subject;
@@ -78,13 +93,18 @@ async fn list_contents(
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
     let judge = &|object: Live<'_>| {
         let class = what.judge.content(object, deletes_foreign);
-        if matches!(class, ContentClass::NoLoss | ContentClass::LeftOver)
-            && kind::is_crd(subject.api_version, subject.kind)
+        let needs_check = kind::is_crd(subject.api_version, subject.kind)
+            || kind::is_secret(object.api_version, object.kind)
+            || object.holds_data();
+        // A foreign object does not prevent the deletion if it belongs to one that goes anyway.
+        if matches!(class, ContentClass::NoLoss | ContentClass::LeftOver | ContentClass::Foreign)
+            && needs_check
             && !object.is_terminating()
             && !what.judge.state.has_removed(what.judge.at, object)
+            && !object.is_record_of(what.judge.instance())
         {
             let mut going = going.lock().expect("nothing panics while it holds the lock");
-            going.push(GoingResource::of(object));
+            going.insert(object.metadata.uid.clone(), GoingObject::of(object));
         }
         class
     };

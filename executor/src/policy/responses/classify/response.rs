@@ -245,9 +245,9 @@ impl Class {
                 code.as_u16()
             ),
             Reason::Immutable => format!(
-                "{what} changes an immutable field; delete the object first, or have it recreated \
-                 with {RECREATE_IMMUTABLE} or the annotation `switchyard.dev/on-immutable: \
-                 recreate`: {text}"
+                "{what} changes an immutable field; restore the former value, or have the object \
+                 recreated with {RECREATE_IMMUTABLE} or the annotation \
+                 `switchyard.dev/on-immutable: recreate`: {text}"
             ),
             Reason::TooLarge => format!("{what} is too large for the API server: {text}"),
             Reason::Throttled => format!("cluster {cluster} is throttling: {text}"),
@@ -593,7 +593,7 @@ mod tests {
             ),
             (422, "Duplicate value", "{}", "see metadata.managedFields"),
             (422, "Required value", "{}", "was refused (422): Required value"),
-            (422, "a is immutable", "{}", "changes an immutable field; delete the object first"),
+            (422, "a is immutable", "{}", "changes an immutable field; restore the former value"),
             (413, "no", "{}", "is too large for the API server"),
             (429, "no", "{}", "cluster east is throttling"),
             (415, "no", "{}", "this API does not support server-side apply"),
