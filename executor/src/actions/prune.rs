@@ -9,7 +9,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
 use switchyard_service::wording::phrases::{COMPONENT, DEFAULT_NAMESPACE, PRUNE_AT_MOST};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -46,8 +46,6 @@ use crate::{
 
 /// Number of concurrent removals on one cluster.
 const AT_ONCE: usize = 8;
-/// Number of attempts at a removal if the API server is busy.
-const TRIES: u32 = 3;
 /// Least time for the search, however short the timeout of a step is.
 const SEARCH: Duration = Duration::from_secs(30);
 
@@ -643,17 +641,9 @@ impl<'a> Pruner<'a> {
                         .result
                 }
             };
-            let Err(Verdict::Again { after, .. }) = &result else { return result };
-            let pause = after.unwrap_or(Duration::from_secs(1)).saturating_mul(removal.attempt);
-            if removal.attempt == TRIES
-                || pause >= deadline.saturating_duration_since(Instant::now())
-                || self.stop.is_cancelled()
-            {
+            if !removal.await_retry(&result, deadline).await {
                 return result;
             }
-            sleep(pause).await;
-            removal.attempt += 1;
-            removal.lost_before = true;
         }
     }
 }

@@ -491,7 +491,7 @@ impl HookRunner<'_> {
         deadline: Instant,
     ) -> Result<(), Verdict> {
         let cx = &self.direct.cx;
-        let removal = Removal {
+        let mut removal = Removal {
             subject: place.subject.clone(),
             resource: &place.resource,
             judge: cx.judge(self.at, None),
@@ -505,10 +505,16 @@ impl HookRunner<'_> {
             // all.
             stop: &CancellationToken::new(),
         };
-        let removing =
-            remove::remove(cx.cluster(self.at), &removal, None, deadline, deadline, || {});
+        let removed = loop {
+            let removing =
+                remove::remove(cx.cluster(self.at), &removal, None, deadline, deadline, || {});
+            let result = Box::pin(removing).await.result;
+            if !removal.await_retry(&result, deadline).await {
+                break result?;
+            }
+        };
 
-        let Some(kept) = Box::pin(removing).await.result?.kept else { return Ok(()) };
+        let Some(kept) = removed.kept else { return Ok(()) };
         let reason = kept.failure.unwrap_or(Reason::StillNeeded);
         Err(Verdict::Refused(Failure::new(reason, kept.about(&classify::name(&place.subject)))))
     }

@@ -105,6 +105,13 @@ async fn find(
         kinds.iter().map(|kind| list(cluster, kind, search, deadline).boxed()).collect();
     let lists: Vec<_> = stream::iter(lists).buffered(AT_ONCE).collect().await;
 
+    // A CRD may have been deleted since the discovery, and its objects with it.
+    let has_failed = lists.iter().any(|list| matches!(list, Err(ListError::Failed(_))));
+    let still_served =
+        if has_failed { kinds_to_list(cluster, search, deadline).await? } else { Vec::new() };
+    let is_gone =
+        |kind: &Kind| !still_served.iter().any(|served| served.crd_name() == kind.crd_name());
+
     let mut dependents = Dependents::default();
     let mut links = OwnerLinks::default();
     for (kind, list) in kinds.iter().zip(lists) {
@@ -114,6 +121,7 @@ async fn find(
                 dependents.lacks_claims |= kind.kind == CLAIMS.0;
                 continue;
             }
+            Err(ListError::Failed(_)) if is_gone(kind) => continue,
             Err(ListError::Failed(why)) => return Err(why),
         };
 

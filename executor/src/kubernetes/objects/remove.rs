@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
 use switchyard_service::wording::phrases::DESIGN;
-use tokio::time::{Duration, Instant, sleep_until, timeout_at};
+use tokio::time::{Duration, Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -102,6 +102,28 @@ impl Removed {
 }
 
 impl Removal<'_> {
+    /// Reports whether a removal that no step repeats is worth another attempt, and waits until
+    /// that is due.
+    pub(crate) async fn await_retry(
+        &mut self,
+        result: &Result<Removed, Verdict>,
+        deadline: Instant,
+    ) -> bool {
+        const TRIES: u32 = 3;
+
+        let Err(Verdict::Again { after, .. }) = result else { return false };
+        let pause = after.unwrap_or(Duration::from_secs(1)).saturating_mul(self.attempt);
+        let is_too_late = pause >= deadline.saturating_duration_since(Instant::now());
+        if self.attempt == TRIES || is_too_late || self.stop.is_cancelled() {
+            return false;
+        }
+
+        sleep(pause).await;
+        self.attempt += 1;
+        self.lost_before = true;
+        true
+    }
+
     fn live<'a>(&'a self, metadata: &'a Metadata) -> Live<'a> {
         Live {
             api_version: self.subject.api_version,

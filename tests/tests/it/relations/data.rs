@@ -276,6 +276,21 @@ async fn failed_search_permits_no_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hook_is_deleted_after_a_search_that_failed_for_a_moment() {
+    let stage = controlled_stage().await;
+    let policy =
+        json!({"helm.sh/hook": "post-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
+    let hook = with(&in_shop("Secret", "temporary"), "metadata annotations", policy);
+    let failure = Fault::Respond(Canned::status(500));
+    stage.east.add(Rule::get("/persistentvolumeclaims", failure).times(2));
+
+    let run = stage.run_design(manifests(&[&in_shop("ConfigMap", "app"), &hook]).0).await;
+
+    assert_eq!(run.verdict(), Verdict::Succeeded);
+    assert!(!exists(&stage, &hook), "{}", warnings(&run));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rollback_leaves_the_new_owner_of_an_older_secret_but_not_of_its_own() {
     for is_older in [true, false] {
         let stage = controlled_stage().await;
