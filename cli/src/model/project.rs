@@ -246,7 +246,7 @@ impl Outcome {
     pub(crate) fn data_loss(&self) -> DataLoss {
         let mut loss = DataLoss::default();
         for row in &self.rows {
-            let preview = row.shown().filter(|_| row.runs.is_empty());
+            let preview = if row.runs.is_empty() { row.shown() } else { None };
             row.runs.iter().chain(preview).for_each(|recorded| loss.add(&recorded.run()));
         }
         loss

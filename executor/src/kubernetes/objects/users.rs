@@ -335,7 +335,11 @@ fn has_ended(kind: &str, object: &Value) -> bool {
 
 /// Returns the name of the Deployment, if `owner` is the ReplicaSet that one has made for `pod`.
 fn deployment_name<'a>(owner: &'a OwnerReference, pod: &Metadata) -> Option<&'a str> {
-    let hash = pod.labels.get(TEMPLATE_HASH).filter(|_| owner.kind == "ReplicaSet")?;
+    if owner.kind != "ReplicaSet" {
+        return None;
+    }
+
+    let hash = pod.labels.get(TEMPLATE_HASH)?;
     owner.name.strip_suffix(hash)?.strip_suffix('-')
 }
 

@@ -116,10 +116,13 @@ impl DeletionJudge<'_> {
 
     /// Returns who needs a dependent: an object of the plan that stays, or a user in the cluster.
     fn need_of_name(&self, name: &Name, usage: &Usage) -> Option<DependentObject> {
+        // A rollback does not restore the new version, whose needs the run may have recorded.
+        if self.state.is_rolling_back() {
+            return self.need_of_users(name, usage, true);
+        }
+
         let recorded =
             self.state.lock()[self.at].needs.get(&DeletionKey::Named(name.clone())).cloned();
-        // A rollback does not restore the new version, whose needs the run may have recorded.
-        let recorded = recorded.filter(|_| !self.state.is_rolling_back());
         recorded.or_else(|| self.need_of_users(name, usage, true))
     }
 

@@ -163,7 +163,10 @@ impl DeletionJudge<'_> {
 
         let users = usage.users.iter().filter(|user| user.uses == *name && !is_ignored(user));
         let need = users.map(User::need).rev().max_by_key(|need| need.stay);
-        need.or_else(|| self.need_of_unlisted_pods(name).filter(|_| usage.lacks_pods))
+        if need.is_none() && usage.lacks_pods {
+            return self.need_of_unlisted_pods(name);
+        }
+        need
     }
 
     /// Unless the run has waited for a rollout, the pods that the plan's objects had before the run
