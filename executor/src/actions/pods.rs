@@ -26,7 +26,7 @@ pub(super) struct PodShutdownWait<'a> {
     pub(super) begins: &'a (dyn Fn() + Sync),
 }
 
-/// Returns the users that these objects have now, or after the `wait`. `deadline` is that of the
+/// Returns the users of these objects, after the `wait` if there is one. `deadline` limits the
 /// requests.
 pub(super) async fn users_after(
     wait: Option<PodShutdownWait<'_>>,

@@ -155,7 +155,7 @@ impl NamespacedName<'_> {
 
 impl<'a> Ownership<'a> {
     /// Returns the counterparts whose likeness [`is_shared`](Self::is_shared) needs, for the
-    /// deployments `wanted` and for those that have left the file.
+    /// `wanted` deployments and the deployments that the file no longer lists.
     pub(crate) fn questions_on_sharing<'p>(
         &self,
         clusters: &[String],

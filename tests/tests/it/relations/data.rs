@@ -1,4 +1,4 @@
-//! Data is deleted only on request, and the check before a deletion covers all that disappears.
+//! Data is deleted only on request, and the check before a deletion covers dependents too.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
