@@ -13,7 +13,7 @@ pub(super) struct HelmFailure<'a> {
 pub(super) fn read(said: &str) -> HelmFailure<'_> {
     // The warnings before an error quote whole maps of values.
     let start =
-        said.match_indices("ReadError: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
+        said.match_indices("Error: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
     let error = start.map_or(said, |(at, prefix)| &said[at + prefix.len()..]);
     let error = error.split("\n\nUse --debug flag").next().unwrap_or_default();
     // Nothing is installed or upgraded, since these are dry runs.
@@ -22,4 +22,17 @@ pub(super) fn read(said: &str) -> HelmFailure<'_> {
 
     let signs = ["execution error", "nil pointer", "executing \""];
     HelmFailure { cause, is_within_a_template: signs.iter().any(|sign| said.contains(sign)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_before_the_error_are_left_out() {
+        let said = "coalesce.go:301: warning: Ignoring non-table value (map[password:hunter2])\n\
+                    Error: INSTALLATION FAILED: execution error at (a.yaml:1:2): no host\n\n\
+                    Use --debug flag to render out invalid YAML";
+        assert_eq!(read(said).cause, "execution error at (a.yaml:1:2): no host");
+    }
 }
