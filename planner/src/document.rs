@@ -26,6 +26,8 @@ pub(crate) use cause::{false_space, is_false_space};
 pub use limits::Limits;
 pub use path::Path;
 pub use scalar::written;
+#[doc(hidden)]
+pub use stream::Format;
 pub(crate) use stream::Stream;
 pub use tree::{Entry, Map, Node, Value};
 pub use write::{entries_to_json, map_to_json, to_json};
@@ -103,17 +105,17 @@ pub fn read_within<'t>(
     }
 }
 
-/// Reads the documents of a file as kubectl does, or with `may_repeat_keys` as Helm does. Positions
+/// Reads the documents of a file as kubectl does, with the differences of its format. Positions
 /// count from `start`.
 #[doc(hidden)]
 pub fn read_as_kubectl(
     text: &str,
     start: usize,
-    may_repeat_keys: bool,
+    format: Format,
 ) -> Result<Vec<Node<'static>>, Vec<Problem>> {
     let moved = |at: At| At::new(start + at.offset());
     let limits = Limits::for_bytes(text.len().max(Limits::default().bytes));
-    let mut stream = Stream { is_rendered: may_repeat_keys, ..Stream::default() };
+    let mut stream = Stream { format, ..Stream::default() };
     let spent =
         stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
     let mut problems = stream.problems.into_parts().0;

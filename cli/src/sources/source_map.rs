@@ -58,12 +58,11 @@ struct Writer {
 }
 
 impl SourceMap {
-    /// Returns the documents of a file. With `may_repeat_keys`, the last value of a key counts, as
-    /// for Helm.
+    /// Returns the documents of a file.
     pub(crate) fn parse(
         &self,
         file: &File,
-        may_repeat_keys: bool,
+        format: document::Format,
     ) -> Result<Vec<Node<'static>>, Vec<Problem>> {
         let decoded = encoding::decode(&file.content);
         let text = decoded.as_deref().unwrap_or_default();
@@ -86,7 +85,7 @@ impl SourceMap {
             problem
         };
         Wording::of_client(Client::Command)
-            .sync_scope(|| document::read_as_kubectl(text, start, may_repeat_keys))
+            .sync_scope(|| document::read_as_kubectl(text, start, format))
             .map_err(|problems| problems.into_iter().map(with_position).collect())
     }
 
@@ -316,9 +315,9 @@ mod tests {
             content: text.into(),
             ..File::default()
         };
-        map.parse(&file("first.yaml", "a: 1\n"), false).unwrap();
+        map.parse(&file("first.yaml", "a: 1\n"), document::Format::Manifest).unwrap();
         let text = "# note\nspec:\n  list: [é, yes]\n  empty: {}\n---\nb: \"x\\ny\"\n";
-        let documents = map.parse(&file("second.yaml", text), false).unwrap();
+        let documents = map.parse(&file("second.yaml", text), document::Format::Manifest).unwrap();
 
         let generated = map.generate("second.yaml", &documents);
 

@@ -20,10 +20,22 @@ pub(crate) struct Stream<'t> {
     pub(crate) doubts: Vec<Doubt>,
     /// Whether this is just what [`read_within`] returns for the whole text.
     pub(crate) is_whole: bool,
-    /// Whether the manifests that are read next are read as Helm reads them.
-    pub(crate) is_rendered: bool,
+    /// How the documents are read that come next.
+    pub(crate) format: Format,
     /// Reading stops once there are more documents than this, for a caller that refuses them.
     pub(crate) most_documents: Option<usize>,
+}
+
+/// What a file is, as far as that changes how its YAML is read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// Manifests, which are read as kubectl reads them.
+    #[default]
+    Manifest,
+    /// The values or the output of a chart. The last value of a repeated key counts.
+    Helm,
+    /// A project or a fleet. A map's own keys take precedence over `<<`, as YAML specifies.
+    Settings,
 }
 
 type ParsedDocument<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
@@ -80,10 +92,14 @@ impl<'t> Stream<'t> {
                 None => dialect::may_have_attached_comment(part),
             };
             let mut read = read;
-            let may_repeat_keys = self.is_rendered && !read.1.is_empty();
+            let may_repeat_keys = self.format == Format::Helm && !read.1.is_empty();
             if differs && (is_yaml || may_repeat_keys) {
                 budget.rewind(before);
-                let dialect = if self.is_rendered { Dialect::Helm } else { Dialect::Kubectl };
+                let dialect = match self.format {
+                    Format::Manifest => Dialect::Kubectl,
+                    Format::Helm => Dialect::Helm,
+                    Format::Settings => Dialect::Settings,
+                };
                 let (node, problems, _) = as_yaml(part, dialect, limits, budget);
                 if read.0.is_some() || node.as_ref().is_some_and(is_manifest) {
                     read = (node, problems, read.2);

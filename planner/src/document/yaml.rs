@@ -27,6 +27,8 @@ pub(super) enum Dialect {
     Kubectl,
     /// The same, and a key may be repeated with any value. The last one counts.
     Helm,
+    /// As for kubectl, but a map's own keys take precedence over `<<` wherever they stand.
+    Settings,
 }
 
 /// Reads a text with a single YAML document. Empty documents are skipped.
@@ -57,16 +59,16 @@ pub(super) fn read_as<'t>(
     };
     reader.builder.repeats = match dialect {
         Dialect::Design => Repeats::Refused,
-        Dialect::Kubectl => Repeats::IfEqual,
+        Dialect::Kubectl | Dialect::Settings => Repeats::IfEqual,
         Dialect::Helm => Repeats::LastCounts,
     };
     let end = match dialect {
-        Dialect::Kubectl | Dialect::Helm
+        Dialect::Kubectl | Dialect::Helm | Dialect::Settings
             if let Some(copy) = dialect::without_attached_comments(text.as_str()) =>
         {
             reader.run(&copy, |text| Cow::Owned(text.into_owned()))
         }
-        Dialect::Kubectl | Dialect::Helm | Dialect::Design => {
+        Dialect::Kubectl | Dialect::Helm | Dialect::Settings | Dialect::Design => {
             reader.run(text.as_str(), |text| text)
         }
     };
@@ -263,7 +265,7 @@ impl<'t> YamlReader<'t, '_> {
         if !plain {
             return Ok(Value::String(text));
         }
-        if let (Some(value), Dialect::Kubectl | Dialect::Helm, None) =
+        if let (Some(value), Dialect::Kubectl | Dialect::Helm | Dialect::Settings, None) =
             (scalar::word(&text), self.dialect, core)
         {
             return Ok(Value::Bool(value));
@@ -402,7 +404,10 @@ impl<'t> YamlReader<'t, '_> {
                 for entry in entries {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
                         index if index == map.len() => map.push((place, entry)),
-                        index if self.dialect != Dialect::Design && map[index].0 < place => {
+                        index
+                            if matches!(self.dialect, Dialect::Kubectl | Dialect::Helm)
+                                && map[index].0 < place =>
+                        {
                             map[index] = (place, entry)
                         }
                         _ => {}

@@ -21,7 +21,7 @@ use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, probl
 use crate::budget::Budget;
 use crate::design::foreign;
 use crate::document::form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting};
-use crate::document::{self, At, Limits, Node, Path, Stream, Value};
+use crate::document::{self, At, Format, Limits, Node, Path, Stream, Value};
 use crate::encoding;
 use crate::files::FleetFile;
 use crate::problem::{Problem, Subcode, quoted};
@@ -92,8 +92,9 @@ impl<'b> FleetReader<'b> {
 
     fn documents_of_file(&mut self) -> Vec<Node<'static>> {
         let file = self.fleet.file.clone();
-        let documents =
-            self.documents(&file.text, &|at| At::new(file.start.offset() + at.offset()));
+        let documents = self.documents(&file.text, Format::Settings, &|at| {
+            At::new(file.start.offset() + at.offset())
+        });
         for position in 0..self.problems.len() {
             let at = self.problems[position].at;
             if self.is_unquoted_selector(at) {
@@ -106,7 +107,7 @@ impl<'b> FleetReader<'b> {
     /// Reads a text that a value has.
     fn document(&mut self, text: &str, at: At) -> Option<Node<'static>> {
         let known = self.problems.len();
-        let documents = self.documents(text, &|_| at);
+        let documents = self.documents(text, Format::Manifest, &|_| at);
         self.only_document(documents, at, known)
     }
 
@@ -127,10 +128,14 @@ impl<'b> FleetReader<'b> {
         Some(documents.pop().unwrap_or(Node::new(start, Value::Null)))
     }
 
-    /// Patches become parts of manifests, so YAML is read as kubectl reads it. Returns nothing if
-    /// the text has problems.
-    fn documents(&mut self, text: &str, moved: &dyn Fn(At) -> At) -> Vec<Node<'static>> {
-        let mut stream = Stream::default();
+    /// Returns nothing if the text has problems.
+    fn documents(
+        &mut self,
+        text: &str,
+        format: Format,
+        moved: &dyn Fn(At) -> At,
+    ) -> Vec<Node<'static>> {
+        let mut stream = Stream { format, ..Stream::default() };
         let spent = stream.read(text, 0..text.len(), |_| true, &Limits::default(), self.budget);
         let spent = spent.and_then(|()| {
             self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum())

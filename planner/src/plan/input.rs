@@ -7,7 +7,7 @@ use switchyard_service::wording::phrases::SET_NAME;
 use super::{Code, Operation, PlanOptions, Warning, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
-use crate::document::{self, At, Doubt, Limits, Node, Stream, Text};
+use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
 use crate::files::{Joined, Origins};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 
@@ -118,7 +118,7 @@ impl<'t> ParsedInput<'t> {
             if origins.files().len() > 1 && is_description(text, file, limits, budget)? {
                 continue;
             }
-            stream.is_rendered = file.handling.is_rendered;
+            stream.format = if file.handling.is_rendered { Format::Helm } else { Format::Manifest };
             stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
             if counts != (stream.documents.len(), stream.problems.count()) {
                 filled.push(file);

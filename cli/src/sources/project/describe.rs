@@ -3,7 +3,7 @@
 use std::{collections::HashMap, path::Path};
 
 use switchyard_planner::{
-    document::{At, Entry, Map, Node, Value, to_json},
+    document::{At, Entry, Format, Map, Node, Value, to_json},
     encoding,
 };
 use switchyard_proto::{presentable, v1::File};
@@ -387,7 +387,8 @@ impl ClusterInputReader<'_, '_> {
         }
 
         let mut resolved = Vec::new();
-        for document in self.files.parsed(file, role == FileRole::Values)?.iter() {
+        let format = if role == FileRole::Values { Format::Helm } else { Format::Manifest };
+        for document in self.files.parsed(file, format)?.iter() {
             self.reader.scope.odd_values.clear();
             resolved.extend(self.reader.resolve(document));
 

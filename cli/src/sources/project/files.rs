@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use switchyard_planner::document::{At, Node, form::ONE_DOCUMENT};
+use switchyard_planner::document::{At, Format, Node, form::ONE_DOCUMENT};
 use switchyard_proto::v1::{File, Problem};
 
 use super::{references::has_variable, variables::Mistake};
@@ -161,7 +161,7 @@ impl<'a> ProjectFiles<'a> {
         };
 
         let file = File { content, ..file };
-        let mut documents = self.map().parse(&file, false)?;
+        let mut documents = self.map().parse(&file, Format::Settings)?;
         if let Some(first) = documents.first()
             && path == self.project
             && first.get(&["apiVersion"]).and(first.get(&["metadata"])).is_some()
@@ -223,10 +223,10 @@ impl<'a> ProjectFiles<'a> {
     pub(super) fn parsed(
         &mut self,
         file: &File,
-        may_repeat_keys: bool,
+        format: Format,
     ) -> Result<Rc<[Node<'static>]>, ReadError> {
         if !self.parsed.contains_key(file) {
-            let documents = self.map().parse(file, may_repeat_keys)?;
+            let documents = self.map().parse(file, format)?;
             self.parsed.insert(file.clone(), documents.into());
         }
         Ok(self.parsed[file].clone())
@@ -236,7 +236,9 @@ impl<'a> ProjectFiles<'a> {
     /// problems.
     pub(super) fn parsed_if_valid(&mut self, file: &File) -> Rc<[Node<'static>]> {
         if !self.parsed.contains_key(file) {
-            let Ok(documents) = self.map().parse(file, false) else { return Rc::default() };
+            let Ok(documents) = self.map().parse(file, Format::Manifest) else {
+                return Rc::default();
+            };
             self.parsed.insert(file.clone(), documents.into());
         }
         self.parsed[file].clone()

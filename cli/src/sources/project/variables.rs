@@ -457,7 +457,7 @@ mod tests {
     use crate::sources::project::references::literal;
 
     fn parsed(text: &str) -> Node<'static> {
-        read_as_kubectl(text, 0, false).unwrap().remove(0)
+        read_as_kubectl(text, 0, Default::default()).unwrap().remove(0)
     }
 
     fn variables(text: &str) -> Variables {
