@@ -111,6 +111,7 @@ fn name_of(cluster: &str, object: &ObjectRef) -> ObjectName {
 fn judge(responses: &[GetStatusResponse], not_waited_for: &HashSet<ObjectName>) -> Look {
     let mut objects = Vec::new();
     let mut is_final = false;
+    let mut unreadable = None;
     for response in responses {
         let cluster = &response.cluster;
         if !response.error.is_empty() {
@@ -122,9 +123,10 @@ fn judge(responses: &[GetStatusResponse], not_waited_for: &HashSet<ObjectName>) 
         if response.deployment.is_none() {
             return Look::Unreadable(format!("cluster {cluster} no longer has a record of it"));
         }
-        if response.health() != Health::Unhealthy {
+        if response.health() == Health::Healthy {
             continue;
         }
+        unreadable = unreadable.or_else(|| first_unreadable(response));
 
         for status in response.objects.iter().filter(|status| is_unready(status)) {
             let name = name_of(cluster, &status.object.clone().unwrap_or_default());
@@ -135,7 +137,31 @@ fn judge(responses: &[GetStatusResponse], not_waited_for: &HashSet<ObjectName>) 
             }
         }
     }
-    if objects.is_empty() { Look::Ready } else { Look::Unready { objects, is_final } }
+    if objects.is_empty() {
+        unreadable.map_or(Look::Ready, Look::Unreadable)
+    } else {
+        Look::Unready { objects, is_final }
+    }
+}
+
+/// Returns why the health of a deployment is unknown, unless all its objects could be read.
+fn first_unreadable(response: &GetStatusResponse) -> Option<String> {
+    let cluster = &response.cluster;
+    if response.objects.is_empty() {
+        let why = response.warnings.first()?;
+        return Some(format!("its objects on {cluster} cannot be listed: {why}"));
+    }
+
+    response.objects.iter().find_map(|status| {
+        let object = status.object.as_ref()?;
+        let is_unread =
+            status.health() == Health::Unknown && status.readiness() == Readiness::Unspecified;
+        // These have no readiness, and restricted credentials often may not read them.
+        let is_needed = !status.left_over && !matches!(&*object.kind, "Secret" | "ConfigMap");
+        let label = Label::of_object(object).text();
+        (is_unread && is_needed)
+            .then(|| format!("{label} on {cluster} cannot be read: {}", status.cause))
+    })
 }
 
 fn is_unready(status: &ObjectStatus) -> bool {
@@ -157,5 +183,30 @@ mod tests {
 
         assert!(matches!(judge(&[gone], &HashSet::new()), Look::Unreadable(_)));
         assert!(matches!(judge(&[healthy], &HashSet::new()), Look::Ready));
+    }
+
+    #[test]
+    fn workload_that_cannot_be_read_is_not_ready() {
+        let look = |readiness: Readiness| {
+            let readiness = readiness.into();
+            let object = ObjectRef { kind: "Deployment".into(), ..Default::default() };
+            let health = Health::Unknown.into();
+            let response = GetStatusResponse {
+                deployment: Some(Default::default()),
+                health,
+                objects: vec![ObjectStatus {
+                    object: Some(object),
+                    health,
+                    readiness,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            judge(&[response], &HashSet::new())
+        };
+
+        assert!(matches!(look(Readiness::Unspecified), Look::Unreadable(_)));
+        // It was read, but its status does not tell.
+        assert!(matches!(look(Readiness::Unknown), Look::Ready));
     }
 }
