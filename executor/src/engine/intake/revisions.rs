@@ -87,6 +87,12 @@ fn cautious(mut one: v1::RunOptions, other: v1::RunOptions) -> v1::RunOptions {
     if (one.prune, one.prune_at_most) != (other.prune, other.prune_at_most) {
         one.set_prune(v1::Prune::Report);
     }
+    let limits = [one.prune_at_most, other.prune_at_most];
+    one.prune_at_most = limits.into_iter().filter(|most| *most > 0).min().unwrap_or_default();
+    if one.hooks() != other.hooks() {
+        let skips_hooks = [one.hooks(), other.hooks()].contains(&v1::Hooks::Never);
+        one.set_hooks(if skips_hooks { v1::Hooks::Never } else { v1::Hooks::OnChange });
+    }
     if one.step_timeout != other.step_timeout {
         let length = |timeout: Option<_>| {
             timeout.and_then(|timeout| Duration::try_from(timeout).ok()).unwrap_or(ON_CLUSTER)
@@ -121,6 +127,7 @@ mod tests {
             force_conflicts: true,
             step_timeout: Duration::from_secs(5).try_into().ok(),
             history_max: 1,
+            hooks: v1::Hooks::Always.into(),
             ..Default::default()
         };
         let careful = v1::RunOptions {
@@ -130,6 +137,8 @@ mod tests {
             require_ready: true,
             step_timeout: Duration::from_secs(300).try_into().ok(),
             history_max: 10,
+            prune_at_most: 3,
+            hooks: v1::Hooks::OnChange.into(),
             ..Default::default()
         };
 
