@@ -41,14 +41,25 @@ pub(crate) enum FeedEnd {
 }
 
 impl Feed {
-    /// Returns all events of a run, once it has ended. `each` sees them as they arrive.
-    pub(super) async fn read_all(mut self, each: impl Fn(&Event)) -> Result<Vec<Event>, Error> {
+    /// Returns all events of a run, once it has ended. `each` sees them as they arrive, and can
+    /// refuse to have more of them loaded.
+    pub(super) async fn read_all(
+        mut self,
+        mut each: impl FnMut(&Event) -> Result<(), Error>,
+    ) -> Result<Vec<Event>, Error> {
         let mut all = Vec::new();
         loop {
             match self.next().await {
-                Ok(events) => all.extend(
-                    events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each),
-                ),
+                Ok(events) => {
+                    for encoded in events.iter() {
+                        let Ok(Some(event)) = encoded.message().map(|message| message.event) else {
+                            let what = format!("an event of run {} is damaged", self.run_id);
+                            return Err(store::Error::Unreadable(what).into());
+                        };
+                        each(&event)?;
+                        all.push(event);
+                    }
+                }
                 Err(FeedEnd::Complete | FeedEnd::Broken) => return Ok(all),
                 Err(FeedEnd::Elsewhere) => return Err(Error::ShuttingDown),
                 Err(FeedEnd::Store(error)) => return Err(error.into()),

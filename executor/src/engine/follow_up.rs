@@ -42,7 +42,8 @@ impl Engine {
 
         let Some(loaded) = self.load_plan(&permit).await? else { return Ok(None) };
         let mut accepted = intake.take_follow_up(action, &loaded.plan.head, &loaded.plan.steps)?;
-        let events = Feed::of(self.clone(), run_id.clone(), None).read_all(|_| {}).await?;
+        let feed = Feed::of(self.clone(), run_id.clone(), None);
+        let events = feed.read_all(|event| charge(&mut accepted, event.encoded_len())).await?;
 
         let (label, checkpoints) = match action {
             Action::Prune(prune) => {
@@ -54,11 +55,17 @@ impl Engine {
                     "" => format!("a caller has reverted run {run_id}"),
                     reason => capped(reason, MAX_REASON),
                 };
-                let checkpoints = history.counted(history.store.checkpoints(run_id).await)?;
+
+                let mut charged = Ok(());
+                let loading = history.store.checkpoints_while(run_id, |bytes| {
+                    charged = charge(&mut accepted, bytes);
+                    charged.is_ok()
+                });
+                let checkpoints = history.counted(loading.await)?;
+                charged?;
                 (REVERTS, inherited::to_revert(events, checkpoints, reason))
             }
         };
-        charge_memory(&mut accepted, &checkpoints.0)?;
 
         // The clusters record the labels of the last run, and projects find their deployments by
         // them.
@@ -74,9 +81,8 @@ fn refused(what: impl Into<String>) -> Error {
     Error::Intake(super::intake::Error::Invalid { field: "follow_up".into(), what: what.into() })
 }
 
-/// Charges the inherited checkpoints to the memory of the request.
-fn charge_memory(accepted: &mut Accepted, checkpoints: &[Bytes]) -> Result<(), Error> {
-    let bytes = checkpoints.iter().map(Bytes::len).sum();
+/// Charges loaded events or checkpoints to the memory of the request.
+fn charge(accepted: &mut Accepted, bytes: usize) -> Result<(), Error> {
     accepted.share.take(bytes).map_err(|exceeded| Error::Intake(exceeded.into()))
 }
 

@@ -188,9 +188,23 @@ impl Store {
         kind: &str,
         length: i64,
     ) -> Result<Vec<Bytes>, Error> {
+        self.items_while(session, run, (kind, length), |_| true).await
+    }
+
+    /// Does the same, but stops at the first batch whose size in bytes `fits` refuses.
+    pub(super) async fn items_while(
+        &self,
+        session: &mut DatabaseSession<'_>,
+        run: RunRowRef<'_>,
+        (kind, length): (&str, i64),
+        mut fits: impl FnMut(usize) -> bool,
+    ) -> Result<Vec<Bytes>, Error> {
         let mut items = Vec::new();
         while integer(items.len()) < length {
             let more = self.some_items(session, run, kind, integer(items.len())).await?;
+            if !fits(more.iter().map(Bytes::len).sum()) {
+                break;
+            }
             items.extend(more);
         }
         Ok(items)

@@ -97,6 +97,15 @@ impl Store {
 
     /// Returns the checkpoints of a run that is revertible, or whose rollout is open.
     pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>, Error> {
+        self.checkpoints_while(run_id, |_| true).await
+    }
+
+    /// Does the same, but stops at the first batch whose size in bytes `fits` refuses.
+    pub(crate) async fn checkpoints_while(
+        &self,
+        run_id: &str,
+        fits: impl FnMut(usize) -> bool,
+    ) -> Result<Vec<Bytes>, Error> {
         let mut session = self.database.reader().await?;
         let row = session
             .row::<(i64, i64)>(
@@ -106,7 +115,8 @@ impl Store {
             .await?;
         let (number, length) =
             row.ok_or_else(|| self.lost(RunRowRef { number: 0, id: run_id }, CHECKPOINTS))?;
-        self.all_items(&mut session, RunRowRef { number, id: run_id }, CHECKPOINTS, length).await
+        let run = RunRowRef { number, id: run_id };
+        self.items_while(&mut session, run, (CHECKPOINTS, length), fits).await
     }
 
     /// Returns the runs that `condition` selects, with their numbers, in no order.

@@ -51,7 +51,10 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
     let events = tokio::select! {
         events = engine
             .follow(&follower)
-            .read_all(|event| awaited.send_modify(|awaited| awaited.take(event))) => {
+            .read_all(|event| {
+                awaited.send_modify(|awaited| awaited.take(event));
+                Ok(())
+            }) => {
             events?
         }
         never = attend(work, CancelPermit::of(&follower), awaited.subscribe()) => match never {},
@@ -145,7 +148,7 @@ async fn inheritance(work: &RolloutWork<'_>) -> Result<Vec<Bytes>, Error> {
 }
 
 async fn ended(work: &RolloutWork<'_>, run_id: &str) -> Result<Vec<Event>, Error> {
-    Feed::of(work.engine.clone(), run_id.into(), None).read_all(|_| {}).await
+    Feed::of(work.engine.clone(), run_id.into(), None).read_all(|_| Ok(())).await
 }
 
 /// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no
