@@ -137,12 +137,7 @@ fn gather(value: &Value, objects: &mut Vec<ReleaseObject>) {
         kind: text(&value["kind"]),
         namespace: text(&value["metadata"]["namespace"]),
         name: text(&value["metadata"]["name"]),
-        is_kept: value["metadata"]["annotations"]["helm.sh/resource-policy"].as_str().is_some_and(
-            |policy| {
-                // As helm reads it.
-                policy.trim().eq_ignore_ascii_case("keep")
-            },
-        ),
+        is_kept: value["metadata"]["annotations"]["helm.sh/resource-policy"].is_string(),
     });
 }
 

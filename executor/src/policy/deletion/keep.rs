@@ -2,14 +2,15 @@
 //! documents.
 
 /// Keys and values that keep an object whatever would delete it.
-const ALWAYS: [(&str, &str); 5] = [
-    ("helm.sh/resource-policy", "keep"),
+const ALWAYS: [(&str, &str); 4] = [
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
     ("cli-utils.sigs.k8s.io/on-remove", "keep"),
     ("client.lifecycle.config.k8s.io/deletion", "detach"),
     ("kapp.k14s.io/delete-strategy", "orphan"),
 ];
 const OURS: &str = "switchyard.dev/keep";
+/// `helm uninstall` leaves an object that has this annotation, whatever its value.
+const HELM_POLICY: &str = "helm.sh/resource-policy";
 const ARGO_CD: &str = "argocd.argoproj.io/sync-options";
 
 /// The reasons to delete an object. An undeploy can have both, if the design no longer contains the
@@ -31,6 +32,8 @@ pub(crate) fn requested<'a>(
         let matched = match key {
             // Whoever writes `yes` or `ture` does not want the object deleted.
             OURS => return (!is_value(value, "false")).then(|| OURS.to_owned()),
+            HELM_POLICY if is_value(value, "keep") => "keep",
+            HELM_POLICY => return Some(HELM_POLICY.to_owned()),
             ARGO_CD => {
                 // Nobody can confirm here, so an object that needs a confirmation stays.
                 let of_prune: &[&str] =

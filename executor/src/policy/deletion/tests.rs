@@ -220,7 +220,7 @@ fn keep_annotations_mean_what_their_tools_say() {
         ("switchyard.dev/keep", "yes", [true, true]),
         ("switchyard.dev/keep", "False", [false, false]),
         ("helm.sh/resource-policy", " Keep", [true, true]),
-        ("helm.sh/resource-policy", "delete", [false, false]),
+        ("helm.sh/resource-policy", "delete", [true, true]),
         ("argocd.argoproj.io/sync-options", "Validate=false, Prune=false", [true, false]),
         ("argocd.argoproj.io/sync-options", "Delete=false", [false, true]),
         ("argocd.argoproj.io/sync-options", "Prune=confirm,Delete=confirm", [true, true]),
