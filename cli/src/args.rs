@@ -421,9 +421,16 @@ pub(crate) struct Apply {
     #[arg(long)]
     create_namespace: bool,
     /// Wait until objects are ready; one that does not become ready fails the run, and what depends
-    /// on it is not applied
-    #[arg(long, visible_alias = "require-ready")]
-    wait: bool,
+    /// on it is not applied [default: only before --prune deletes a workload]
+    #[arg(
+        long,
+        visible_alias = "require-ready",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+    )]
+    wait: Option<bool>,
     /// Like --wait, but an object that does not become ready is only reported, and fails nothing
     #[arg(long, conflicts_with = "wait")]
     wait_until_ready: bool,
@@ -708,14 +715,16 @@ pub(crate) struct Credentials {
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum Existing {
-    /// Refuse objects of other deployments, adopt those of none
+    /// Refuse them; an approved preview adopts the objects of no deployment
     #[default]
     Refuse,
-    /// Use objects of other deployments if they are as requested
+    /// Adopt objects of no deployment, so that an undeploy deletes them
+    Adopt,
+    /// Use them if they are as requested
     Share,
-    /// Take over objects of other deployments
+    /// Adopt them, also from other deployments and Helm releases
     TakeOver,
-    /// Refuse objects of no deployment too
+    /// Refuse them, even after an approved preview
     RefuseUnmarked,
 }
 
@@ -841,8 +850,7 @@ impl Rollback {
         self.to.as_deref().or(self.revision.as_deref())
     }
 
-    /// Returns the request to run the stored plan again. Permission to prune, force or recreate is
-    /// never inherited from the earlier run.
+    /// Returns the request to roll back to a stored plan.
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
             run_id,
@@ -855,10 +863,11 @@ impl Rollback {
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: self.wait,
+            prune_without_waiting: self.wait == Some(false),
             on_failure: self.on_failure.map(OnFailureArg::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
-            keep_crds_in_use: Some(true),
-            hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
+            keep_crds_in_use: None,
+            hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: Some(true),
             is_repair: false,
             report_diff: Some(false),
@@ -1067,6 +1076,7 @@ impl RunArgs {
         let existing = match self.existing.unwrap_or_default() {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
+            Existing::Adopt => v1::Existing::Adopt,
             Existing::Share => v1::Existing::Share,
             Existing::TakeOver => v1::Existing::TakeOver,
             Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
@@ -1104,7 +1114,8 @@ impl RunArgs {
             prune: prune.into(),
             prune_at_most: self.prune_at_most.unwrap_or_default(),
             on_failure: on_failure.into(),
-            require_ready: apply.wait || apply.is_atomic(),
+            require_ready: apply.wait == Some(true) || apply.is_atomic(),
+            prune_without_waiting: apply.wait == Some(false),
             allow_prune_all: self.allow_prune_all || is_by_name,
             recreate_immutable: apply.recreate_immutable,
             take_over_managers: apply.take_over_managers.clone(),

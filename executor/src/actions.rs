@@ -27,6 +27,7 @@ mod last_look;
 mod live_state;
 mod manifests;
 mod namespaces;
+mod new_volume;
 mod output;
 mod pods;
 mod ports;
@@ -39,6 +40,7 @@ mod share;
 mod shown;
 pub(crate) mod soak;
 pub(crate) mod status;
+mod successors;
 mod task;
 mod wait;
 mod webhooks;
@@ -244,6 +246,8 @@ pub(crate) struct Observed {
     pub(crate) content: ObjectContent,
     /// The warning that the API server has refused to apply the object, if it has.
     pub(crate) refusal: Option<String>,
+    /// Whether only a run that is held to this preview would adopt the object.
+    pub(crate) adopts_if_approved: bool,
 }
 
 impl AttemptResult {

@@ -108,6 +108,8 @@ pub(crate) struct Options {
     pub(crate) on_failure: v1::OnFailure,
     /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
     pub(crate) require_ready: bool,
+    /// Whether left-over workloads are deleted before the plan's workloads are ready.
+    pub(crate) prune_without_waiting: bool,
     pub(crate) recreate_immutable: bool,
     /// The field managers that the request names, and Helm's field managers if the run takes over a
     /// release or its objects.

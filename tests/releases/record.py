@@ -72,7 +72,7 @@ SESSION = [
     "switchyard diff $FILES -o json > preview; digest=$(grep -o '\"digest\":\"[^\"]*' preview | cut -d'\"' -f4);"
     " switchyard deploy $FILES --digest $digest -o json",
     "switchyard undeploy session --keep-objects --yes -o json",
-    "switchyard deploy $FILES --yes >&2 && switchyard undeploy session --yes >&2",
+    "switchyard deploy $FILES --existing adopt --yes >&2 && switchyard undeploy session --yes >&2",
 ]
 STORE = [
     "switchyard deploy $FILES --yes --labels team=web",

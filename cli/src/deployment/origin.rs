@@ -162,6 +162,10 @@ impl Origin<'_> {
 
     /// Returns the exit code of a dry run.
     pub(crate) fn after_dry_run(&self, run: &Run<'_>, screen: &Screen) -> Exit {
+        if let Some(why) = run.needs_approval_to_adopt() {
+            screen.say(&why);
+            return run.exit(false).max(Exit::Failed);
+        }
         match (self, run.exit(false)) {
             (Self::Name(_), Exit::Done) => note_if_absent(run, screen),
             (_, exit) => exit,

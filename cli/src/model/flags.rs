@@ -1,11 +1,12 @@
 //! The flag for each field of a request.
 
 /// Options whose flags have other words.
-const RENAMED: [(&str, &str); 6] = [
+const RENAMED: [(&str, &str); 7] = [
     ("delete_data_of", "--delete-data"),
     ("default_namespace", "--namespace"),
     ("step_timeout", "--timeout"),
     ("create_namespaces", "--create-namespace"),
+    ("prune_without_waiting", "--wait=false"),
     ("require_ready", "--wait"),
     ("roll_back_on_cancel", "--rollback-on-cancel"),
 ];
@@ -86,9 +87,10 @@ mod tests {
     use super::*;
 
     fn exists(flag: &str) -> bool {
+        let name = flag.split_once('=').map_or(flag, |(name, _value)| name);
         let command = crate::args::Args::command();
         let mut arguments = command.get_subcommands().flat_map(clap::Command::get_arguments);
-        arguments.any(|argument| argument.get_long() == flag.strip_prefix("--"))
+        arguments.any(|argument| argument.get_long() == name.strip_prefix("--"))
     }
 
     #[test]

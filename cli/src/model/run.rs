@@ -333,6 +333,24 @@ impl<'a> Run<'a> {
         removed.filter_map(|(_, cluster, object)| Some((cluster, object.as_ref()?)))
     }
 
+    /// Returns why there may be more left-overs than the run has reported.
+    pub(crate) fn search_gap(&self) -> Option<&str> {
+        self.summary?.search_gaps.first().map(String::as_str)
+    }
+
+    /// Returns why the run of this preview would fail without an approval.
+    pub(crate) fn needs_approval_to_adopt(&self) -> Option<String> {
+        let objects = match self.results().filter(|result| result.adopts_if_approved).count() {
+            0 => return None,
+            1 => "1 existing object belongs".to_owned(),
+            count => format!("{count} existing objects belong"),
+        };
+        Some(format!(
+            "{objects} to no deployment, so the run would fail with --yes; add --existing adopt, or \
+             approve the preview"
+        ))
+    }
+
     /// Returns the exit code of a run that deploys or undeploys.
     pub(crate) fn exit(&self, is_interrupted: bool) -> Exit {
         let Some(summary) = self.summary else { return Exit::Indeterminate };

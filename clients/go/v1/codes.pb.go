@@ -40,8 +40,8 @@ const (
 	// The object belongs to another design. Final: Remove the component from one of the two designs, undeploy the other
 	// design, or set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`.
 	FailureReason_FAILURE_REASON_OWNED_BY_DESIGN FailureReason = 2
-	// Switchyard did not apply the object for this design. Final: Delete the object by hand, or deploy the design with
-	// `existing` set so that it is adopted.
+	// Switchyard did not apply the object for this design. Final: Give the design's object another name. To adopt
+	// the existing object, set `existing` to `EXISTING_ADOPT`.
 	FailureReason_FAILURE_REASON_NOT_OURS FailureReason = 3
 	// The object was recreated in the meantime. Final: Find out who recreated it, then plan and deploy again.
 	FailureReason_FAILURE_REASON_STALE FailureReason = 4

@@ -1899,11 +1899,12 @@ type StoredPlan struct {
 	OnDisconnect OnDisconnect `protobuf:"varint,9,opt,name=on_disconnect,json=onDisconnect,proto3,enum=switchyard.v1.OnDisconnect" json:"on_disconnect,omitempty"`
 	// Replaces `RunOptions.prune_at_most`. Absent: as stored.
 	PruneAtMost *uint32 `protobuf:"varint,10,opt,name=prune_at_most,json=pruneAtMost,proto3,oneof" json:"prune_at_most,omitempty"`
-	// Replaces `RunOptions.keep_crds_in_use`; set it to go back to an older version. Absent: as stored.
+	// Replaces `RunOptions.keep_crds_in_use`. Absent: as stored.
 	KeepCrdsInUse *bool `protobuf:"varint,11,opt,name=keep_crds_in_use,json=keepCrdsInUse,proto3,oneof" json:"keep_crds_in_use,omitempty"`
 	// Replaces `RunOptions.hooks`. Unspecified: as stored.
 	Hooks Hooks `protobuf:"varint,12,opt,name=hooks,proto3,enum=switchyard.v1.Hooks" json:"hooks,omitempty"`
-	// Replaces `RunOptions.is_rollback`. Absent: as stored.
+	// Replaces `RunOptions.is_rollback`. If true, the run inherits no permission to prune, force, recreate, adopt or take over. Unless
+	// the fields above say otherwise, it keeps the CRDs in use and has HOOKS_ON_CHANGE. Absent: as stored.
 	IsRollback *bool `protobuf:"varint,13,opt,name=is_rollback,json=isRollback,proto3,oneof" json:"is_rollback,omitempty"`
 	// Replaces `RunOptions.report_diff`. Absent: as stored.
 	ReportDiff *bool `protobuf:"varint,14,opt,name=report_diff,json=reportDiff,proto3,oneof" json:"report_diff,omitempty"`
@@ -1925,9 +1926,11 @@ type StoredPlan struct {
 	// Replaces `RunOptions.delete_data`, which is never inherited. False: no data is deleted.
 	DeleteData bool `protobuf:"varint,21,opt,name=delete_data,json=deleteData,proto3" json:"delete_data,omitempty"`
 	// Replaces `RunOptions.delete_data_of`, whose limits apply. It is never inherited. Empty: none. No separate limit.
-	DeleteDataOf  []string `protobuf:"bytes,22,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeleteDataOf []string `protobuf:"bytes,22,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
+	// Replaces `RunOptions.prune_without_waiting`, which is never inherited. False: the prune waits.
+	PruneWithoutWaiting bool `protobuf:"varint,23,opt,name=prune_without_waiting,json=pruneWithoutWaiting,proto3" json:"prune_without_waiting,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StoredPlan) Reset() {
@@ -2112,6 +2115,13 @@ func (x *StoredPlan) GetDeleteDataOf() []string {
 		return x.DeleteDataOf
 	}
 	return nil
+}
+
+func (x *StoredPlan) GetPruneWithoutWaiting() bool {
+	if x != nil {
+		return x.PruneWithoutWaiting
+	}
+	return false
 }
 
 // A revision that a cluster keeps, as DeploymentService lists it. It is checked like a plan that the caller sends. With
@@ -3572,8 +3582,11 @@ type TargetResult struct {
 	Content string `protobuf:"bytes,24,opt,name=content,proto3" json:"content,omitempty"`
 	// Number of lines of that object that are not in `content`.
 	ContentLinesLeftOut uint32 `protobuf:"varint,25,opt,name=content_lines_left_out,json=contentLinesLeftOut,proto3" json:"content_lines_left_out,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Dry run and comparison: the object exists and belongs to no design. A run that is held to this preview adopts it. Any other run
+	// fails with NOT_OURS, unless `existing` is EXISTING_ADOPT.
+	AdoptsIfApproved bool `protobuf:"varint,26,opt,name=adopts_if_approved,json=adoptsIfApproved,proto3" json:"adopts_if_approved,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TargetResult) Reset() {
@@ -3790,6 +3803,13 @@ func (x *TargetResult) GetContentLinesLeftOut() uint32 {
 		return x.ContentLinesLeftOut
 	}
 	return 0
+}
+
+func (x *TargetResult) GetAdoptsIfApproved() bool {
+	if x != nil {
+		return x.AdoptsIfApproved
+	}
+	return false
 }
 
 type isTargetResult_Target interface {
@@ -4591,8 +4611,13 @@ type RunSummary struct {
 	DeletedData []*DeletedData `protobuf:"bytes,19,rep,name=deleted_data,json=deletedData,proto3" json:"deleted_data,omitempty"`
 	// Number of such objects, including those beyond the limit of `deleted_data`. Set in the last message.
 	DeletedDataCount uint32 `protobuf:"varint,20,opt,name=deleted_data_count,json=deletedDataCount,proto3" json:"deleted_data_count,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Why there may be more left-overs than the run has reported. Empty if its search was complete, or if it was not meant to search.
+	// `warnings` has the same sentences. Set in the last message.
+	SearchGaps []string `protobuf:"bytes,21,rep,name=search_gaps,json=searchGaps,proto3" json:"search_gaps,omitempty"`
+	// Why the first object is not ready after the rollback, unless its own result says so. Set in the last message.
+	NotReadyAfterRollback string `protobuf:"bytes,22,opt,name=not_ready_after_rollback,json=notReadyAfterRollback,proto3" json:"not_ready_after_rollback,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *RunSummary) Reset() {
@@ -4763,6 +4788,20 @@ func (x *RunSummary) GetDeletedDataCount() uint32 {
 		return x.DeletedDataCount
 	}
 	return 0
+}
+
+func (x *RunSummary) GetSearchGaps() []string {
+	if x != nil {
+		return x.SearchGaps
+	}
+	return nil
+}
+
+func (x *RunSummary) GetNotReadyAfterRollback() string {
+	if x != nil {
+		return x.NotReadyAfterRollback
+	}
+	return ""
 }
 
 // A volume with data that a run deletes, or a CRD that it changes so that stored objects lose fields.
@@ -6094,7 +6133,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\vHelmRelease\x12.\n" +
 	"\x04plan\x18\x01 \x03(\v2\x1a.switchyard.v1.EncodedPartR\x04plan\x122\n" +
 	"\x05chart\x18\x02 \x01(\v2\x1c.switchyard.v1.RenderedChartR\x05chart\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xcf\b\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x83\t\n" +
 	"\n" +
 	"StoredPlan\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
@@ -6124,7 +6163,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\tis_repair\x18\x14 \x01(\bR\bisRepair\x12\x1f\n" +
 	"\vdelete_data\x18\x15 \x01(\bR\n" +
 	"deleteData\x12$\n" +
-	"\x0edelete_data_of\x18\x16 \x03(\tR\fdeleteDataOfB\x12\n" +
+	"\x0edelete_data_of\x18\x16 \x03(\tR\fdeleteDataOf\x122\n" +
+	"\x15prune_without_waiting\x18\x17 \x01(\bR\x13pruneWithoutWaitingB\x12\n" +
 	"\x10_force_conflictsB\x15\n" +
 	"\x13_recreate_immutableB\a\n" +
 	"\x05_waitB\x10\n" +
@@ -6244,7 +6284,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"waitingFor\x126\n" +
 	"\treadiness\x18\x05 \x01(\x0e2\x18.switchyard.v1.ReadinessR\treadiness\x12\x1a\n" +
 	"\battempts\x18\x06 \x01(\rR\battemptsB\b\n" +
-	"\x06target\"\xc8\b\n" +
+	"\x06target\"\xf6\b\n" +
 	"\fTargetResult\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\tR\x06stepId\x12\x1a\n" +
 	"\acluster\x18\x02 \x01(\tH\x00R\acluster\x12)\n" +
@@ -6273,7 +6313,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"would_fail\x18\x16 \x01(\v2\x16.switchyard.v1.FailureR\twouldFail\x129\n" +
 	"\rcontainer_log\x18\x17 \x01(\v2\x14.switchyard.v1.CauseR\fcontainerLog\x12\x18\n" +
 	"\acontent\x18\x18 \x01(\tR\acontent\x123\n" +
-	"\x16content_lines_left_out\x18\x19 \x01(\rR\x13contentLinesLeftOutB\b\n" +
+	"\x16content_lines_left_out\x18\x19 \x01(\rR\x13contentLinesLeftOut\x12,\n" +
+	"\x12adopts_if_approved\x18\x1a \x01(\bR\x10adoptsIfApprovedB\b\n" +
 	"\x06target\"<\n" +
 	"\n" +
 	"HookResult\x12\x14\n" +
@@ -6338,7 +6379,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x05Cause\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xd9\a\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xb3\b\n" +
 	"\n" +
 	"RunSummary\x120\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x16.switchyard.v1.VerdictR\averdict\x12=\n" +
@@ -6362,7 +6403,10 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\rcancel_reason\x18\x11 \x01(\tR\fcancelReason\x12\x16\n" +
 	"\x06digest\x18\x12 \x01(\tR\x06digest\x12=\n" +
 	"\fdeleted_data\x18\x13 \x03(\v2\x1a.switchyard.v1.DeletedDataR\vdeletedData\x12,\n" +
-	"\x12deleted_data_count\x18\x14 \x01(\rR\x10deletedDataCount\x1a9\n" +
+	"\x12deleted_data_count\x18\x14 \x01(\rR\x10deletedDataCount\x12\x1f\n" +
+	"\vsearch_gaps\x18\x15 \x03(\tR\n" +
+	"searchGaps\x127\n" +
+	"\x18not_ready_after_rollback\x18\x16 \x01(\tR\x15notReadyAfterRollback\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +

@@ -205,23 +205,28 @@ func (Prune) EnumDescriptor() ([]byte, []int) {
 // How a run treats objects that already exist and do not belong to its design. An object belongs to the design whose id is the
 // value of its label `design.meshery.io/id`. A Namespace or CustomResourceDefinition of another design that already matches the
 // manifest (apart from the design's marks) is left unchanged and counts as succeeded (`TargetResult.shared_with`), except with
-// TAKE_OVER. A design that shares an object records that in its metadata, and the last design to leave deletes it.
+// TAKE_OVER. A design that shares an object records that in its metadata, and the last design to leave deletes it. An existing
+// Namespace of no design gets the manifest's fields, but is never adopted or deleted.
 type Existing int32
 
 const (
 	// Same as REFUSE.
 	Existing_EXISTING_UNSPECIFIED Existing = 0
-	// An object of another design fails its component (OWNED_BY_DESIGN). An object without a design's mark is adopted, with a
-	// warning: it will be removed together with this design.
+	// An object of another design fails its component (OWNED_BY_DESIGN). So does an object of no design (NOT_OURS), unless the run
+	// has `take_over_managers`, or is held to a preview that lists the object (`TargetResult.adopts_if_approved`). A
+	// CustomResourceDefinition of no design that matches the manifest is left unchanged.
 	Existing_EXISTING_REFUSE Existing = 1
-	// Like REFUSE, but an object of another design that already matches the manifest is left unchanged, whatever its kind. If it
-	// does not match, its component fails. Undeploy: an object of another design is left in place, which is not a failure.
+	// Like REFUSE, but an object that already matches the manifest is left unchanged, whatever its kind and owner. If it does not
+	// match, its component fails. Undeploy: such an object is left in place, which is not a failure.
 	Existing_EXISTING_SHARE Existing = 2
-	// An object of another design is taken over and belongs to this design from then on. Fields of other field managers are taken
-	// over only with `force_conflicts`.
+	// Like ADOPT, and an object of another design is taken over and belongs to this design from then on. Fields of other field
+	// managers are taken over only with `force_conflicts`.
 	Existing_EXISTING_TAKE_OVER Existing = 3
-	// Like REFUSE, but an object without a design's mark fails its component (NOT_OURS). Each object is read before it is written.
+	// Like REFUSE, but neither `take_over_managers` nor an approved preview adopts an object.
 	Existing_EXISTING_REFUSE_UNMARKED Existing = 4
+	// An object of no design is adopted: it belongs to this design from then on, and is removed with it. Objects of other designs
+	// and of Helm releases are refused.
+	Existing_EXISTING_ADOPT Existing = 5
 )
 
 // Enum value maps for Existing.
@@ -232,6 +237,7 @@ var (
 		2: "EXISTING_SHARE",
 		3: "EXISTING_TAKE_OVER",
 		4: "EXISTING_REFUSE_UNMARKED",
+		5: "EXISTING_ADOPT",
 	}
 	Existing_value = map[string]int32{
 		"EXISTING_UNSPECIFIED":     0,
@@ -239,6 +245,7 @@ var (
 		"EXISTING_SHARE":           2,
 		"EXISTING_TAKE_OVER":       3,
 		"EXISTING_REFUSE_UNMARKED": 4,
+		"EXISTING_ADOPT":           5,
 	}
 )
 
@@ -1802,9 +1809,13 @@ type RunOptions struct {
 	// The objects whose data the run may delete, as `KIND/NAME`. KIND is PersistentVolumeClaim, PersistentVolume or
 	// CustomResourceDefinition, or `pvc`, `pv` or `crd`. A change of a CRD that drops stored fields or versions needs its name here,
 	// even with `delete_data`. Empty: none. At most 1,000 names.
-	DeleteDataOf  []string `protobuf:"bytes,34,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeleteDataOf []string `protobuf:"bytes,34,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
+	// Deploy with PRUNE_DELETE: whether a left-over workload is deleted before the plan's workloads are ready. That is needed if they
+	// wait for its volume or port. False: the prune waits for them within the step's time limit, and otherwise deletes nothing. Has
+	// no effect with `require_ready`.
+	PruneWithoutWaiting bool `protobuf:"varint,35,opt,name=prune_without_waiting,json=pruneWithoutWaiting,proto3" json:"prune_without_waiting,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *RunOptions) Reset() {
@@ -2075,6 +2086,13 @@ func (x *RunOptions) GetDeleteDataOf() []string {
 	return nil
 }
 
+func (x *RunOptions) GetPruneWithoutWaiting() bool {
+	if x != nil {
+		return x.PruneWithoutWaiting
+	}
+	return false
+}
+
 // The Kubernetes object that a component is.
 type ObjectIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2305,7 +2323,7 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x04file\x18\x06 \x01(\tR\x04file\"6\n" +
 	"\bPosition\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x16\n" +
-	"\x06column\x18\x02 \x01(\rR\x06column\"\x91\v\n" +
+	"\x06column\x18\x02 \x01(\rR\x06column\"\xc5\v\n" +
 	"\n" +
 	"RunOptions\x12<\n" +
 	"\fstep_timeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\vstepTimeout\x12\"\n" +
@@ -2351,7 +2369,8 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"revertible\x12\x1f\n" +
 	"\vdelete_data\x18! \x01(\bR\n" +
 	"deleteData\x12$\n" +
-	"\x0edelete_data_of\x18\" \x03(\tR\fdeleteDataOf\"w\n" +
+	"\x0edelete_data_of\x18\" \x03(\tR\fdeleteDataOf\x122\n" +
+	"\x15prune_without_waiting\x18# \x01(\bR\x13pruneWithoutWaiting\"w\n" +
 	"\x0eObjectIdentity\x12\x1f\n" +
 	"\vapi_version\x18\x01 \x01(\tR\n" +
 	"apiVersion\x12\x12\n" +
@@ -2376,13 +2395,14 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x11PRUNE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRUNE_REPORT\x10\x01\x12\x0f\n" +
 	"\vPRUNE_NEVER\x10\x02\x12\x10\n" +
-	"\fPRUNE_DELETE\x10\x03*\x83\x01\n" +
+	"\fPRUNE_DELETE\x10\x03*\x97\x01\n" +
 	"\bExisting\x12\x18\n" +
 	"\x14EXISTING_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fEXISTING_REFUSE\x10\x01\x12\x12\n" +
 	"\x0eEXISTING_SHARE\x10\x02\x12\x16\n" +
 	"\x12EXISTING_TAKE_OVER\x10\x03\x12\x1c\n" +
-	"\x18EXISTING_REFUSE_UNMARKED\x10\x04*o\n" +
+	"\x18EXISTING_REFUSE_UNMARKED\x10\x04\x12\x12\n" +
+	"\x0eEXISTING_ADOPT\x10\x05*o\n" +
 	"\tOnFailure\x12\x1a\n" +
 	"\x16ON_FAILURE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ON_FAILURE_CONTINUE\x10\x01\x12\x13\n" +

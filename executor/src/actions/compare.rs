@@ -27,7 +27,11 @@ use super::{
     dry_run::{request, schema::CrdSchemas, try_object},
     inventory::{InventoryObject, Signs},
     prune::Pruner,
-    task::{ObjectTask, done, unchanged},
+    task::{
+        ObjectTask,
+        adoption::{self, Permission},
+        done, unchanged,
+    },
     wait,
 };
 use crate::{
@@ -44,7 +48,7 @@ use crate::{
             classify::{self, Verdict, lacks_rights},
             failure::{Failure, Reason, capped},
         },
-        write::{self, Resolution, WriteTreatment},
+        write::{self, Resolution},
     },
     wire::Metadata,
 };
@@ -284,15 +288,6 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
             Some(classify::being_deleted(&task.subject).failure().clone()),
         );
     }
-    if !task.is_protected() && task.treatment(&metadata) == WriteTreatment::RefuseUnlabelled {
-        let failure = classify::unowned(&task.subject).failure().clone();
-        return differs(
-            Standing::Differs,
-            failure.message.clone(),
-            Differences::default(),
-            Some(failure),
-        );
-    }
     if !task.is_of_an_adapter()
         && let Ok(Some(left)) = hold::decide(task, &live)
     {
@@ -300,7 +295,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     }
     match Box::pin(foreign::refuse_of_copy(task))
         .await
-        .and(Box::pin(foreign::of_release(task, &live)).await)
+        .and(Box::pin(foreign::of_unowned(task, &live)).await)
     {
         Ok(Some(left)) => return Ok(left.into_attempt(task)),
         Err(Verdict::Refused(failure))
@@ -351,7 +346,14 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     }
     let text = format!("{name} differs: {}", describe(&differences));
     let would_fail = conflict(task, &metadata, &differences.fields);
-    differs(Standing::Differs, text, differences, would_fail)
+    let adoption = adoption::of_preview(task, &metadata);
+    differences.warnings.extend(adoption.map(adoption::warning));
+
+    let mut attempt = differs(Standing::Differs, text, differences, would_fail)?;
+    if let Some(observed) = &mut attempt.observed {
+        observed.adopts_if_approved = adoption == Some(Permission::Proposed);
+    }
+    Ok(attempt)
 }
 
 /// Has the API server compute what applying the object would change, conflicts included.

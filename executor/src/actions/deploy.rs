@@ -17,7 +17,7 @@ use self::{unit::DeployUnit, writer::Writes};
 use super::{
     AttemptResult, UnitSuccess,
     apply::{
-        self, ApplyOutcome, NoRemedyReason, conflict, foreign,
+        self, ApplyOutcome, NoRemedyReason, foreign,
         hold::{self, UntouchedObject},
     },
     context::Context,
@@ -92,7 +92,6 @@ impl Deploy {
             expected.bind(&mut task, unit.is_touched()).await?;
         }
         unit.touch(true);
-        conflict::refuse_unlabelled(&task).await?;
         let former = self.formers.remember(&task).await?;
 
         let mut attempt = self.write(&task, &unit).await;

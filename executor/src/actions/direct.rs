@@ -228,6 +228,8 @@ impl DirectActions {
             seen: None,
             tracking: None,
             signs: None,
+            is_unowned_namespace: false,
+            previewed: self.expected.previewed((order.step, at)),
         }
     }
 
@@ -244,10 +246,7 @@ impl DirectActions {
             !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
         let ManifestHead { api_version, kind, .. } = &object.head;
         let checked = match applies {
-            true if task.is_protected() => {
-                let left = Box::pin(protected::prepare(&mut task)).await;
-                Ok(left.map_or(Prepared::HARMLESS, |left| Prepared::LeftAsItIs(left.into())))
-            }
+            true if object.head.is_namespace() => Box::pin(protected::prepare(&mut task)).await,
             true if object.head.is_crd() => Box::pin(crd::before_apply(&task)).await,
             true if is_stateful_set(api_version, kind) => Box::pin(scale::before_apply(&task))
                 .await

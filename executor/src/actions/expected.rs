@@ -5,14 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{live_state::ObjectUnit, task::ObjectTask};
+use super::{
+    live_state::ObjectUnit,
+    task::{ObjectTask, adoption::Previewed},
+};
 use crate::{
     plan::target::Target,
     policy::{
-        responses::{
-            classify::{self, Verdict},
-            failure::{Failure, Reason},
-        },
+        responses::classify::{self, Verdict},
         resume::{Checkpoint, Recorder, ResumeState, checkpoint},
     },
 };
@@ -60,6 +60,12 @@ impl Expectations {
         self.uids.extend(earlier.expected.clone());
     }
 
+    /// Returns whether the unit's object existed in the preview that the run is held to.
+    pub(super) fn previewed(&self, unit: ObjectUnit) -> Option<Previewed> {
+        let uid = self.uids.get(&unit)?;
+        Some(if uid.is_some() { Previewed::Existing } else { Previewed::Absent })
+    }
+
     /// Binds a write to the object that the caller observed: another object of that name is refused
     /// as STALE. `has_written` states whether an earlier attempt may have created it.
     pub(super) async fn bind(
@@ -95,8 +101,7 @@ async fn bind(
         manifest["metadata"]["uid"] = uid.into();
         task.send_instead(&manifest);
     } else if !has_written && task.read_metadata().await?.is_some() {
-        let text = format!("{} was created in the meantime", classify::name(&task.subject));
-        return Err(Verdict::Refused(Failure::new(Reason::Stale, text)));
+        return Err(classify::created_meanwhile(&task.subject));
     }
     Ok(())
 }

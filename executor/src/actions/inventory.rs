@@ -5,7 +5,6 @@
 //! requests are in [`list`].
 
 mod generated;
-mod helm;
 mod items;
 pub(super) mod left_overs;
 pub(super) mod list;
@@ -13,6 +12,7 @@ pub(super) mod needs;
 pub(super) mod order;
 mod prove;
 mod secrets;
+mod unowned;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -68,8 +68,7 @@ pub(super) struct Inventory {
     by_cluster: Clusters<OnceCell<ClusterListings>>,
     /// Set once the Secrets that no list has shown are read.
     secrets_read: Clusters<OnceCell<()>>,
-    /// The names of the objects that Helm has labelled, by cluster, apiVersion, kind and namespace.
-    of_helm: Mutex<HashMap<(ClusterIx, [String; 3]), helm::HelmNamesCell>>,
+    unowned: unowned::UnownedLists,
     /// Budget that pages count against while they are read.
     pub(super) budget: Budget,
     /// Memory for the objects that are kept.
@@ -107,7 +106,7 @@ impl Inventory {
             design_history,
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             secrets_read: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
-            of_helm: Mutex::default(),
+            unowned: unowned::UnownedLists::default(),
             memory: Mutex::new(budget.share(usize::MAX)),
             budget,
             observes: has_expectations || plan.dry_run,

@@ -23,7 +23,7 @@ use super::{
         needs::note_needs,
         order::{Wave, waves},
     },
-    pods, rights,
+    pods, rights, successors,
 };
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
@@ -252,6 +252,9 @@ impl<'a> Pruner<'a> {
                 if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
             self.hold_all(KeepReason::RunIncomplete, &format!("not every {COMPONENT} {why}"));
         } else if plan.prunes() {
+            let wait = |&found| successors::await_ready(self.direct, found, self.stop).boxed();
+            let waits: Vec<_> = all.iter().map(wait).collect();
+            join_all(waits).await;
             self.prepare(&all).await;
         }
         let each: Vec<_> = all

@@ -124,6 +124,11 @@ impl ReadyObservation {
         }
     }
 
+    /// Returns the observation of an object that the run has not waited for.
+    pub(super) fn pending(now: Instant) -> Self {
+        Self { is_reported: true, ..Self::at(now) }
+    }
+
     /// Returns the earliest time at which a look tells more than the wait did.
     pub(super) fn due(&self) -> Instant {
         if self.changed.is_some() && self.lacks_probe {

@@ -1,6 +1,8 @@
 //! One attempt at one object on one cluster: what is known of the object, and the requests that are
 //! built from that.
 
+pub(super) mod adoption;
+
 use std::sync::{Mutex, OnceLock};
 
 use bytes::Bytes;
@@ -8,6 +10,7 @@ use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use tokio::sync::OnceCell;
 
+use self::adoption::{Permission, Previewed};
 use super::{
     AttemptRequest, ObjectId, UnitSuccess,
     context::Context,
@@ -68,6 +71,10 @@ pub(super) struct ObjectTask<'a> {
     pub(super) tracking: Option<Tracking>,
     /// What the object looked like before the write, if a list or a read has shown it.
     pub(super) signs: Option<Signs>,
+    /// Whether the object is a Namespace that exists and belongs to no design.
+    pub(super) is_unowned_namespace: bool,
+    /// The object in the preview that the run is held to, if there is such a preview.
+    pub(super) previewed: Option<Previewed>,
 }
 
 impl<'a> ObjectTask<'a> {
@@ -79,9 +86,11 @@ impl<'a> ObjectTask<'a> {
         &self.cx.plan.options
     }
 
-    /// Reports whether the object is a Namespace that no design may own, such as `default`.
+    /// Reports whether the object is a Namespace that the design may use but not own: one that
+    /// existed before, or one such as `default`.
     pub(super) fn is_protected(&self) -> bool {
-        kind::is_protected(self.subject.api_version, self.subject.kind, self.subject.name)
+        self.is_unowned_namespace
+            || kind::is_protected(self.subject.api_version, self.subject.kind, self.subject.name)
     }
 
     pub(super) fn is_of_an_adapter(&self) -> bool {
@@ -124,6 +133,7 @@ impl<'a> ObjectTask<'a> {
     pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> WriteTreatment<'m> {
         write::treatment(
             self.cx.state.instance.owner_of_planned(metadata),
+            adoption::permission(self, metadata) != Permission::Missing,
             self.options().existing,
             &self.object.head,
         )
@@ -259,6 +269,17 @@ impl<'a> ObjectTask<'a> {
     /// Reads the object; `None` if it does not exist.
     pub(super) async fn read(&self) -> Result<Option<Value>, Verdict> {
         self.records().read().await
+    }
+
+    /// Does the same, also with credentials that may patch the object but not get it.
+    pub(super) async fn read_before_write(&self) -> Result<Option<Value>, Verdict> {
+        match self.read().await {
+            Err(Verdict::Refused(failure)) if classify::lacks_rights(&failure) => {
+                let Self { cluster, order, subject, resource, .. } = self;
+                object::read_by_dry_run(cluster, subject, resource, order.response_deadline).await
+            }
+            result => result,
+        }
     }
 
     /// Reads only the object's metadata; `None` if it does not exist.

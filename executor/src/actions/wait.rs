@@ -13,6 +13,7 @@ use super::{
     Ready, UnitSuccess,
     context::Context,
     inventory::{Inventory, InventoryObject},
+    new_volume,
     output::{AskedFor, Output},
     ready_observations::ReadyObservation,
     task::{ObjectTask, done},
@@ -66,6 +67,7 @@ pub(super) async fn conclude(
                 .await,
         )
     } else {
+        new_volume::until_known(task, &applied).await;
         None
     };
     Ok(UnitSuccess { readiness, ..done(&task.subject, applied, evidence) })

@@ -972,6 +972,7 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         fleet_name: options.fleet_name,
         on_failure,
         require_ready: options.require_ready,
+        prune_without_waiting: options.prune_without_waiting,
         recreate_immutable: options.recreate_immutable,
         adopts_from_helm: existing == v1::Existing::TakeOver
             || options.take_over_managers.iter().any(|manager| helm::is_manager(manager)),

@@ -357,6 +357,13 @@ fn relation(
         {
             Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
+        // The same holds for what a deployment has used without adopting it.
+        (Owner::Nobody, _)
+            if object.has_contents()
+                || matches!(role, PlanRelation::Planned { shares: true, .. }) =>
+        {
+            Err(only_used())
+        }
         (Owner::Nobody, _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
@@ -519,10 +526,7 @@ fn exit(
         (Relation::User(_), Owner::Design(other)) => {
             Some((Exit::User(None), shared(other, Sharing::Owns)))
         }
-        (Relation::User(_), _) => Some((
-            Exit::User(None),
-            KeepDecision::new(KeepReason::NotOurs, "its ownership label was removed"),
-        )),
+        (Relation::User(_), _) => Some((Exit::User(None), only_used())),
         (Relation::Owner(_), _) => {
             let heir = SharingDesign::all(object.metadata, &object.address())
                 .find(|user| user.tracking.id != instance.id)?;
@@ -530,6 +534,10 @@ fn exit(
             Some((Exit::PassTo(heir), kept))
         }
     }
+}
+
+fn only_used() -> KeepDecision {
+    KeepDecision::new(KeepReason::NotOurs, format!("it belongs to no {DESIGN}, and was only used"))
 }
 
 fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> KeepDecision {

@@ -52,10 +52,15 @@ pub(crate) struct Policy {
     recreates: bool,
 }
 
+const CLAIM: &str = "PersistentVolumeClaim";
+/// Fields that the cluster assigns to a PVC whose manifest lacks them. They can never be removed.
+const ASSIGNED_TO_CLAIMS: [&str; 2] = ["storageClassName", "volumeName"];
+
 impl Policy {
     pub(crate) fn of(manifest: &[u8]) -> Self {
         // Few manifests ask for anything, and the others need not be parsed.
-        let signs = ["switchyard.dev/", "fluxcd.io/ssa", "k8s.io/mutation", "aggregationRule"];
+        let signs =
+            ["switchyard.dev/", "fluxcd.io/ssa", "k8s.io/mutation", "aggregationRule", CLAIM];
         if !signs.iter().any(|sign| memmem::find(manifest, sign.as_bytes()).is_some()) {
             return Self::default();
         }
@@ -81,6 +86,11 @@ impl Policy {
         }
         if is_aggregated(&manifest) && !manifest["rules"].is_null() {
             ignored.push(vec!["rules".into()]);
+        }
+        if manifest["kind"] == CLAIM && manifest["apiVersion"] == "v1" {
+            let unset =
+                ASSIGNED_TO_CLAIMS.into_iter().filter(|key| manifest["spec"][key].is_null());
+            ignored.extend(unset.map(|key| vec!["spec".into(), key.into()]));
         }
         let is_paused = is_paused(&manifest);
         let recreates = has((ON_IMMUTABLE, "recreate"));

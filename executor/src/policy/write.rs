@@ -15,7 +15,7 @@ pub(crate) enum WriteTreatment<'a> {
     Update,
     /// The object has no ownership label, and becomes the design's.
     Adopt,
-    /// The object has no ownership label, and the run adopts nothing.
+    /// The object has no ownership label, and the run may not adopt it.
     RefuseUnlabelled,
     /// The object is taken from the design with this ID.
     TakeOver(&'a str),
@@ -52,16 +52,28 @@ pub(crate) enum Resolution<'a> {
     Refuse(&'a str),
 }
 
+/// Reports whether the options of a run ask to adopt the objects that no design owns.
+pub(crate) fn asks_to_adopt(existing: Existing, take_over_managers: &[String]) -> bool {
+    match existing {
+        Existing::Adopt | Existing::TakeOver => true,
+        Existing::Unspecified | Existing::Refuse | Existing::Share => {
+            !take_over_managers.is_empty()
+        }
+        Existing::RefuseUnmarked => false,
+    }
+}
+
 /// Returns what a write does with an object of this owner.
 pub(crate) fn treatment<'a>(
     owner: Owner<'a>,
+    may_adopt: bool,
     existing: Existing,
     head: &ManifestHead,
 ) -> WriteTreatment<'a> {
     match owner {
         Owner::Ours => WriteTreatment::Update,
-        Owner::Nobody if existing == Existing::RefuseUnmarked => WriteTreatment::RefuseUnlabelled,
-        Owner::Nobody => WriteTreatment::Adopt,
+        Owner::Nobody if may_adopt => WriteTreatment::Adopt,
+        Owner::Nobody => WriteTreatment::RefuseUnlabelled,
         Owner::Design(other) if existing == Existing::TakeOver => WriteTreatment::TakeOver(other),
         Owner::Design(other) if may_share(existing, head) => WriteTreatment::Share(other),
         Owner::Design(other) => WriteTreatment::Refuse(other),
@@ -83,7 +95,7 @@ pub(crate) fn resolve<'a>(
 ) -> Resolution<'a> {
     let ApplyConflictFacts { design, with_others, only_annotations, may_force } = conflict;
     let takes_only_from_designs = existing == Existing::TakeOver && !with_others;
-    match treatment(design.map_or(Owner::Ours, Owner::Design), existing, head) {
+    match treatment(design.map_or(Owner::Ours, Owner::Design), false, existing, head) {
         WriteTreatment::Share(other) => Resolution::Share(other),
         WriteTreatment::Refuse(other) => Resolution::Refuse(other),
         WriteTreatment::Update if only_annotations => Resolution::Force,
@@ -94,17 +106,15 @@ pub(crate) fn resolve<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        WriteTreatment::{Adopt, RefuseUnlabelled},
-        *,
-    };
+    use super::*;
 
-    const EXISTING: [Existing; 5] = [
+    const EXISTING: [Existing; 6] = [
         Existing::Unspecified,
         Existing::Refuse,
         Existing::RefuseUnmarked,
         Existing::Share,
         Existing::TakeOver,
+        Existing::Adopt,
     ];
 
     fn head(kind: &str) -> ManifestHead {
@@ -161,9 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn unlabelled_object_is_adopted_unless_the_run_refuses_that() {
-        let treatments =
-            EXISTING.map(|existing| treatment(Owner::Nobody, existing, &head("Namespace")));
-        assert_eq!(treatments, [Adopt, Adopt, RefuseUnlabelled, Adopt, Adopt]);
+    fn adoption_has_to_be_asked_for() {
+        let asking = |managers: &[String]| -> Vec<_> {
+            EXISTING.into_iter().filter(|existing| asks_to_adopt(*existing, managers)).collect()
+        };
+        assert_eq!(asking(&[]), [Existing::TakeOver, Existing::Adopt]);
+
+        let all_but_one: Vec<_> =
+            EXISTING.into_iter().filter(|existing| *existing != Existing::RefuseUnmarked).collect();
+        assert_eq!(asking(&["kubectl".into()]), all_but_one);
     }
 }

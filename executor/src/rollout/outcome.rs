@@ -123,8 +123,11 @@ impl TaskOutcome {
                     ClusterChangeState::RolledBack,
                 ),
                 None if is_not_ready_again(summary) => {
-                    let why = summary.warnings.first();
-                    Self::Failed(why.cloned().unwrap_or_default(), ClusterChangeState::RolledBack)
+                    let why = match summary.not_ready_after_rollback.as_str() {
+                        "" => "an object is not ready after the rollback",
+                        why => why,
+                    };
+                    Self::Failed(why.into(), ClusterChangeState::RolledBack)
                 }
                 None if left == ClusterChangeState::Untouched => Self::NothingToRevert,
                 None => Self::Done,

@@ -17,7 +17,8 @@ use crate::manifest;
 /// Up to this number of components on one of two sides, each pair gets an edge.
 const FEW: usize = 4;
 
-/// Objects that apply to pods without being named by them, and the workloads that they apply to.
+/// Objects that apply to pods or claims without being named by them, and the objects that they
+/// apply to.
 #[derive(Default)]
 struct WorkloadGroup {
     rules: Vec<u32>,
@@ -52,6 +53,8 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     let mut used = Vec::new();
     // The groups by namespace and, for bindings, by the ServiceAccount that they give rights to.
     let mut groups = BTreeMap::<(&str, Option<&str>), WorkloadGroup>::new();
+    // A claim that finds no volume gets an empty one from a provisioner, so volumes come first.
+    let mut storage = WorkloadGroup::default();
 
     for (draft, number) in semantic.iter().zip(0..) {
         let group = manifest::group(&draft.component.api_version);
@@ -67,6 +70,14 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
             ("", "LimitRange" | "ResourceQuota") | ("networking.k8s.io", "NetworkPolicy")
         ) {
             groups.entry((namespace, None)).or_default().rules.push(number);
+        }
+
+        match (group, kind) {
+            ("", "PersistentVolume") => storage.rules.push(number),
+            ("", "PersistentVolumeClaim") | ("apps", "StatefulSet") => {
+                storage.workloads.push(number)
+            }
+            _ => {}
         }
 
         if references::is_binding(group, kind)
@@ -95,7 +106,7 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     let by_name = used
         .into_iter()
         .filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
-    by_name.chain(groups.values().flat_map(WorkloadGroup::edges)).collect()
+    by_name.chain(groups.values().chain([&storage]).flat_map(WorkloadGroup::edges)).collect()
 }
 
 impl WorkloadGroup {

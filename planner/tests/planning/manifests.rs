@@ -229,6 +229,18 @@ async fn manifests_arrive_as_kubectl_reads_them_whatever_the_registry_says() {
 }
 
 #[tokio::test]
+async fn claims_come_after_volumes_that_they_do_not_name() {
+    let mut server = Server::start(&[]).await;
+    let text = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}}\n---\n\
+                {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}}";
+    let (_, steps) = server.planned(named(text)).await;
+
+    assert_eq!(manifest(&steps[0])["kind"], "PersistentVolume");
+    assert_eq!([steps[0].wave, steps[1].wave], [0, 1]);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn merge_keys_comments_and_the_last_line_are_read_as_by_kubectl() {
     let mut server = Server::start(&[]).await;
     let head = "apiVersion: v1\nkind: ConfigMap\n\

@@ -71,11 +71,12 @@ options! {
     SET_DEFAULT_REGISTRANT = "start the planner with `--default-registrant kubernetes`",
         "add --default-registrant kubernetes";
     SET_DELETE_FOREIGN = "set delete_foreign", "add --delete-foreign";
-    SET_EXISTING_REFUSE = "set `existing` to EXISTING_REFUSE", "leave out --existing";
+    SET_EXISTING_ADOPT = "set `existing` to EXISTING_ADOPT", "add --existing adopt";
     SET_EXISTING_TAKE_OVER = "set `existing` to EXISTING_TAKE_OVER", "add --take-ownership";
     SET_FORCE_CONFLICTS = "set force_conflicts", "add --force-conflicts";
     SET_HOOKS_NEVER = "set `hooks` to HOOKS_NEVER", "add --no-hooks";
     SET_INSTANCE = "set `instance`", "add --instance";
+    SET_PRUNE_WITHOUT_WAITING = "set `prune_without_waiting`", "add --wait=false";
     SET_NAME = "set `name` in the request (`--name` on the command line)",
         "put one after the subcommand, as in `switchyard deploy shop --filename web.yaml`";
     SET_NAMESPACE_OF_FILTER = "name the deployment's namespace",

@@ -6,7 +6,7 @@ mod meshery;
 mod migrating;
 
 use serde_json::{Value, json};
-use switchyard_proto::v1::{Change, Evidence, RunOptions, TargetResult, Verdict};
+use switchyard_proto::v1::{Change, Evidence, Existing, RunOptions, TargetResult, Verdict};
 
 use crate::{
     deletion::{Request, design, object, text, until, with},
@@ -109,6 +109,10 @@ fn container(object: &Value, key: &str, value: impl Into<Value>) -> Value {
     let mut object = object.clone();
     object["spec"]["template"]["spec"]["containers"][0][key] = value.into();
     object
+}
+
+fn adopt(options: &mut RunOptions) {
+    options.set_existing(Existing::Adopt);
 }
 
 fn force(options: &mut RunOptions) {

@@ -190,8 +190,8 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
     // every two.
     let meanwhile = target(&outcome, "web").elapsed.unwrap().seconds.saturating_sub(1) / 2;
     assert!(
-        about("get", "deployments") <= 1 + meanwhile.max(0) as usize,
-        "only the last look has read it"
+        about("get", "deployments") <= 2 + meanwhile.max(0) as usize,
+        "it was read only before the write and in the last look"
     );
     assert_eq!(about("watch", "configmaps"), 0, "what has no status is ready when it is stored");
     assert_eq!(

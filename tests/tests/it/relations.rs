@@ -1,6 +1,7 @@
 //! What objects mean to each other, in a deployment, a deletion and a rollback of manifests, on
 //! clusters with controllers. Timeouts and the order of requests are tested on scripted clusters.
 
+mod adoption;
 mod argo;
 mod data;
 mod deleting;
@@ -11,6 +12,7 @@ mod last_look;
 mod model;
 mod owners;
 mod rollback;
+mod successors;
 mod third_party;
 mod webhooks;
 mod writing;

@@ -225,20 +225,23 @@ impl ProjectContext<'_> {
         let events = session.preview(&plan, Method::Compare, Format::Text).await?;
 
         let run = Run::read(&[], &events);
-        Ok((found_in(&run), run.summary.and_then(|summary| summary.warnings.first().cloned())))
+        Ok((found_in(&run), run.search_gap().map(str::to_owned)))
     }
 
     async fn search_after_the_run(&self, position: usize) -> Result<Vec<Found>, Error> {
         if !self.prunes_later.borrow().contains(&position) {
             return Ok(Vec::new());
         }
-        if let Some(recorded) = self.row(position).runs.first() {
-            return Ok(found_in(&recorded.run()));
-        }
+        // If the record may lack some kinds, the executor searches all of them only for a prune.
+        let prune = match self.row(position).runs.first().map(RecordedRun::run) {
+            Some(run) if run.search_gap().is_none() => return Ok(found_in(&run)),
+            Some(_) => v1::Prune::Delete,
+            None => v1::Prune::Report,
+        };
 
         // Unlike the plan, the revisions can leave out the clusters that a rollout has not reached.
         let clusters = self.passed_clusters(position);
-        let plan = match self.current_revisions(position, &clusters, v1::Prune::Report).await {
+        let plan = match self.current_revisions(position, &clusters, prune).await {
             Ok((stored, header)) => Plan::stored(stored, header),
             Err(_) => self.plans.borrow()[position].clone().unwrap_or_default(),
         };
@@ -248,7 +251,16 @@ impl ProjectContext<'_> {
     async fn compare(&self, position: usize, plan: &Plan) -> Result<Vec<Found>, Error> {
         let session = self.session(position, self.online.stop);
         let events = session.preview(plan, Method::Compare, Format::Text).await?;
-        Ok(found_in(&Run::read(&[], &events)))
+
+        // The prune might find an object that was missed here, and delete it although another
+        // deployment declares it.
+        let run = Run::read(&[], &events);
+        match run.search_gap() {
+            None => Ok(found_in(&run)),
+            Some(gap) => Err(Error::Cluster(format!(
+                "not all its left-overs are known: {gap}. Repeat the command"
+            ))),
+        }
     }
 
     /// Reports whether the removals that wait for this one can go on.

@@ -283,11 +283,14 @@ impl ProjectContext<'_> {
         }
 
         let of_change = self.ending_of_a_change(position);
+        let failure = match refusal {
+            Some(why) if !is_undecided => Some(why),
+            _ if self.is_dry_run => preview.run().needs_approval_to_adopt(),
+            _ => None,
+        };
         let mut row = self.row(position);
         row.set_preview(preview, of_change);
-        if let Some(why) = refusal
-            && !is_undecided
-        {
+        if let Some(why) = failure {
             row.notes.push(why);
             row.ending = Ending::WouldFail;
             row.exit = Exit::Failed;

@@ -391,6 +391,7 @@ impl ProjectCommand<'_> {
             other_deployments: Default::default(),
             later_records: Default::default(),
             asks: matches!(mode, Mode::Ask(_)),
+            is_dry_run: matches!(mode, Mode::DryRun),
         };
 
         if dry_run && let Some(strategy) = strategy {

@@ -58,6 +58,8 @@ pub(super) struct ProjectContext<'a> {
     /// The value of [`ATTEMPT_LABEL`], if the command is atomic and has no stages.
     pub(super) attempt: Option<String>,
     pub(super) has_follow_ups: bool,
+    /// Whether the command shows what a run without an approval would do.
+    pub(super) is_dry_run: bool,
     /// Whether the executor can be told that a deployment has needs.
     pub(super) knows_needs: bool,
     /// Each task takes its preparation out when it starts. A task that was refused or deferred has

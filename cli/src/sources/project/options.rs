@@ -28,8 +28,9 @@ pub(super) const KEYS: &[&str] = &[
 
 const HOOKS: [(&str, Hooks); 3] =
     [("on-change", Hooks::OnChange), ("always", Hooks::Always), ("never", Hooks::Never)];
-const EXISTING: [(&str, Existing); 4] = [
+const EXISTING: [(&str, Existing); 5] = [
     ("refuse", Existing::Refuse),
+    ("adopt", Existing::Adopt),
     ("share", Existing::Share),
     ("take-over", Existing::TakeOver),
     ("refuse-unmarked", Existing::RefuseUnmarked),
@@ -99,7 +100,8 @@ impl Options {
         }
 
         options.create_namespaces |= self.create_namespace;
-        options.require_ready |= self.wait && !options.wait_until_ready;
+        options.require_ready |=
+            self.wait && !options.wait_until_ready && !options.prune_without_waiting;
         options.force_conflicts |= self.force_conflicts;
         options.take_over_managers.extend_from_slice(&self.take_over_managers);
         options.recreate_immutable |= self.recreate_immutable;

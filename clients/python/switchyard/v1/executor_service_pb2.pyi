@@ -332,7 +332,7 @@ class HelmRelease(_message.Message):
     def __init__(self, plan: _Optional[_Iterable[_Union[_plan_pb2.EncodedPart, _Mapping]]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class StoredPlan(_message.Message):
-    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of")
+    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of", "prune_without_waiting")
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     FORCE_CONFLICTS_FIELD_NUMBER: _ClassVar[int]
@@ -355,6 +355,7 @@ class StoredPlan(_message.Message):
     IS_REPAIR_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_OF_FIELD_NUMBER: _ClassVar[int]
+    PRUNE_WITHOUT_WAITING_FIELD_NUMBER: _ClassVar[int]
     run_id: str
     dry_run: bool
     force_conflicts: bool
@@ -377,7 +378,8 @@ class StoredPlan(_message.Message):
     is_repair: bool
     delete_data: bool
     delete_data_of: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ...) -> None: ...
+    prune_without_waiting: bool
+    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ..., prune_without_waiting: _Optional[bool] = ...) -> None: ...
 
 class StoredRevision(_message.Message):
     __slots__ = ("design_id", "namespace", "number", "clusters")
@@ -598,7 +600,7 @@ class StepProgress(_message.Message):
     def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., waiting_for: _Optional[str] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., attempts: _Optional[int] = ...) -> None: ...
 
 class TargetResult(_message.Message):
-    __slots__ = ("step_id", "cluster", "adapter_address", "outcome", "change", "error", "attempts", "elapsed", "warnings", "object", "readiness", "diff", "shared_with", "altered", "diff_left_out", "evidence", "observed", "standing", "kept", "recreated", "hook", "would_fail", "container_log", "content", "content_lines_left_out")
+    __slots__ = ("step_id", "cluster", "adapter_address", "outcome", "change", "error", "attempts", "elapsed", "warnings", "object", "readiness", "diff", "shared_with", "altered", "diff_left_out", "evidence", "observed", "standing", "kept", "recreated", "hook", "would_fail", "container_log", "content", "content_lines_left_out", "adopts_if_approved")
     STEP_ID_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     ADAPTER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -624,6 +626,7 @@ class TargetResult(_message.Message):
     CONTAINER_LOG_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     CONTENT_LINES_LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    ADOPTS_IF_APPROVED_FIELD_NUMBER: _ClassVar[int]
     step_id: str
     cluster: str
     adapter_address: str
@@ -649,7 +652,8 @@ class TargetResult(_message.Message):
     container_log: Cause
     content: str
     content_lines_left_out: int
-    def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., change: _Optional[_Union[Change, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., attempts: _Optional[int] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., diff: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., shared_with: _Optional[str] = ..., altered: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., diff_left_out: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, str]] = ..., observed: _Optional[str] = ..., standing: _Optional[_Union[Standing, str]] = ..., kept: _Optional[_Union[KeptObject, _Mapping]] = ..., recreated: _Optional[bool] = ..., hook: _Optional[_Union[HookResult, _Mapping]] = ..., would_fail: _Optional[_Union[Failure, _Mapping]] = ..., container_log: _Optional[_Union[Cause, _Mapping]] = ..., content: _Optional[str] = ..., content_lines_left_out: _Optional[int] = ...) -> None: ...
+    adopts_if_approved: bool
+    def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., change: _Optional[_Union[Change, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., attempts: _Optional[int] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., diff: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., shared_with: _Optional[str] = ..., altered: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., diff_left_out: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, str]] = ..., observed: _Optional[str] = ..., standing: _Optional[_Union[Standing, str]] = ..., kept: _Optional[_Union[KeptObject, _Mapping]] = ..., recreated: _Optional[bool] = ..., hook: _Optional[_Union[HookResult, _Mapping]] = ..., would_fail: _Optional[_Union[Failure, _Mapping]] = ..., container_log: _Optional[_Union[Cause, _Mapping]] = ..., content: _Optional[str] = ..., content_lines_left_out: _Optional[int] = ..., adopts_if_approved: _Optional[bool] = ...) -> None: ...
 
 class HookResult(_message.Message):
     __slots__ = ("event", "because")
@@ -778,7 +782,7 @@ class Cause(_message.Message):
     def __init__(self, field: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class RunSummary(_message.Message):
-    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest", "deleted_data", "deleted_data_count")
+    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest", "deleted_data", "deleted_data_count", "search_gaps", "not_ready_after_rollback")
     class CountsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -813,6 +817,8 @@ class RunSummary(_message.Message):
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     DELETED_DATA_FIELD_NUMBER: _ClassVar[int]
     DELETED_DATA_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SEARCH_GAPS_FIELD_NUMBER: _ClassVar[int]
+    NOT_READY_AFTER_ROLLBACK_FIELD_NUMBER: _ClassVar[int]
     verdict: Verdict
     counts: _containers.ScalarMap[str, int]
     rows: _containers.RepeatedCompositeFieldContainer[SummaryRow]
@@ -833,7 +839,9 @@ class RunSummary(_message.Message):
     digest: str
     deleted_data: _containers.RepeatedCompositeFieldContainer[DeletedData]
     deleted_data_count: int
-    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ...) -> None: ...
+    search_gaps: _containers.RepeatedScalarFieldContainer[str]
+    not_ready_after_rollback: str
+    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ..., search_gaps: _Optional[_Iterable[str]] = ..., not_ready_after_rollback: _Optional[str] = ...) -> None: ...
 
 class DeletedData(_message.Message):
     __slots__ = ("cluster", "object")

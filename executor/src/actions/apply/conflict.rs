@@ -5,7 +5,6 @@
 //! reports a conflict. Only then is the object read.
 
 use switchyard_proto::v1::Existing;
-use switchyard_service::wording::phrases::DESIGN;
 
 use super::adjust;
 use crate::{
@@ -20,21 +19,13 @@ use crate::{
             classify::{self, Verdict},
             failure::Failure,
         },
-        write::{self, Resolution, WriteTreatment},
+        write::{self, Resolution},
     },
     wire::Metadata,
 };
 
 /// Number of fields that are named if an object of another design does not match the manifest.
 const NAMED: usize = 5;
-
-/// Returns the warning for an existing object that had no ownership label.
-pub(in crate::actions) fn adopted() -> String {
-    format!(
-        "it existed before and carried no {DESIGN}'s mark; it now belongs to the {DESIGN} and is \
-         removed with it"
-    )
-}
 
 /// The resolution of a conflict.
 pub(super) enum Settled {
@@ -52,24 +43,6 @@ pub(in crate::actions) struct SharedObject {
     /// The design that the object belongs to.
     pub(in crate::actions) with: Box<str>,
     pub(in crate::actions) metadata: Metadata,
-}
-
-/// Refuses an existing object without an ownership label, if the run does not adopt such objects.
-/// The object is read, unless a list by the label has shown it.
-pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Result<(), Verdict> {
-    if task.options().existing != Existing::RefuseUnmarked
-        || task.seen.is_some()
-        || task.is_protected()
-    {
-        return Ok(());
-    }
-
-    match Box::pin(task.read_metadata()).await? {
-        Some(metadata) if task.treatment(&metadata) == WriteTreatment::RefuseUnlabelled => {
-            Err(classify::unowned(&task.subject))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Decides how a conflict over fields is resolved, or returns the refusal.

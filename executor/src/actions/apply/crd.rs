@@ -56,7 +56,10 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
     let change = Replacement { live: &live, target: &task.declared_beside(&live) };
     // The API server itself refuses a CRD that lacks a stored version.
     let is_refused_anyway = change.stored_version().is_some()
-        || matches!(task.treatment(metadata), WriteTreatment::Share(_) | WriteTreatment::Refuse(_));
+        || matches!(
+            task.treatment(metadata),
+            WriteTreatment::Share(_) | WriteTreatment::Refuse(_) | WriteTreatment::RefuseUnlabelled
+        );
     if !keeps && is_refused_anyway {
         return Ok(Prepared::HARMLESS);
     }

@@ -1,13 +1,19 @@
 //! Finds the objects that are somebody else's although an apply would not conflict. They belong to
-//! a Helm release, or to another copy of the design, which has the same field manager.
+//! no design, to a Helm release, or to another copy of the design with the same field manager.
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
-use switchyard_service::wording::phrases::SET_EXISTING_TAKE_OVER;
+use switchyard_service::wording::phrases::{DESIGN, SET_EXISTING_TAKE_OVER};
 
 use super::{adjust, hold::UntouchedObject};
 use crate::{
-    actions::{inventory::deadline_of, task::ObjectTask},
+    actions::{
+        inventory::deadline_of,
+        task::{
+            ObjectTask,
+            adoption::{self, Permission},
+        },
+    },
     kubernetes::objects::apply::OwnershipDiff,
     policy::{
         deletion::is_kept_crd,
@@ -24,7 +30,7 @@ use crate::{
 /// Number of differing fields that a message names.
 const NAMED: usize = 5;
 
-/// Returns the object if it is a Helm release's and stays as it is.
+/// Returns the object if it belongs to no design and stays as it is.
 ///
 /// # Errors
 ///
@@ -36,68 +42,92 @@ pub(in crate::actions) async fn look(
         return refuse_of_copy(task).await.map(|()| None);
     }
 
-    if !is_guarded(task)
-        || !task
-            .inventory
-            .may_be_of_helm(
-                task.cx,
-                task.at,
-                (&task.subject, &task.resource),
-                deadline_of(task.order),
-            )
-            .await
+    // A Namespace has been read already.
+    let is_checked = task.object.head.is_namespace() && !task.is_of_an_adapter();
+    if is_checked
+        || task.options().adopts_from_helm && task.options().existing != Existing::RefuseUnmarked
     {
         return Ok(None);
     }
 
-    match task.read().await {
-        Ok(Some(live)) => of_release(task, &live).await,
-        Err(again @ Verdict::Again { .. }) => Err(again),
-        // The apply reports a refusal itself, and no run deletes an object that Helm has too.
-        Ok(None) | Err(_) => Ok(None),
+    let object = (&task.subject, &task.resource);
+    if !task.inventory.may_be_unowned(task.cx, task.at, object, deadline_of(task.order)).await {
+        return Ok(None);
+    }
+
+    match read(task).await? {
+        Some(live) => of_unowned(task, &live).await,
+        None => Ok(None),
     }
 }
 
-/// Reports whether the object is checked for belonging to a Helm release. It is not if the design
-/// has an id of its own, since such a design is deployed without a list. Nor is it if the plan
-/// names charts of a registry, since their releases may contain objects of the design.
-fn is_guarded(task: &ObjectTask<'_>) -> bool {
-    let is_direct = !task.is_of_an_adapter() && !task.is_protected() && !task.cx.plan.names_charts;
-    is_direct && task.cx.state.instance.is_derived && !task.options().adopts_from_helm
+/// Reads the object to learn who owns it. Returns `None` if it does not exist, or if the
+/// credentials may not write it either, which the apply then reports.
+pub(super) async fn read(task: &ObjectTask<'_>) -> Result<Option<Value>, Verdict> {
+    match task.read_before_write().await {
+        Err(Verdict::Refused(failure)) if classify::lacks_rights(&failure) => Ok(None),
+        result => result,
+    }
 }
 
 /// Does the same as [`look`] for an object that was read.
-pub(in crate::actions) async fn of_release(
+pub(in crate::actions) async fn of_unowned(
     task: &ObjectTask<'_>,
     live: &Value,
 ) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let metadata = Metadata::of(live);
-    let instance = &task.cx.state.instance;
-    let Some(release) = Release::of(&metadata) else { return Ok(None) };
+    if task.is_protected() || task.cx.state.instance.owner_of_planned(&metadata) != Owner::Nobody {
+        return Ok(None);
+    }
+    // Once it is gone, the run can create its own object.
+    if metadata.deletion_timestamp.is_some() {
+        return Err(classify::being_deleted(&task.subject));
+    }
 
-    // The client that renders a chart has checked that a release of the same name is gone, or takes
-    // that release over.
-    let is_own_release = release.is(instance) && task.cx.plan.sources.chart_on(task.at).is_some();
-    if is_own_release || !is_guarded(task) || instance.owner_of_planned(&metadata) != Owner::Nobody
-    {
+    let release = if may_take_from_helm(task, &metadata) { None } else { Release::of(&metadata) };
+    let permission = adoption::permission(task, &metadata);
+    if release.is_none() && permission == Permission::Granted {
         return Ok(None);
     }
 
-    // Helm too leaves an existing CRD alone that a chart has in its `crds` folder.
-    let is_left = is_kept_crd(task.object)
-        || (write::may_share(task.options().existing, &task.object.head)
-            && differing(task).await?.is_empty());
-    if is_left {
-        let warning = capped(&format!("it belongs to {release}, and was left as it is"));
+    if is_usable_as_it_is(task).await? {
+        let owner = release.map_or_else(|| format!("no {DESIGN}"), |release| release.to_string());
+        let warning = capped(&format!("it belongs to {owner}, and was left as it is"));
         return Ok(Some(UntouchedObject::read(task, live, vec![warning]).into()));
     }
 
-    let text = format!(
-        "{} belongs to {release}; remove it from that release or from this deployment, or \
-         {SET_EXISTING_TAKE_OVER}",
-        classify::name(&task.subject)
-    );
-    Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
+    match (release, permission) {
+        (Some(release), _) => {
+            let text = format!(
+                "{} belongs to {release}; remove it from that release or from this deployment, or \
+                 {SET_EXISTING_TAKE_OVER}",
+                classify::name(&task.subject)
+            );
+            Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
+        }
+        (None, Permission::Missing) => Err(adoption::refusal(task)),
+        (None, _) => Ok(None),
+    }
+}
+
+/// Reports whether an object of a Helm release counts as one that nobody owns. The releases of a
+/// registry's charts may contain objects of the design.
+fn may_take_from_helm(task: &ObjectTask<'_>, metadata: &Metadata) -> bool {
+    task.options().adopts_from_helm
+        || task.cx.plan.names_charts
+        || task.is_of_an_adapter()
+        || adoption::is_of_own_release(task, metadata)
+}
+
+/// Reports whether the run can succeed without writing somebody else's object. Helm too leaves an
+/// existing CRD alone that a chart has in its `crds` folder.
+async fn is_usable_as_it_is(task: &ObjectTask<'_>) -> Result<bool, Verdict> {
+    if task.is_of_an_adapter() {
+        return Ok(false);
+    }
+    Ok(is_kept_crd(task.object)
+        || (write::may_share(task.options().existing, &task.object.head)
+            && differing(task).await?.is_empty()))
 }
 
 /// Refuses to change an object that so far only other copies use, such as a ClusterRoleBinding

@@ -206,8 +206,9 @@ pub(in crate::actions) fn decide(
     let is_ours = match task.treatment(&metadata) {
         _ if task.is_protected() => true,
         WriteTreatment::Update => true,
-        WriteTreatment::Adopt | WriteTreatment::TakeOver(_) => false,
-        WriteTreatment::RefuseUnlabelled => return Err(classify::unowned(subject)),
+        WriteTreatment::Adopt | WriteTreatment::RefuseUnlabelled | WriteTreatment::TakeOver(_) => {
+            false
+        }
         // The object is refused or shared, like any other object of another design.
         WriteTreatment::Share(_) | WriteTreatment::Refuse(_) => return Ok(None),
     };

@@ -1,7 +1,12 @@
-//! Namespaces that no design may own, such as `default`. A design that contains such a Namespace is
-//! only recorded as one of its users.
+//! Namespaces that a design may use but not own: those that exist without an owner, and those such
+//! as `default`. A design that contains such a Namespace is only recorded as one of its users.
 
-use super::hold::UntouchedObject;
+use serde_json::Value;
+
+use super::{
+    foreign,
+    hold::{Prepared, UntouchedObject},
+};
 use crate::{
     actions::{
         AttemptResult, Ready,
@@ -20,10 +25,30 @@ use crate::{
     wire::Metadata,
 };
 
-/// Prepares the manifest of a protected Namespace, with the record of its use in place of the
-/// ownership label. No list by that label shows the Namespace, so it is read. Returns the step's
-/// result if the Namespace needs no write, or the read has to be retried.
-pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<AttemptResult> {
+/// Finds out whether the design may own a Namespace, and prepares its manifest if not. No list by
+/// the ownership label shows such a Namespace, so it is read.
+pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Result<Prepared, Verdict> {
+    // The record of use contains the deployment's origin, which is known only after the lists.
+    let is_ours = task.listed().await.is_some();
+    if is_ours && !task.is_protected() {
+        return Ok(Prepared::HARMLESS);
+    }
+
+    let live = foreign::read(task).await?;
+    task.is_unowned_namespace = live.as_ref().is_some_and(|live| {
+        task.cx.state.instance.owner_of_planned(&Metadata::of(live)) == Owner::Nobody
+    });
+    if !task.is_protected() {
+        return Ok(Prepared::HARMLESS);
+    }
+
+    let left = as_user(task, &live.unwrap_or_default());
+    Ok(left.map_or(Prepared::HARMLESS, |left| Prepared::LeftAsItIs(left.into())))
+}
+
+/// Gives the manifest the record of its use in place of the ownership label. Returns the step's
+/// result if the Namespace needs no write.
+fn as_user(task: &mut ObjectTask<'_>, live: &Value) -> Option<AttemptResult> {
     let cx = task.cx;
     let options = task.options();
     let instance = &cx.state.instance;
@@ -34,13 +59,7 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<Att
     }
     let mut manifest = without_ownership_metadata(declared);
 
-    // The record of use contains the deployment's origin, which is known only after the lists.
-    task.listed().await;
-    let live = match task.read().await {
-        Err(verdict @ Verdict::Again { .. }) => return Some(AttemptResult::ended(verdict)),
-        result => result.ok().flatten().unwrap_or_default(),
-    };
-    let metadata = Metadata::of(&live);
+    let metadata = Metadata::of(live);
     task.tracking = Tracking::of(&instance.id, &metadata, &task.address());
 
     let user = SharingDesign { tracking: task.wanted_tracking(), ..SharingDesign::default() };
@@ -52,7 +71,7 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<Att
     let stamped = Stamped { manifest: manifest.to_string().into(), digest: String::new() };
     task.manifest = stamped.manifest.clone().into();
 
-    prove_fields(&Wanted { manager: &cx.manager, api_version: "v1", stamped: &stamped }, &live)
+    prove_fields(&Wanted { manager: &cx.manager, api_version: "v1", stamped: &stamped }, live)
         .ok()?;
     if options.write_always
         || metadata.deletion_timestamp.is_some()
@@ -61,7 +80,7 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<Att
         return None;
     }
 
-    let mut attempt = UntouchedObject::read(task, &live, Vec::new()).into_attempt(task);
+    let mut attempt = UntouchedObject::read(task, live, Vec::new()).into_attempt(task);
     if let Ok(done) = &mut attempt.result {
         done.readiness = (options.wait_until_ready && !cx.plan.dry_run).then(Ready::served);
     }

@@ -78,7 +78,7 @@ pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option
 async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
     let stays_with_another = matches!(
         task.treatment(&Metadata::of(&live)),
-        WriteTreatment::Share(_) | WriteTreatment::Refuse(_)
+        WriteTreatment::Share(_) | WriteTreatment::Refuse(_) | WriteTreatment::RefuseUnlabelled
     );
     if fields::is_paused(&live) || stays_with_another {
         return None;

@@ -6,9 +6,12 @@ use serde_json::Value;
 use super::{unit::DeployUnit, writer};
 use crate::{
     actions::{
-        apply::{conflict::adopted, hold::pause_unseen, other_managers},
+        apply::{hold::pause_unseen, other_managers},
         manifests::is_labelled,
-        task::ObjectTask,
+        task::{
+            ObjectTask,
+            adoption::{self, Permission},
+        },
     },
     kubernetes::objects::{
         Change,
@@ -102,7 +105,7 @@ async fn complete_records(
         && is_labelled(task.object)
     {
         if cx.state.instance.owner_of_planned(&before) == Owner::Nobody {
-            warnings.push(adopted());
+            warnings.push(adoption::warning(Permission::Granted));
         }
         let wanted = task
             .tracking_after(Tracking::of(&cx.state.instance.id, &before, &task.address()).as_ref());

@@ -14,13 +14,17 @@ use crate::{
         AttemptResult, Observed, UnitSuccess,
         apply::{
             ApplyOutcome, ApplyWriter, NoRemedyReason, apply,
-            conflict::{self, SharedObject},
+            conflict::SharedObject,
             failed, foreign,
             hold::{self, UntouchedObject},
         },
         diff,
         inventory::InventoryObject,
-        task::{ObjectTask, done, unchanged},
+        task::{
+            ObjectTask,
+            adoption::{self, Permission},
+            done, unchanged,
+        },
     },
     kubernetes::objects::{
         Change,
@@ -126,16 +130,15 @@ pub(super) async fn deploy(
     task.read_former_secrets().await;
     let task = &task;
     let mut writes = NoWrites::default();
-    conflict::refuse_unlabelled(task).await?;
     let ApplyOutcome { outcome: PatchOutcome { result, mut warnings }, shared_with, .. } =
         match apply(task, &mut writes).await {
             Ok(sent) => sent,
             Err(NoRemedyReason::Paused(left)) => return Ok(left.into_attempt(task)),
             Err(NoRemedyReason::NotMigrated(verdict)) => return Err(*verdict),
         };
-    if result.as_ref().is_ok_and(|result| result.adopts) && !task.is_protected() {
-        warnings.push(conflict::adopted());
-    }
+    let live = result.as_ref().ok().and_then(|result| result.before.as_ref());
+    let adoption = live.and_then(|live| adoption::of_preview(task, &Metadata::of(live)));
+    warnings.extend(adoption.map(adoption::warning));
     let result = match result.map_err(|verdict| task.refine(verdict)) {
         Err(Verdict::Unknown(missing))
             if missing.reason == Reason::NamespaceNotFound && creates_namespace(task) =>
@@ -180,7 +183,8 @@ pub(super) async fn deploy(
             ..done
         }
     });
-    let observed = Some(Box::new(Observed { token, ..Observed::default() }));
+    let adopts_if_approved = adoption == Some(Permission::Proposed);
+    let observed = Some(Box::new(Observed { token, adopts_if_approved, ..Observed::default() }));
     Ok(AttemptResult { observed, ..AttemptResult::new(result, writes.sent, warnings) })
 }
 

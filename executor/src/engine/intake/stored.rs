@@ -322,6 +322,17 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         return invalid("stored.prune", what);
     }
     let options = header.options.get_or_insert_default();
+    if stored.is_rollback == Some(true) {
+        reset_for_rollback(options);
+    }
+    if stored.is_repair || stored.is_rollback == Some(true) {
+        // What the first run has adopted or taken over, somebody else may have taken since.
+        if matches!(options.existing(), v1::Existing::Adopt | v1::Existing::TakeOver) {
+            options.set_existing(v1::Existing::Refuse);
+        }
+        options.take_over_managers.clear();
+    }
+
     if prune != v1::Prune::Unspecified {
         options.set_prune(prune);
     }
@@ -343,14 +354,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.revertible = false;
     options.delete_data = stored.delete_data;
     options.delete_data_of.clone_from(&stored.delete_data_of);
-    if stored.is_repair {
-        // What the first run has taken over, somebody else may have taken since.
-        if options.existing() == v1::Existing::TakeOver {
-            options.set_existing(v1::Existing::Refuse);
-        }
-        options.take_over_managers.clear();
-        options.write_always = false;
-    }
+    options.prune_without_waiting = stored.prune_without_waiting;
+    options.write_always &= !stored.is_repair;
     options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
     options.history_max = stored.history_max.unwrap_or(options.history_max);
     options.step_timeout = stored.step_timeout.or(options.step_timeout);
@@ -377,6 +382,16 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         dry_run: stored.dry_run,
         ..header
     })
+}
+
+/// A rollback has only the permissions of its own request, whatever the first run was allowed.
+fn reset_for_rollback(options: &mut v1::RunOptions) {
+    options.set_prune(v1::Prune::Report);
+    options.prune_at_most = 0;
+    options.force_conflicts = false;
+    options.recreate_immutable = false;
+    options.keep_crds_in_use = true;
+    options.set_hooks(v1::Hooks::OnChange);
 }
 
 pub(super) fn read(
@@ -597,6 +612,32 @@ mod tests {
         }
         let steps = keep(plan_with(vec![step("a", &[]), step("c", &[])], |_| ())).steps;
         assert!(matches!(restored(&Parts { steps, ..kept }), Err(Error::Digest { .. })));
+    }
+
+    #[test]
+    fn rollback_inherits_no_permission() {
+        let options = v1::RunOptions {
+            force_conflicts: true,
+            recreate_immutable: true,
+            prune: v1::Prune::Delete.into(),
+            existing: v1::Existing::Adopt.into(),
+            take_over_managers: vec!["helm".into()],
+            hooks: v1::Hooks::Never.into(),
+            ..Default::default()
+        };
+        let first = accept(intake().keeping(), plan(|header| header.options = Some(options)));
+        let stored = v1::StoredPlan { is_rollback: Some(true), ..Default::default() };
+
+        let rollback = run_again(&first.parts.unwrap(), vec![], &stored).unwrap();
+        let expected = v1::RunOptions {
+            is_rollback: true,
+            keep_crds_in_use: true,
+            prune: v1::Prune::Report.into(),
+            existing: v1::Existing::Refuse.into(),
+            hooks: v1::Hooks::OnChange.into(),
+            ..Default::default()
+        };
+        assert_eq!(rollback.header.options, Some(expected));
     }
 
     #[test]

@@ -81,8 +81,6 @@ pub(crate) struct DryRunApplied {
     pub(crate) before: Option<Value>,
     /// The object after the change.
     pub(crate) after: Option<Value>,
-    /// Whether the object exists and carries no design's ownership label.
-    pub(crate) adopts: bool,
 }
 
 /// Whether the design's ownership metadata counts as a difference.
@@ -239,10 +237,7 @@ pub(crate) async fn dry_run(
                 resource_version: metadata_field(before.as_ref(), "resourceVersion"),
                 ..AppliedObject::default()
             };
-            let adopts = before
-                .as_ref()
-                .is_some_and(|live| live["metadata"]["labels"][object::DESIGN_LABEL].is_null());
-            Ok(DryRunApplied { applied, diff, diff_left_out, before, after: Some(after), adopts })
+            Ok(DryRunApplied { applied, diff, diff_left_out, before, after: Some(after) })
         }
         _ => Err(classify::unexpected_response(&what.subject, "it is not the object")),
     };

@@ -168,9 +168,20 @@ pub(crate) async fn names(
     namespace: &str,
     deadline: Instant,
 ) -> Option<HashSet<String>> {
-    let listed =
-        list(cluster, kind, namespace, deadline, |metadata| metadata.name, |_| true).await.ok()?;
-    (!listed.more).then(|| listed.items.into_iter().collect())
+    names_where(cluster, kind, namespace, deadline, |_| true).await
+}
+
+/// Does the same as [`names`] for the objects whose metadata is wanted.
+pub(crate) async fn names_where(
+    cluster: &Cluster,
+    kind: &Kind,
+    namespace: &str,
+    deadline: Instant,
+    is_wanted: impl Fn(&Metadata) -> bool,
+) -> Option<HashSet<String>> {
+    let name = |metadata: Metadata| is_wanted(&metadata).then_some(metadata.name);
+    let listed = list(cluster, kind, namespace, deadline, name, |_| true).await.ok()?;
+    (!listed.more).then(|| listed.items.into_iter().flatten().collect())
 }
 
 /// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty, and

@@ -83,9 +83,39 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
     let request =
         Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
     let request = request.map_err(|error| classify::no_path(&error))?;
-    let target = target("GET", subject, resource, 1);
+    fetch(cluster, subject, request, &target("GET", subject, resource, 1), deadline).await
+}
+
+/// Reads the object with the dry run of an empty patch, which needs no right to get it. Returns
+/// `None` if it does not exist.
+pub(crate) async fn read_by_dry_run(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    deadline: Instant,
+) -> Result<Option<serde_json::Value>, Verdict> {
+    let request = Request::patch(format!("{}?dryRun=All", path(subject, resource)))
+        .header(header::CONTENT_TYPE, "application/merge-patch+json")
+        .body(Body::from(b"{}".to_vec()));
+    let request = request.map_err(|error| classify::no_path(&error))?;
+
+    let target = target("PATCH", subject, resource, 1);
+    Ok(match fetch(cluster, subject, request, &target, deadline).await? {
+        ReadResult::There(object) => Some(object),
+        ReadResult::NotThere => None,
+    })
+}
+
+/// Sends a request that changes nothing, and whose response is the object.
+async fn fetch<T: serde::de::DeserializeOwned>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    request: Request<Body>,
+    target: &RequestTarget<'_>,
+    deadline: Instant,
+) -> Result<ReadResult<T>, Verdict> {
     let reply = cluster
-        .send(request, &target, deadline)
+        .send(request, target, deadline)
         .await
         .map_err(|why| classify::unread(subject, &why))?;
 

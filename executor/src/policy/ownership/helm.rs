@@ -5,8 +5,6 @@ use std::fmt;
 use super::{Instance, is_of_a_design};
 use crate::wire::Metadata;
 
-/// The label that Helm gives every ordinary object of a release.
-pub(crate) const LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "Helm");
 /// The annotations with which Helm names the release.
 pub(crate) const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";

@@ -23,7 +23,7 @@ use http::StatusCode;
 use switchyard_service::wording::{
     by_input,
     phrases::{
-        DESIGN, INPUT, SET_CREATE_NAMESPACES, SET_EXISTING_REFUSE, SET_EXISTING_TAKE_OVER,
+        DESIGN, INPUT, SET_CREATE_NAMESPACES, SET_EXISTING_ADOPT, SET_EXISTING_TAKE_OVER,
         SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS,
     },
 };
@@ -300,11 +300,17 @@ pub(crate) fn owned_by_design(
 /// left alone.
 pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     let text = format!(
-        "{} already exists and carries no {DESIGN}'s mark; delete it, or {SET_EXISTING_REFUSE} to \
-         adopt it",
+        "{} already exists and belongs to no {DESIGN}; give your object another name, or \
+         {SET_EXISTING_ADOPT} to adopt the existing one, which an undeploy then deletes",
         name(subject)
     );
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
+}
+
+/// Returns the refusal of an object that did not exist in the approved preview.
+pub(crate) fn created_meanwhile(subject: &Subject<'_>) -> Verdict {
+    let text = format!("{} was created in the meantime", name(subject));
+    Verdict::Refused(Failure::new(Reason::Stale, text))
 }
 
 /// Returns the verdict on an object that was applied while it is being deleted. Such an apply is no

@@ -148,6 +148,7 @@ fn plan(text: &str) -> Arc<Plan> {
         wording: Default::default(),
         options: Options {
             allow_prune_all: false,
+            prune_without_waiting: false,
             adopts_from_helm: false,
             report_diff: false,
             history_max: 0,

@@ -738,9 +738,12 @@ impl RunReport {
         let not_ready = std::mem::take(&mut self.rollback.warnings);
         let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, .. } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
-        let LeftOverSummary { total, kept, is_searched, mut warnings, digest, .. } = left_overs;
-        // A rollout takes the first warning as the reason why its rollback has failed.
-        warnings.splice(..0, not_ready.into_iter().chain(hooks.into_warnings(run.is_rolled_back)));
+        let LeftOverSummary { total, kept, is_searched, warnings: mut search_gaps, digest, .. } =
+            left_overs;
+        let not_ready_after_rollback = not_ready.first().cloned().unwrap_or_default();
+        let mut warnings = not_ready;
+        warnings.extend(hooks.into_warnings(run.is_rolled_back));
+        warnings.extend_from_slice(&search_gaps);
         warnings.extend(more_warnings);
         warnings.extend(plan.warning_about_waves());
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
@@ -751,11 +754,10 @@ impl RunReport {
             && earlier.reverts.is_none()
             && plan.options.prune != v1::Prune::Never
         {
-            warnings.push(
-                "the run failed or was stopped before the search for left-overs, so some may \
-                 remain"
-                    .into(),
-            );
+            let gap = "the run failed or was stopped before the search for left-overs, so some may \
+                       remain";
+            warnings.push(gap.into());
+            search_gaps.push(gap.into());
         }
         let finished = Finished {
             verdict,
@@ -769,6 +771,8 @@ impl RunReport {
         let of_run = v1::RunSummary {
             deleted_data,
             deleted_data_count,
+            search_gaps,
+            not_ready_after_rollback,
             left_overs: total,
             kept,
             warnings,

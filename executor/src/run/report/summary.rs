@@ -29,6 +29,8 @@ const MAX_PATH: usize = 256 * 1024;
 pub(super) const MAX_DELETED_DATA: usize = 100;
 /// Maximum number of warnings, beside the one that counts the rest.
 const MAX_WARNINGS: usize = 99;
+/// The same for the gaps of the search.
+const MAX_GAPS: usize = 9;
 
 /// Result of a step, kept for the summary.
 pub(super) struct StepSummary {
@@ -118,6 +120,7 @@ pub(super) fn summary(
     messages.push(v1::RunSummary {
         rows,
         warnings: listed(&of_run.warnings, MAX_WARNINGS),
+        search_gaps: listed(&of_run.search_gaps, MAX_GAPS),
         counts: counted(ended.iter().map(|row| outcome_name(row.outcome))),
         standings: counted(
             ended.iter().flat_map(|row| &row.standings).map(|standing| standing_name(*standing)),

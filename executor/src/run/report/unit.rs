@@ -121,7 +121,9 @@ fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
         would_fail,
         content,
         refusal: _,
+        adopts_if_approved,
     } = observed;
+    result.adopts_if_approved = adopts_if_approved;
     result.content = content.text;
     result.content_lines_left_out = content.lines_left_out;
     result.would_fail = would_fail.as_ref().map(failure);

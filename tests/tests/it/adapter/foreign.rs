@@ -131,12 +131,17 @@ async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_ca
 }
 
 #[tokio::test]
-async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
+async fn object_without_an_ownership_label_is_adopted_only_on_request() {
     let world = Pair::shared().await.world;
     let namespace = namespace("adopted").await;
     create(world.west(), &namespace, "routes").await;
     let adapter = adapter(&[]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
+    let mut request = deploy(&routes_and_front(&namespace), of(&adapter));
+    let refused = run(request.clone()).await;
+    assert_eq!(by_adapter(&refused, "routes").error.as_ref().unwrap().reason, "NOT_OURS");
+    assert_eq!(adapter.calls(), []);
+
+    request.options.get_or_insert_default().set_existing(Existing::Adopt);
     let outcome = run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let target = by_adapter(&outcome, "routes");

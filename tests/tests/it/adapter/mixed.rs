@@ -2,7 +2,9 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;
-use switchyard_proto::v1::{AdapterProtocol, Change, Outcome, PlanRequest, Route, Verdict};
+use switchyard_proto::v1::{
+    AdapterProtocol, Change, Existing, Outcome, PlanRequest, Route, Verdict,
+};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
@@ -205,7 +207,8 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
         .mesh("routes", CONFIG_MAP, &[], &config_map(&namespace))
         .mesh("elsewhere", CONFIG_MAP, &[], &config_map(&format!("{namespace}-missing")))
         .mesh("the-mesh", MESH, &[], "{spec: {profile: demo}}");
-    let request = PlanRequest { dry_run: true, ..deploy(&design, of(&adapter)) };
+    let mut request = PlanRequest { dry_run: true, ..deploy(&design, of(&adapter)) };
+    request.options.get_or_insert_default().set_existing(Existing::Adopt);
     let up = run(request.clone()).await;
     let routes = up.target("routes", "east").unwrap();
     assert_eq!(

@@ -196,7 +196,7 @@ async fn workload_that_kubectl_has_applied_makes_the_first_run_an_upgrade() {
     remote.run("diff --chart chart").await.ends(1, &["false"]);
     case.given("helm template chart -s templates/web.yaml | KUBECONFIG=theirs kubectl apply -f -")
         .await;
-    remote.run(DEPLOY).await.ends(0, &[]);
+    remote.run(&format!("{DEPLOY} --existing adopt")).await.ends(0, &[]);
 
     assert_eq!(case.mode("release").await.unwrap(), "true");
 }

@@ -73,7 +73,7 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
         &format!("{}\n{}", config_map("settings", "a"), hook("wipe", "pre-delete")),
     );
     for input in ["", "-f app.yaml"] {
-        case.run("deploy -y -f app.yaml").await.ends(0, &[]);
+        case.run("deploy -y -f app.yaml --existing adopt").await.ends(0, &[]);
         assert!(has_ownership_metadata(&case, "ConfigMap", "settings").await);
         let undeploy = format!("switchyard undeploy {} --keep-objects {input}", case.id);
 

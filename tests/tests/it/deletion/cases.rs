@@ -29,6 +29,12 @@ impl Case {
         Self { api: Api::of(cluster).await, id: cluster.namespace_for(test).await.unwrap() }
     }
 
+    /// Returns a case whose Namespace does not exist yet, so that a design can own it.
+    async fn without_namespace(test: &str) -> Self {
+        let case = Self::new(test).await;
+        Self { id: case.id + "-own", ..case }
+    }
+
     fn object(&self, kind: &str, name: &str) -> Value {
         with(&object(kind, name, &self.id), "metadata namespace", &*self.id)
     }
@@ -108,7 +114,7 @@ async fn instances_have_labels_managers_and_leases_of_their_own() {
 
 #[tokio::test]
 async fn designs_with_one_name_and_no_id_never_prune_each_other() {
-    let case = Case::new("untitled").await;
+    let case = Case::without_namespace("untitled").await;
     let space = case.cluster_scoped("Namespace");
     let [a, b, c] = ["a", "b", "c"].map(|name| case.object("ConfigMap", name));
     let untitled = |objects: &[&Value]| {
@@ -201,7 +207,7 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
 
 #[tokio::test]
 async fn copies_and_objects_that_inherited_the_label_are_foreign() {
-    let case = Case::new("restored").await;
+    let case = Case::without_namespace("restored").await;
     let space = case.cluster_scoped("Namespace");
     let data = case.object(PVC, "data");
     let request = case.of(&[&space, &data]).prune();
@@ -225,7 +231,7 @@ async fn copies_and_objects_that_inherited_the_label_are_foreign() {
 
 #[tokio::test]
 async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
-    let case = Case::new("keep").await;
+    let case = Case::without_namespace("keep").await;
     let space = case.cluster_scoped("Namespace");
     let crd = case.cluster_scoped(CRD);
     let other = object("ClusterRole", &case.second(), "");
@@ -281,7 +287,7 @@ async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
 
 #[tokio::test]
 async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
-    let case = Case::new("shared").await;
+    let case = Case::without_namespace("shared").await;
     let space = case.cluster_scoped("Namespace");
     let data = with(&case.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"}));
     let own = case.object("ConfigMap", "own");
@@ -324,7 +330,7 @@ async fn operator_stays_as_long_as_its_resource_is_terminating() {
 
 #[tokio::test]
 async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_its_contents() {
-    let case = Case::new("mounted").await;
+    let case = Case::without_namespace("mounted").await;
     let space = case.cluster_scoped("Namespace");
     let data = case.object(PVC, "data");
     let role = object("ClusterRole", &case.second(), "");
@@ -415,7 +421,7 @@ async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
 
 #[tokio::test]
 async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
-    let case = Case::new("openshift").await;
+    let case = Case::without_namespace("openshift").await;
     let space = case.cluster_scoped("Namespace");
     case.of(&[&space]).run(Succeeded).await;
     let bindings =

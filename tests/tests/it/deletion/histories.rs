@@ -137,6 +137,7 @@ impl History<'_> {
             Existing::Share,
             Existing::Share,
             Existing::TakeOver,
+            Existing::Adopt,
             Existing::Refuse,
         ]);
         let user = (self.id(who), default_namespace.clone());

@@ -198,6 +198,8 @@ impl Model {
             let is_justified = match fate.as_deref() {
                 // Without a prune, neither shared objects nor the kinds of a Lease that was lost
                 // without a trace are searched for.
+                // An object that nobody owns was only used.
+                None | Some("NOT_OURS") if self.users(key).contains(&User::default()) => true,
                 None => {
                     !run.real.summary.warnings.is_empty()
                         || (!is_asked && (label(object) != run.user.0 || run.has_lost_lease))

@@ -1,7 +1,7 @@
 //! Server-side apply: what a real API server does with it, and refusals that last.
 
 use serde_json::{Value, json};
-use switchyard_proto::v1::{Change, Outcome};
+use switchyard_proto::v1::{Change, Existing, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule, Seen},
     plan::Draft,
@@ -503,8 +503,8 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
         stage.path("v1/configmaps", "").trim_end_matches('/')
     );
     stage.create(&stage.east, &path, &before).await;
-    let outcome =
-        stage.run(&Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await;
+    let adopting = Draft::on(&["east"]).options(|options| options.set_existing(Existing::Adopt));
+    let outcome = stage.run(&adopting.apply("map", &[], &stage.config_map("map"))).await;
     assert_applied(&outcome, "map", Change::Configured);
     let warnings = &outcome.target("map", "east").unwrap().warnings;
     let named = |warning: &String| {
@@ -529,11 +529,10 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let mut of_another = stage.config_map("map");
     of_another["data"] = json!({"another": "y"});
     stage.apply_as("another", &stage.path("v1/configmaps", "map"), &of_another).await;
-    let draft = Draft::on(&["east"]).options(|options| options.force_conflicts = true).apply(
-        "map",
-        &[],
-        &stage.config_map("map"),
-    );
+    let draft = Draft::on(&["east"])
+        .options(|options| options.set_existing(Existing::Adopt))
+        .options(|options| options.force_conflicts = true)
+        .apply("map", &[], &stage.config_map("map"));
 
     let asked = stage.run(&draft.clone().dry_run()).await;
     let warnings = &asked.target("map", "east").unwrap().warnings;

@@ -230,7 +230,8 @@ async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     for target in unreachable {
         let failure = target.error.as_ref().unwrap();
         assert_eq!(failure.reason, "UNREACHABLE", "{failure:?}");
-        assert!(failure.message.contains("cluster west cannot be reached"), "{failure:?}");
+        let words = ["cluster west", "cannot be reached"];
+        assert!(words.iter().all(|words| failure.message.contains(words)), "{failure:?}");
     }
     assert_eq!(outcome.verdict(), Verdict::Partial);
 }
@@ -391,9 +392,8 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     let stage =
         Stage::set_with("own-contexts", &["--kubeconfig", path, "--deny-request-kubeconfigs"])
             .await;
-    let map = stage.config_map("map");
     let run = async |name: &str, access: Vec<ClusterAccess>| {
-        stage.try_run(&Draft::on(&[name]).apply("map", &[], &map), access).await
+        stage.try_run(&Draft::on(&[name]).apply("map", &[], &stage.config_map(name)), access).await
     };
 
     assert_eq!(run("east", vec![]).await.unwrap().verdict(), Verdict::Succeeded);

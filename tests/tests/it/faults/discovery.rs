@@ -348,7 +348,7 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
 
 /// One PATCH per object and one request per group version, whatever the number of objects.
 #[tokio::test(start_paused = true)]
-async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_writes() {
+async fn two_hundred_objects_of_five_kinds_take_two_requests_per_kind_and_two_hundred_writes() {
     let stage = Stage::in_memory_with(&["--max-in-flight", "32"]).await.with_locks_apart();
     let namespace = &stage.namespace;
     let kinds = [
@@ -396,6 +396,12 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
         "/apis/rbac.authorization.k8s.io/v1",
         // The schema of each kind, once per run.
         "/openapi/v3",
+        // The objects of each kind that belong to no design.
+        "/api/v1/namespaces/shop/configmaps",
+        "/api/v1/namespaces/shop/secrets",
+        "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies",
+        "/apis/policy/v1/namespaces/shop/poddisruptionbudgets",
+        "/apis/rbac.authorization.k8s.io/v1/namespaces/shop/roles",
     ];
     assert_eq!(others.len(), expected.len(), "{others:?}");
     assert!(expected.iter().all(|path| others.iter().any(|other| other == path)), "{others:?}");
@@ -430,8 +436,8 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let gate = Gate::shut();
-    // The first read comes before the write, and looks for a CRD that Meshery has deployed.
-    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())).after(1));
+    // Two reads come before the write. They look for an existing CRD, and for its owner.
+    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())).after(2));
     let mut draft = Draft::on(&["east"]).options(|options| options.max_in_flight = 1).apply(
         "definition",
         &[],
@@ -464,7 +470,9 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
         object["status"] = json!({});
         *response = Canned::status(200).json(&object);
     });
-    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Alter(not_established)));
+    stage
+        .east
+        .add(Rule::get("/customresourcedefinitions/", Fault::Alter(not_established)).after(2));
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
         .apply("definition", &[], &crd(&group, "widgets", "Widget"))

@@ -101,7 +101,8 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
         assert!(refused.get_details_retry_info().unwrap().retry_delay.is_some());
     }
     // Another design is not affected.
-    let aside = chain(&stage, &["west"], 1).design(&design());
+    let aside =
+        Draft::on(&["west"]).apply("aside", &[], &stage.config_map("aside")).design(&design());
     let outcome = other
         .execute(aside.seal(), stage.access_for(&aside))
         .await

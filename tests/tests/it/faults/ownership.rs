@@ -191,9 +191,10 @@ async fn objects_of_other_designs_can_be_shared() {
     assert_eq!(two.map_is_of().await, (a.clone(), "same".to_owned()));
 }
 
-/// Existing objects without an owner are adopted, which is reported once; or refused, on request.
+/// Existing objects without an owner are refused. On request they are adopted, which is reported
+/// once.
 #[tokio::test]
-async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
+async fn an_unowned_object_is_refused_or_adopted_with_a_warning() {
     let two = Two::designs("unmarked").await;
     let Two { stage, a, .. } = &two;
     let path = stage.path("v1/configmaps", "");
@@ -201,9 +202,10 @@ async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let plan = |value: &str| {
         two.plan(a, &two.map(value)).options(|options| options.force_conflicts = true)
     };
-    for refusing in [plan("new"), plan("new").dry_run()] {
-        let refused = stage.run(&with(refusing, Existing::RefuseUnmarked)).await;
-        assert_failed(&refused, "it", "NOT_OURS", &["already exists", "EXISTING_REFUSE"]);
+    let strict = with(plan("new"), Existing::RefuseUnmarked);
+    for refusing in [plan("new"), strict.clone(), strict.dry_run()] {
+        let refused = stage.run(&refusing).await;
+        assert_failed(&refused, "it", "NOT_OURS", &["already exists", "EXISTING_ADOPT"]);
     }
     assert_eq!(stage.east.count(|seen| seen.method == Method::PATCH), 0);
 
@@ -215,8 +217,9 @@ async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
             .iter()
             .any(|warning| warning.contains("existed before and carried no design's mark"))
     };
-    assert!(warned(&stage.run(&plan("new").dry_run()).await));
-    let adopted = stage.run(&plan("new")).await;
+    let adopting = with(plan("new"), Existing::Adopt);
+    assert!(warned(&stage.run(&adopting.clone().dry_run()).await));
+    let adopted = stage.run(&adopting).await;
     assert_applied(&adopted, "it", Change::Configured);
     assert!(warned(&adopted), "{:?}", adopted.results);
     assert!(!warned(&stage.run(&with(plan("newer"), Existing::RefuseUnmarked)).await));

@@ -147,7 +147,8 @@ async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
             stage.east.add(Rule::patch(&path, loss).times(1));
             stage.east.add(Rule::patch(&path, Fault::Respond(refusal.clone())));
             if outcome == Outcome::Indeterminate {
-                stage.east.add(Rule::get(&path, Fault::Respond(Canned::status(503))));
+                // One read comes before each of the two writes.
+                stage.east.add(Rule::get(&path, Fault::Respond(Canned::status(503))).after(2));
             }
             let draft = Draft::on(&["east"]).apply(&name, &[], &stage.config_map(&name));
 

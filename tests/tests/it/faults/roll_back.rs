@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    CancelledBy, Change, Evidence, OnFailure, Outcome, Prune, TargetResult, Verdict,
+    CancelledBy, Change, Evidence, Existing, OnFailure, Outcome, Prune, TargetResult, Verdict,
     execute_response::Event,
 };
 use switchyard_tests::{
@@ -324,6 +324,7 @@ async fn adopted_object_goes_back_to_its_owner() {
         .on(&["east"])
         .apply("map", &[], &design.map("map", "ours"))
         .apply("wrong", &["map"], &design.wrong("wrong"))
+        .options(|options| options.set_existing(Existing::Adopt))
         .options(|options| options.force_conflicts = true);
     let outcome = design.run(&rolled_back(draft)).await;
     assert_eq!(outcome.target("map", "east").unwrap().change(), Change::Configured);

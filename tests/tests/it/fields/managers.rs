@@ -50,7 +50,12 @@ async fn deployments_of_kubectl_lose_old_variables_while_their_controller_writes
     for web in &all {
         place.create("kubectl-client-side-apply", &variables(web, &["OLD"])).await;
     }
-    place.request(&Vec::from_iter(&all)).options(force).run(Verdict::Succeeded).await;
+    place
+        .request(&Vec::from_iter(&all))
+        .options(adopt)
+        .options(force)
+        .run(Verdict::Succeeded)
+        .await;
     for web in &all {
         let live = place.get(web).await;
         assert_eq!(live, variables(&live, &["NEW"]));
@@ -64,7 +69,7 @@ async fn what_a_former_tool_keeps_is_named_and_goes_when_it_is_taken_over() {
         let place = Place::new("former-tool").await;
         let web = variables(&place.object("Deployment", "web"), &["A", "OLD"]);
         place.create(manager, &web).await;
-        place.request(&[&web]).run(Verdict::Succeeded).await;
+        place.request(&[&web]).options(adopt).run(Verdict::Succeeded).await;
         let web = container(&variables(&web, &["A"]), "workingDir", "/");
         let stays = [
             manager,
@@ -273,9 +278,10 @@ async fn own_object_whose_managers_the_api_server_has_lost_is_updated() {
 
     place.create("somebody", &version("0", "0")).await;
     place.edit("somebody", &version("0", "0"), forget()).await;
-    assert_refused(&place.request(&[&version("1", "1")]), "CONFLICT", "before-first-apply").await;
+    let adopting = place.request(&[&version("1", "1")]).options(adopt);
+    assert_refused(&adopting, "CONFLICT", "before-first-apply").await;
 
-    place.request(&[&version("1", "1")]).options(force).run(Verdict::Succeeded).await;
+    adopting.options(force).run(Verdict::Succeeded).await;
     place.edit("somebody", &version("1", "1"), forget()).await;
     for next in [version("2", "1"), version("2", "2")] {
         let results = agreed(&place.request(&[&next]), &next, Change::Configured).await;

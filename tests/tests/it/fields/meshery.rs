@@ -64,12 +64,12 @@ async fn fields_of_meshery_are_taken_over_unasked_and_a_rollback_gives_them_back
 async fn fields_of_meshery_stay_in_objects_without_the_id_of_the_design() {
     let place = Place::new("not-of-design").await;
     let theirs = map(&place, json!({"v": "1", "more": "1"}));
-    let changed = place.request(&[&map(&place, json!({"v": "2"}))]);
+    let changed = place.request(&[&map(&place, json!({"v": "2"}))]).options(adopt);
     place.create("meshery", &theirs).await;
 
     assert_refused(&changed, "CONFLICT", "meshery").await;
 
-    let adopting = place.request(&[&map(&place, json!({"v": "1"}))]);
+    let adopting = place.request(&[&map(&place, json!({"v": "1"}))]).options(adopt);
     adopting.run(Verdict::Succeeded).await;
     adopting.run(Verdict::Succeeded).await;
     assert_eq!(place.get(&theirs).await["data"], theirs["data"]);

@@ -58,6 +58,49 @@ async fn undeploy_deletes_nothing_after_a_search_that_may_have_missed_an_object(
 }
 
 #[tokio::test]
+async fn prune_deletes_nothing_after_a_search_that_may_have_missed_an_object() {
+    let team = Team::scripted("project-blind-prune", &["east"]).await;
+    let account = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: moved}}\n";
+    team.write("a.yaml", &(config_map("one", "1") + &config_map("dropped", "1") + account));
+    team.write("b.yaml", &config_map("two", "1"));
+    team.project(&TWO, "");
+    team.run("deploy -y").await.ends(0, &[]);
+
+    team.write("a.yaml", &config_map("one", "1"));
+    let refusal = Fault::Respond(Canned::recorded("right is missing"));
+    team.clusters[0].proxy().add(Rule::get("/serviceaccounts", refusal));
+    team.run("deploy -y --prune").await.ends(4, &["not all its left-overs are known"]);
+    assert_eq!(team.modes(0, "one dropped").await, "1 1");
+}
+
+#[tokio::test]
+async fn own_key_wins_over_a_merged_map_that_follows_it() {
+    let team = Team::scripted("project-merge", &["east"]).await;
+    team.write("a.yaml", &config_map("common", "1"));
+    team.write("b.yaml", &config_map("trial", "1"));
+    let usual = "<<: {environments: [staging, prod]}";
+    let trial = format!("name: ID-b, manifests: b.yaml, environments: [staging], {usual}");
+    team.project_with_staging(&[TWO[0], &trial], "");
+
+    team.run("deploy -e prod -y").await.ends(0, &[]);
+    assert_eq!(team.modes(0, "common trial").await, "1 -");
+}
+
+#[tokio::test]
+async fn dry_run_fails_if_only_an_approval_would_adopt_an_object() {
+    let team = Team::new("project-adoption").await;
+    team.write("a.yaml", &config_map("common", "1"));
+    team.project(&TWO[..1], "");
+    team.run("deploy -y").await.ends(0, &[]);
+    team.run("undeploy --keep-objects -y").await.ends(0, &[]);
+
+    team.run("deploy --dry-run").await.ends(4, &["1 existing object belongs to no deployment"]);
+    team.run("deploy -y").await.ends(4, &["--existing adopt"]);
+    team.project(&["name: ID-a, manifests: a.yaml, existing: adopt"], "");
+    team.run("deploy -y").await.ends(0, &[]);
+}
+
+#[tokio::test]
 async fn previews_do_not_see_each_other_and_the_last_one_removes_what_they_share() {
     let team = Team::scripted("project-previews", &["east"]).await;
     team.write("a.yaml", &config_map("common", "1"));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use switchyard_proto::v1::{
-    Change, OnFailure, Outcome, Readiness, Verdict, execute_response::Event,
+    Change, Existing, OnFailure, Outcome, Readiness, Verdict, execute_response::Event,
 };
 use switchyard_tests::{
     client,
@@ -269,6 +269,7 @@ async fn adopted_workload_is_seen_to_be_ready_after_the_rollback_has_removed_its
     let mut request = requiring(&design, 60);
     let options = request.options.get_or_insert_default();
     options.force_conflicts = true;
+    options.set_existing(Existing::Adopt);
     options.set_on_failure(OnFailure::RollBack);
     let outcome = world.run(request).await;
 

@@ -453,3 +453,42 @@ async fn run_does_not_recreate_its_own_binding() {
 
     case.run("deploy --recreate-immutable", &[&binding("view")]).await.ends(0, &[]);
 }
+
+#[tokio::test]
+async fn claims_get_the_volumes_that_are_reserved_for_them() {
+    let case = Case::new("reserved-volumes").await;
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": case.id},
+        "provisioner": "example.test/nobody",
+    });
+    let pair = |number| {
+        let name = format!("{}-{number}", case.id);
+        let claim = with(&case.object(PVC, &name), "spec storageClassName", &*case.id);
+        let volume = json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": {"name": name},
+            "spec": {
+                "storageClassName": case.id,
+                "accessModes": claim["spec"]["accessModes"],
+                "capacity": claim["spec"]["resources"]["requests"],
+                "hostPath": {"path": "/nowhere"},
+                "claimRef": {"namespace": case.id, "name": name},
+            },
+        });
+        (claim, volume)
+    };
+    // It is a race, which few pairs would rarely lose.
+    let (claims, volumes): (Vec<_>, Vec<_>) = (0..30).map(pair).unzip();
+
+    let all: Vec<_> = claims.iter().chain(&volumes).chain([&class]).collect();
+    case.run("deploy", &all).await.ends(0, &[]);
+
+    for claim in &claims {
+        crate::deletion::until(async || case.live(claim).await["status"]["phase"] == "Bound").await;
+        let annotations = &case.live(claim).await["metadata"]["annotations"];
+        assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
+    }
+}

@@ -140,7 +140,9 @@ async fn rollback_keeps_an_operator_whose_resource_does_not_go() {
 
 #[tokio::test]
 async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
-    let case = Case::new("leader").await;
+    let mut case = Case::new("leader").await;
+    // Only a Namespace that the deployment creates is its own.
+    case.id += "-own";
     let space = case.cluster_scoped("Namespace");
     let all = [
         &space,

@@ -200,7 +200,8 @@ async fn what_helm_has_installed_is_upgraded() {
     let first = case.api.restore(&secret).await.unwrap();
     let marker = hook(&case.config("marker", "a"), "pre-upgrade");
     case.api.restore(&marker).await.unwrap();
-    case.run("deploy", &[&config, &secret, &marker]).await.ends(0, &["pre-upgrade", "1 hook ran"]);
+    let ran = case.run("deploy --take-ownership", &[&config, &secret, &marker]).await;
+    ran.ends(0, &["pre-upgrade", "1 hook ran"]);
     assert_eq!(case.live(&secret).await, first);
 }
 

@@ -331,7 +331,7 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
     let manifests: String =
         (0..60).map(|index| config_map(&format!("map-{index}"), "new")).collect();
     let line = site.line(&manifests, &fleet(["", "", APPROVAL], ""));
-    site.user.run(&format!("{line} --yes --force-conflicts")).await.ends(6, &[]);
+    site.user.run(&format!("{line} --yes --existing adopt --force-conflicts")).await.ends(6, &[]);
     assert_eq!(site.contents().await.concat().matches("=new").count(), 120);
     let reads = [0, 1].map(|cluster| {
         site.proxies[cluster]
@@ -480,7 +480,7 @@ async fn terminal_asks_first_and_again_at_an_approval() {
     going.end().await.ends(3, &["On a, b:", "no stage selects c", "not approved"]);
     assert_eq!(site.writes(0), 0);
 
-    let mut going = site.user.on_terminal(&line).await;
+    let mut going = site.user.on_terminal(&format!("{line} --existing adopt")).await;
     going.until("in these stages?").await;
     site.kubectl("a", "create configmap one").await;
     going.types("y\n").await;

@@ -35,7 +35,7 @@ pub(crate) struct DefaultObjects(BTreeSet<Place>);
 
 impl DefaultObjects {
     /// Reports whether the object is in the set.
-    pub(super) fn includes(&self, resource: &str, group: &str, name: &str) -> bool {
+    pub(crate) fn includes(&self, resource: &str, group: &str, name: &str) -> bool {
         self.0
             .iter()
             .any(|place| place.name == name && place.resource == resource && place.group == group)

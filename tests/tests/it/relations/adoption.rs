@@ -1,0 +1,173 @@
+//! An existing object that no deployment owns is adopted only on request.
+
+use serde_json::{Value, json};
+
+use super::{Case, RBAC, documents};
+use crate::deletion::{text, with};
+
+const LABEL: &str = "design.meshery.io/id";
+
+impl Case {
+    /// Creates objects as somebody who uses kubectl.
+    async fn create_by_hand(&self, objects: &[&Value]) {
+        self.user.write("theirs.yaml", &documents(objects.iter().copied()));
+        self.user.run("kubectl create -f theirs.yaml").await.ends(0, &[]);
+    }
+
+    async fn is_unowned(&self, object: &Value) -> bool {
+        self.live(object).await["metadata"]["labels"][LABEL].is_null()
+    }
+
+    /// Runs the command with the file of the last run, and without `--yes`.
+    async fn run_again(&self, arguments: &str) -> crate::command::Ran {
+        self.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", self.id)).await
+    }
+}
+
+#[tokio::test]
+async fn existing_objects_are_refused_and_survive_the_undeploy() {
+    let case = Case::new("refused-adoption").await;
+    // One object of a kind is read, and several are listed.
+    let theirs = [case.object("Secret", "admin"), case.object("ConfigMap", "settings")];
+    let [secret, settings] = &theirs;
+    let new = case.object("ConfigMap", "new");
+    case.create_by_hand(&[secret, settings]).await;
+
+    for flags in ["", "--force-conflicts", "--atomic", "--existing refuse-unmarked"] {
+        let ran = case.run(&format!("deploy {flags}"), &[secret, settings, &new]).await;
+        ran.ends(4, &["belongs to no deployment", "--existing adopt"]);
+    }
+    case.run_again("deploy --dry-run")
+        .await
+        .ends(4, &[])
+        .notes(&["2 existing objects belong to no deployment"]);
+    case.run("undeploy", &[]).await.ends(0, &[]);
+    assert!(case.is_unowned(secret).await && case.is_unowned(settings).await);
+
+    case.run("deploy --existing adopt", &[secret, settings, &new]).await.ends(0, &[]);
+    case.run("deploy", &[secret, settings, &new]).await.ends(0, &["3 unchanged"]);
+    case.run("undeploy", &[]).await.ends(0, &[]);
+    assert!(case.api.get(secret).await.is_none());
+}
+
+#[tokio::test]
+async fn approval_adopts_the_objects_that_its_preview_lists() {
+    let case = Case::new("approved-adoption").await;
+    let settings = case.object("ConfigMap", "settings");
+    case.create_by_hand(&[&settings]).await;
+    case.run("deploy", &[&settings]).await.ends(4, &[]);
+
+    let digest_of = async |preview: &str| {
+        let ran = case.run_again(preview).await;
+        let shown = format!("{}{}", ran.out, ran.err);
+        let digest =
+            shown.split("--digest ").nth(1).and_then(|rest| rest.split_whitespace().next());
+        (digest.map(str::to_owned), shown.clone())
+    };
+    let (digest, _) = digest_of("diff --existing refuse-unmarked").await;
+    assert_eq!(digest, None);
+
+    let (digest, shown) = digest_of("diff").await;
+    assert!(shown.contains("Approving this preview adopts it"), "{shown}");
+    case.run_again(&format!("deploy --digest {}", digest.unwrap())).await.ends(0, &[]);
+    assert!(!case.is_unowned(&settings).await);
+}
+
+#[tokio::test]
+async fn adoption_takes_nothing_from_another_deployment() {
+    let case = Case::new("adoption-of-owned").await;
+    let settings = case.object("ConfigMap", "settings");
+    case.run("deploy", &[&settings]).await.ends(0, &[]);
+
+    let other = format!("switchyard deploy other-{} -f app.yaml --existing adopt -y", case.id);
+    case.user.run(&other).await.ends(4, &["belongs to"]);
+}
+
+#[tokio::test]
+async fn existing_namespace_is_used_and_never_deleted() {
+    let case = Case::new("existing-namespace").await;
+    let namespace = with(&case.cluster_scoped("Namespace"), "metadata labels team", "shop");
+    let account = with(&case.object("ServiceAccount", "default"), "metadata labels team", "shop");
+    let settings = case.object("ConfigMap", "settings");
+    crate::deletion::until(async || case.api.get(&account).await.is_some()).await;
+
+    for flags in ["", "--existing adopt", "--take-ownership"] {
+        let all = [&namespace, &account, &settings];
+        case.run(&format!("deploy {flags}"), &all).await.ends(0, &[]);
+        assert_eq!(case.live(&namespace).await["metadata"]["labels"]["team"], "shop");
+        case.run_again("diff").await.ends(0, &[]);
+
+        case.run("undeploy", if flags.is_empty() { &all } else { &[] }).await.ends(0, &[]);
+        let metadata = &case.live(&namespace).await["metadata"];
+        assert!(metadata["deletionTimestamp"].is_null());
+        assert!(!metadata["labels"].to_string().contains("switchyard.dev"), "{metadata}");
+        assert!(case.is_unowned(&namespace).await && case.api.get(&settings).await.is_none());
+        crate::deletion::until(async || case.api.get(&account).await.is_some()).await;
+    }
+}
+
+#[tokio::test]
+async fn existing_crd_is_used_if_it_matches() {
+    let case = Case::new("existing-crd").await;
+    let crd = case.crd(json!({"size": {"type": "integer"}}));
+    case.create_by_hand(&[&crd]).await;
+
+    case.run("deploy", &[&crd]).await.ends(0, &["left as it is"]);
+    case.run("undeploy", &[&crd]).await.ends(0, &[]);
+    let larger = case.crd(json!({"size": {"type": "integer"}, "color": {"type": "string"}}));
+    case.run("deploy", &[&larger]).await.ends(4, &["--existing adopt"]);
+    assert!(case.is_unowned(&crd).await);
+}
+
+#[tokio::test]
+async fn export_for_another_namespace_leaves_the_originals() {
+    let case = Case::new("export-elsewhere").await;
+    let settings = case.object("ConfigMap", "settings");
+    case.create_by_hand(&[&settings]).await;
+
+    let ran = case.run("deploy -n kube-public", &[&settings]).await;
+    ran.ends(4, &["--namespace kube-public does not apply to it"]);
+    case.run("undeploy -n kube-public", &[]).await.ends(0, &[]);
+    assert!(case.is_unowned(&settings).await);
+}
+
+#[tokio::test]
+async fn secret_that_may_be_patched_but_not_read_is_not_adopted() {
+    let case = Case::new("write-only-secret").await;
+    let [theirs, ours] = ["admin", "app"].map(|name| case.object("Secret", name));
+    let mut role = with(&case.object("ConfigMap", "ci"), "apiVersion", format!("{RBAC}/v1"));
+    role.as_object_mut().unwrap().remove("data");
+    let mut binding = with(&role, "kind", "RoleBinding");
+    role["kind"] = "Role".into();
+    role["rules"] = json!([
+        {"apiGroups": [""], "resources": ["secrets"], "verbs": ["create", "patch"]},
+        {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["*"]},
+    ]);
+    binding["roleRef"] = json!({"apiGroup": RBAC, "kind": "Role", "name": "ci"});
+    binding["subjects"] = json!([{"apiGroup": RBAC, "kind": "User", "name": case.id}]);
+    case.create_by_hand(&[&theirs, &role, &binding]).await;
+    let as_ci = "kubectl config view --raw --minify --flatten -o json";
+    let mut config: Value = serde_json::from_str(&case.user.run(as_ci).await.out).unwrap();
+    config["users"][0]["user"]["as"] = text(&binding["subjects"][0]["name"]).into();
+    case.user.write("ci.json", &config.to_string());
+
+    let deploy = "deploy --kubeconfig ci.json --history-max 0";
+    case.run(deploy, &[&ours]).await.ends(0, &[]);
+    case.run(deploy, &[&ours, &theirs]).await.ends(4, &["--existing adopt"]);
+    assert!(case.is_unowned(&theirs).await);
+}
+
+#[tokio::test]
+async fn claim_keeps_the_fields_that_its_manifest_leaves_to_the_cluster() {
+    let case = Case::new("assigned-fields").await;
+    let claim = with(&case.object(super::PVC, "data"), "spec storageClassName", Value::Null);
+    let assigned = with(&with(&claim, "spec volumeName", "disk"), "spec storageClassName", "fast");
+    case.create_by_hand(&[&assigned]).await;
+
+    for flags in ["--take-over-managers kubectl-create", "", "--write-always"] {
+        case.run(&format!("deploy {flags} --dry-run"), &[&claim]).await.ends(0, &[]);
+        case.run(&format!("deploy {flags}"), &[&claim]).await.ends(0, &[]);
+        let spec = &case.live(&claim).await["spec"];
+        assert_eq!([&spec["volumeName"], &spec["storageClassName"]], ["disk", "fast"]);
+    }
+}

@@ -1,0 +1,48 @@
+//! Before a prune deletes a workload, it waits until the new version is ready.
+
+use switchyard_proto::v1::{Prune, Verdict};
+
+use super::{controlled_stage, in_shop, manifests, owners::exists, workload};
+use crate::deletion::left_overs;
+
+#[tokio::test(start_paused = true)]
+async fn old_workload_stays_with_its_objects_until_its_successor_is_ready() {
+    let stage = controlled_stage().await;
+    let common = in_shop("ConfigMap", "common");
+    let secret = in_shop("Secret", "old");
+    let old = workload(&in_shop("Deployment", "old"), "good", &[]);
+    stage.run_design(manifests(&[&common, &secret, &old]).0).await;
+
+    let upgrade = async |image: &str, is_hasty: bool| {
+        let new = workload(&in_shop("Deployment", "new"), image, &[]);
+        let request = manifests(&[&common, &new]).timeout(10).options(|options| {
+            options.set_prune(Prune::Delete);
+            options.prune_without_waiting = is_hasty;
+        });
+        stage.run_design(request.0).await
+    };
+
+    let broken = upgrade("never", false).await;
+    assert_ne!(broken.verdict(), Verdict::Succeeded);
+    assert!(exists(&stage, &old) && exists(&stage, &secret));
+    let kept = left_overs(&broken).find_map(|left_over| left_over.kept.as_ref()).unwrap();
+    assert!(kept.message.contains("prune_without_waiting"), "{}", kept.message);
+
+    for (image, is_hasty) in [("good", false), ("never", true)] {
+        stage.run_design(manifests(&[&common, &secret, &old]).0).await;
+        assert_eq!(upgrade(image, is_hasty).await.verdict(), Verdict::Succeeded);
+        assert!(!exists(&stage, &old) && !exists(&stage, &secret));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prune_without_a_workload_waits_for_nothing() {
+    let stage = controlled_stage().await;
+    let settings = in_shop("ConfigMap", "settings");
+    let broken = workload(&in_shop("Deployment", "web"), "never", &[]);
+    stage.run_design(manifests(&[&settings, &broken]).0).await;
+
+    let request = manifests(&[&broken]).options(|options| options.set_prune(Prune::Delete));
+    assert_eq!(stage.run_design(request.0).await.verdict(), Verdict::Succeeded);
+    assert!(!exists(&stage, &settings));
+}
