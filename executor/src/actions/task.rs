@@ -86,8 +86,8 @@ impl<'a> ObjectTask<'a> {
         &self.cx.plan.options
     }
 
-    /// Reports whether the object is a Namespace that the design may use but not own: one that
-    /// existed before, or one such as `default`.
+    /// Reports whether the object is a Namespace that the design may use but not own, because it
+    /// existed before or is a system Namespace such as `default`.
     pub(super) fn is_protected(&self) -> bool {
         self.is_unowned_namespace
             || kind::is_protected(self.subject.api_version, self.subject.kind, self.subject.name)

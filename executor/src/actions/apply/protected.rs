@@ -1,4 +1,4 @@
-//! Namespaces that a design may use but not own: those that exist without an owner, and those such
+//! A design may use but not own an existing Namespace without an owner, or a system Namespace such
 //! as `default`. A design that contains such a Namespace is only recorded as one of its users.
 
 use serde_json::Value;
