@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, RBAC, documents};
+use super::{Case, RBAC, ScriptedCase, documents};
 use crate::deletion::{text, with};
 
 const LABEL: &str = "design.meshery.io/id";
@@ -121,14 +121,16 @@ async fn existing_crd_is_used_if_it_matches() {
 
 #[tokio::test]
 async fn export_for_another_namespace_leaves_the_originals() {
-    let case = Case::new("export-elsewhere").await;
+    let case = ScriptedCase::on_loopback().await;
     let settings = case.object("ConfigMap", "settings");
-    case.create_by_hand(&[&settings]).await;
+    case.cluster.add_namespace("copy");
+    case.cluster.create(&settings);
+    let original = case.get(&settings).unwrap();
 
-    let ran = case.run("deploy -n kube-public", &[&settings]).await;
-    ran.ends(4, &["--namespace kube-public does not apply to it"]);
-    case.run("undeploy -n kube-public", &[]).await.ends(0, &[]);
-    assert!(case.is_unowned(&settings).await);
+    let ran = case.run("deploy -n copy", &[&settings]).await;
+    ran.ends(4, &["--namespace copy does not apply to it"]);
+    case.run("undeploy -n copy", &[]).await.ends(0, &[]);
+    assert_eq!(case.get(&settings), Some(original));
 }
 
 #[tokio::test]
