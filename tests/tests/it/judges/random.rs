@@ -52,6 +52,13 @@ struct Component {
     is_on: [bool; 3],
 }
 
+impl Component {
+    /// Counts the requests with this method that the proxy has seen for the component's object.
+    fn requests(&self, proxy: &Proxy, method: &str) -> usize {
+        proxy.count(|seen| seen.method.as_str() == method && seen.path == self.path)
+    }
+}
+
 /// A random design. Each component needs some of the earlier ones.
 struct Drawn {
     /// That of each cluster.
@@ -237,8 +244,11 @@ impl<'a> Trial<'a> {
             });
             fates.push(each.collect::<Vec<_>>());
         }
-        let endings = model::endings(&self.drawn.needs, &fates);
+
         let outcome = self.run(Operation::Deploy).await;
+
+        self.fail_unsent_writes(&mut fates);
+        let endings = model::endings(&self.drawn.needs, &fates);
         self.compare(&outcome, &endings, &self.drawn.needs, "PATCH");
         for (index, ending) in endings.iter().enumerate() {
             for (cluster, fate) in fates[index].iter().enumerate() {
@@ -252,6 +262,19 @@ impl<'a> Trial<'a> {
             }
         }
         self.look().await;
+    }
+
+    /// Expects a failure instead of an unknown result for each write that was never sent. The
+    /// executor reads an object before it writes it. If that read is a request of its own, and not
+    /// part of a list, it is the request whose responses are lost.
+    fn fail_unsent_writes(&self, fates: &mut [Vec<Fate>]) {
+        for (component, fates) in self.drawn.components.iter().zip(fates) {
+            for (proxy, fate) in self.proxies.iter().zip(fates) {
+                if *fate == Fate::Unknown && component.requests(proxy, "PATCH") == 0 {
+                    *fate = Fate::Refused;
+                }
+            }
+        }
     }
 
     /// Undeploys with a fault for each object, and checks all results. `strangers` are objects that
@@ -332,10 +355,7 @@ impl<'a> Trial<'a> {
                 };
                 let root = index(&withheld.root_component);
                 assert!(of_direct.contains(&root) && roots.contains(&root), "{about}");
-                let sent = self.proxies.iter().map(|proxy| {
-                    proxy
-                        .count(|seen| seen.method.as_str() == method && seen.path == component.path)
-                });
+                let sent = self.proxies.iter().map(|proxy| component.requests(proxy, method));
                 assert_eq!(sent.sum::<usize>(), 0, "what is withheld is not sent: {about}");
             } else {
                 assert_eq!(
