@@ -293,10 +293,17 @@ impl LastLook<'_> {
             Ok(ReadResult::NotThere) => {
                 return Some(UnreadyObject::unknown(step, "it was deleted during the run", true));
             }
-            // Credentials that may only watch it have seen all that they can.
-            Err(verdict) if verdict.failure().reason == Reason::Forbidden => return None,
             Err(verdict) => {
-                return Some(UnreadyObject::unknown(step, &verdict.failure().message, false));
+                let is_forbidden = verdict.failure().reason == Reason::Forbidden;
+                // Credentials that may only watch the object have seen it become ready.
+                if is_forbidden && !observation.is_reported {
+                    return None;
+                }
+                return Some(UnreadyObject::unknown(
+                    step,
+                    &verdict.failure().message,
+                    is_forbidden,
+                ));
             }
         };
         let is_intended = &|stop| wait::is_intended(self.cx, (step, self.at), stop);

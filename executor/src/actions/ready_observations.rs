@@ -124,7 +124,8 @@ impl ReadyObservation {
         }
     }
 
-    /// Returns the observation of an object that the run has not waited for.
+    /// Returns the observation of an object that the run has not waited for. It counts as not ready
+    /// until a look shows that it is.
     pub(super) fn pending(now: Instant) -> Self {
         Self { is_reported: true, ..Self::at(now) }
     }

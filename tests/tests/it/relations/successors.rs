@@ -1,6 +1,8 @@
 //! Before a prune deletes a workload, it waits until the new version is ready.
 
+use serde_json::json;
 use switchyard_proto::v1::{Prune, Verdict};
+use switchyard_tests::fault::{Canned, Fault, Rule};
 
 use super::{controlled_stage, in_shop, manifests, owners::exists, workload};
 use crate::deletion::left_overs;
@@ -33,6 +35,26 @@ async fn old_workload_stays_with_its_objects_until_its_successor_is_ready() {
         assert_eq!(upgrade(image, is_hasty).await.verdict(), Verdict::Succeeded);
         assert!(!exists(&stage, &old) && !exists(&stage, &secret));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_workload_stays_if_its_successor_may_not_be_read() {
+    let stage = controlled_stage().await;
+    let common = in_shop("ConfigMap", "common");
+    let old = workload(&in_shop("Deployment", "old"), "good", &[]);
+    stage.run_design(manifests(&[&common, &old]).0).await;
+
+    let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no get", json!(null)));
+    stage.east.add(Rule::get("/deployments/new", forbidden));
+    let new = workload(&in_shop("Deployment", "new"), "never", &[]);
+    let request = manifests(&[&common, &new]).options(|options| options.set_prune(Prune::Delete));
+    let outcome = stage.run_design(request.0).await;
+
+    assert!(exists(&stage, &new), "{:?}", outcome.results);
+    assert!(exists(&stage, &old));
+    assert_ne!(outcome.verdict(), Verdict::Succeeded);
+    let kept = left_overs(&outcome).find_map(|left_over| left_over.kept.as_ref()).unwrap();
+    assert!(kept.message.contains("no get"), "{}", kept.message);
 }
 
 #[tokio::test(start_paused = true)]
