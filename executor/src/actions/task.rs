@@ -271,7 +271,7 @@ impl<'a> ObjectTask<'a> {
         self.records().read().await
     }
 
-    /// Does the same, also with credentials that may patch the object but not get it.
+    /// Reads the object, also with credentials that may patch it but not get it.
     pub(super) async fn read_before_write(&self) -> Result<Option<Value>, Verdict> {
         match self.read().await {
             Err(Verdict::Refused(failure)) if classify::lacks_rights(&failure) => {

@@ -357,7 +357,7 @@ fn relation(
         {
             Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
-        // The same holds for what a deployment has used without adopting it.
+        // Nor is it a failure to keep an object that the deployment has used without adopting it.
         (Owner::Nobody, _)
             if object.has_contents()
                 || matches!(role, PlanRelation::Planned { shares: true, .. }) =>

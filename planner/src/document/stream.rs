@@ -20,7 +20,7 @@ pub(crate) struct Stream<'t> {
     pub(crate) doubts: Vec<Doubt>,
     /// Whether this is just what [`read_within`] returns for the whole text.
     pub(crate) is_whole: bool,
-    /// How the documents are read that come next.
+    /// The format of the documents that are read next.
     pub(crate) format: Format,
     /// Reading stops once there are more documents than this, for a caller that refuses them.
     pub(crate) most_documents: Option<usize>,

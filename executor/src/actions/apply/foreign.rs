@@ -44,9 +44,9 @@ pub(in crate::actions) async fn look(
 
     // A Namespace has been read already.
     let is_checked = task.object.head.is_namespace() && !task.is_of_an_adapter();
-    if is_checked
-        || task.options().adopts_from_helm && task.options().existing != Existing::RefuseUnmarked
-    {
+    let options = task.options();
+    let adopts_anything = options.adopts_from_helm && options.existing != Existing::RefuseUnmarked;
+    if is_checked || adopts_anything {
         return Ok(None);
     }
 
