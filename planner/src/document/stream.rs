@@ -257,6 +257,19 @@ mod tests {
     }
 
     #[test]
+    fn own_key_wins_over_a_later_merge_only_in_settings() {
+        let text = "kind: A\napiVersion: v1\nmode: own\n<<: {mode: merged}\n";
+        let mode = |format| {
+            let documents = crate::document::read_as_kubectl(text, 0, format).unwrap();
+            let map = documents[0].as_map().unwrap();
+            map.get("mode").unwrap().as_str().unwrap().to_owned()
+        };
+
+        let modes = [Format::Manifest, Format::Helm, Format::Settings].map(mode);
+        assert_eq!(modes, ["merged", "merged", "own"]);
+    }
+
+    #[test]
     fn documents_are_found_in_every_spelling() {
         for text in [
             "a: 1\n---\nb: 2",
