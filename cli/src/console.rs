@@ -27,7 +27,10 @@ use std::{
 };
 
 use http::{HeaderValue, Method, StatusCode};
-use switchyard_service::http1::{self, Request, Response};
+use switchyard_service::{
+    http1::{self, Request, Response},
+    peers::Peers,
+};
 use tokio::{net::TcpListener, time::timeout};
 use tokio_util::task::TaskTracker;
 
@@ -69,6 +72,7 @@ pub(crate) struct Settings {
 
 pub(crate) struct Console {
     flags: ConsoleFlags,
+    peers: Peers,
     guard: Guard,
     source: Arc<Source>,
     /// Tells the person who has started the console the URL with the next code.
@@ -116,7 +120,14 @@ impl Console {
         announce: impl Fn(&str) + Send + Sync + 'static,
     ) -> Arc<Self> {
         let Settings { flags, login, contexts, namespace } = settings;
+        let peers = match login {
+            // Browsers send the cookie to every port of loopback, so another user could get it. A
+            // system that cannot tell who connects relies on the code alone.
+            Login::Code => Peers::own_user().unwrap_or(Peers::All),
+            Login::Token => Peers::All,
+        };
         Arc::new(Self {
+            peers,
             guard: Guard::new(address, flags.proxy_url.clone(), login),
             flags,
             source: Arc::new(Source::new(executor, contexts, namespace)),
@@ -133,6 +144,7 @@ impl Console {
 
     /// Serves for as long as it is polled.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        let peers = self.peers;
         let source = self.source.clone();
         let sweeping = async {
             loop {
@@ -146,7 +158,7 @@ impl Console {
         };
 
         tokio::select! {
-            never = http1::serve_up_to(listener, CONNECTIONS, respond) => never,
+            never = http1::serve_up_to(listener, peers, CONNECTIONS, respond) => never,
             never = sweeping => never,
         }
     }

@@ -188,13 +188,14 @@ impl Error {
             return Some("`switchyard runs` lists the runs, with their ids and names".into());
         }
 
+        let lists_permissions = status.get_details_precondition_failure().is_some();
         let hint = match reason(status)? {
             ExtendedReason::Unauthenticated => Some(
                 "pass a current token for the service's audience with --token-file, or a client \
                  certificate with --tls-cert; `kubectl create token SERVICEACCOUNT --audience \
                  AUDIENCE` prints a token",
             ),
-            ExtendedReason::PermissionDenied => Some(
+            ExtendedReason::PermissionDenied if lists_permissions => Some(
                 "an administrator of the auth cluster can grant permissions with a ClusterRole \
                  for the API group switchyard.dev",
             ),

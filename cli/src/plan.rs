@@ -4,6 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
+use serde_json::Value;
+use switchyard_proto::hooks;
 use switchyard_proto::merge::clusters_of;
 use switchyard_proto::v1::{
     self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
@@ -44,6 +46,16 @@ impl Plan {
         let of_stored = self.stored.as_ref().map(v1::StoredPlan::prune);
         let prune = of_stored.filter(|prune| *prune != v1::Prune::Unspecified).or(of_header);
         prune == Some(v1::Prune::Delete) || self.header.operation() == v1::Operation::Undeploy
+    }
+
+    /// Returns each object and hook once, with the clusters that get it.
+    pub(crate) fn objects(&self) -> Vec<(Vec<String>, Value)> {
+        let parts = self.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
+        let steps = parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok());
+        let manifests = hooks::each_object_once(steps).into_iter();
+        manifests
+            .map(|(clusters, json)| (clusters, serde_json::from_str(&json).unwrap_or_default()))
+            .collect()
     }
 
     /// Returns the plan of an earlier run, whose steps only the executor knows.

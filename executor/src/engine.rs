@@ -32,6 +32,7 @@ mod queries;
 mod record;
 mod request;
 mod reservations;
+mod revision_place;
 pub(crate) mod rollouts;
 pub(crate) mod runs;
 mod start;

@@ -5,35 +5,36 @@
 //! first masks the secret values, in whatever notation they appear, and then cuts the text to a
 //! reasonable length.
 //!
-//! [`Secrets`] are collected only when there is a text to mask.
+//! The values of [`Secrets`] are collected only when there is a text to mask.
 
+mod design;
 mod dictionary;
+mod lazy;
 pub(crate) mod sources;
 mod values;
 mod views;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
-};
+use std::{fmt, ops::Range, sync::Arc};
 
-use bytes::Bytes;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 pub(crate) use switchyard_proto::mask::MASK;
 
-use self::{dictionary::Dictionary, values::SecretValues};
+pub use self::values::is_secret_variable;
+pub(crate) use self::{
+    design::OfDesign,
+    lazy::off_the_worker,
+    values::{is_core_secret, is_private_in_secret},
+};
+use self::{dictionary::ShortValues, lazy::LazyDictionary, values::SecretValues};
 
 /// Maximum length of a text from outside, in bytes.
 const MAX_TEXT: usize = 4096;
 /// Number of bytes that are masked beyond the part of a text that is shown. A secret value that is
 /// cut off within this margin leaves no trace in the part that is shown.
 const MARGIN: usize = 1024;
-/// Minimum length, in bytes, of values that are masked because another component's Secret holds
-/// them. Shorter words such as `admin` occur in many Secrets and in many harmless sentences.
-const FOREIGN: usize = 8;
+/// Length, in bytes, from which a text takes milliseconds to mask.
+const LONG_TEXT: usize = 16 * 1024;
 /// Replacement for a quoted diff.
 const NO_DIFF: &str = "[diff left out, as it shows values of the object in the cluster]";
 
@@ -86,121 +87,12 @@ impl Unmasked {
 /// Secret values, which are masked in texts.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets {
-    own: Dictionary,
+    plain: Vec<LazyDictionary>,
     /// Values that the user has declared to be secret, by encrypting them. They are masked in names
     /// and images too.
-    encrypted: Dictionary,
-    foreign: Option<Arc<Secrets>>,
-}
-
-/// Secret values of a whole run: the values of the Secrets in its design, which any component may
-/// repeat, and the values that these Secrets have had so far. They are read on first use, since
-/// only refusals, warnings and diffs need them.
-#[derive(Default)]
-pub(crate) struct OfDesign {
-    manifests: Vec<Bytes>,
-    encrypted: Vec<String>,
-    planned: OnceLock<Arc<Secrets>>,
-    former: Mutex<FormerSecretValues>,
-}
-
-/// Values of Secrets as they were found in clusters.
-#[derive(Default)]
-struct FormerSecretValues {
-    values: BTreeSet<Vec<u8>>,
-    /// The encrypted values of earlier revisions.
-    encrypted: BTreeSet<String>,
-    /// The Secrets themselves, by cluster, namespace and name.
-    secrets: BTreeMap<[String; 3], Value>,
-    /// The former and the planned values together; `None` if values have been added since.
-    all: Option<Arc<Secrets>>,
-}
-
-impl OfDesign {
-    /// Takes the manifests of the design's Secrets.
-    pub(crate) fn new(manifests: Vec<Bytes>) -> Self {
-        Self { manifests, ..Self::default() }
-    }
-
-    /// Adds values that were encrypted.
-    pub(crate) fn with_encrypted<'a>(self, values: impl Iterator<Item = &'a str>) -> Self {
-        Self { encrypted: values.map(String::from).collect(), ..self }
-    }
-
-    /// Adds values that were encrypted for an earlier revision. Objects may still have them.
-    pub(crate) fn add_former_encrypted(&self, values: Vec<String>) {
-        let mut former = self.former();
-        former.encrypted.extend(values);
-        former.all = None;
-    }
-
-    /// Adds the values that a Secret has in a cluster. Other objects may still repeat them.
-    pub(crate) fn add_former(&self, cluster: &str, secret: &Value) {
-        let values = Self::values_of(secret);
-        let mut former = self.former();
-
-        let [namespace, name] =
-            ["namespace", "name"].map(|key| secret["metadata"][key].as_str().unwrap_or_default());
-        former.secrets.entry([cluster, namespace, name].map(String::from)).or_insert_with(|| {
-            // Items of a list do not name their kind.
-            json!({
-                "apiVersion": "v1",
-                "kind": "Secret",
-                "metadata": secret["metadata"],
-                "data": secret["data"],
-            })
-        });
-
-        for value in values {
-            if former.values.insert(value) {
-                former.all = None;
-            }
-        }
-    }
-
-    /// Returns the Secret with this cluster, namespace and name as it was first added.
-    pub(crate) fn former_secret(&self, place: [&str; 3]) -> Option<Value> {
-        self.former().secrets.get(&place.map(String::from)).cloned()
-    }
-
-    /// Returns the secret values.
-    pub(crate) fn secrets(&self) -> Arc<Secrets> {
-        let FormerSecretValues { values, encrypted, all, .. } = &mut *self.former();
-        if values.is_empty() && encrypted.is_empty() {
-            return self.planned().clone();
-        }
-
-        all.get_or_insert_with(|| {
-            let former = Secrets {
-                own: Dictionary::new(values.iter().cloned().collect()),
-                ..Secrets::of_encrypted(&*encrypted)
-            };
-            Arc::new(former.and(Secrets::clone(self.planned())))
-        })
-        .clone()
-    }
-
-    fn planned(&self) -> &Arc<Secrets> {
-        self.planned.get_or_init(|| {
-            let objects =
-                self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok());
-            let values = objects.flat_map(|object| Self::values_of(&object)).collect();
-            Arc::new(Secrets {
-                own: Dictionary::new(values),
-                ..Secrets::of_encrypted(&self.encrypted)
-            })
-        })
-    }
-
-    fn values_of(secret: &Value) -> Vec<Vec<u8>> {
-        let mut values = SecretValues::default();
-        values.of_secret(secret);
-        values.into_inner().into_iter().filter(|value| value.len() >= FOREIGN).collect()
-    }
-
-    fn former(&self) -> MutexGuard<'_, FormerSecretValues> {
-        self.former.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    encrypted: Vec<LazyDictionary>,
+    /// Whether the texts are about a Secret, of which a diff shows no value at all.
+    is_about_a_secret: bool,
 }
 
 /// Secret values in texts about a cluster: the credentials for it, and the Secrets of the design.
@@ -212,7 +104,7 @@ pub(crate) struct OfCluster {
 impl OfCluster {
     /// Returns the secret values for any text about the cluster.
     pub(crate) fn secrets(&self) -> Secrets {
-        Secrets { foreign: Some(self.design.secrets()), ..self.credentials.clone() }
+        self.credentials.clone().and(self.design.secrets())
     }
 
     /// Returns the secret values for a text about an object in JSON, including those of the object.
@@ -225,10 +117,7 @@ impl Secrets {
     /// Returns the secret values for a text about `manifest`: its own, and those of the design's
     /// Secrets.
     pub(crate) fn around(manifest: &[u8], design: &OfDesign) -> Self {
-        let of_manifest = serde_json::from_slice(manifest)
-            .map(|object| Self::of_value(&object))
-            .unwrap_or_default();
-        Self { foreign: Some(design.secrets()), ..of_manifest }
+        Self::of_manifest(manifest).and(design.secrets())
     }
 
     /// Returns the secret values for a text about how `live`, an object in a cluster, differs from
@@ -240,51 +129,60 @@ impl Secrets {
     /// Like [`Self::between`], without the former values of the design's Secrets. The result is the
     /// same in every run of a plan.
     pub(crate) fn as_planned(manifest: &[u8], live: &Value, design: &OfDesign) -> Self {
-        let of_objects = Self::between(manifest, live, &OfDesign::default());
-        Self { foreign: Some(design.planned().clone()), ..of_objects }
+        Self::of_manifest(manifest).and(Self::of_value(live)).and(design.planned())
+    }
+
+    fn of_manifest(manifest: &[u8]) -> Self {
+        serde_json::from_slice(manifest).map(Self::of_object).unwrap_or_default()
     }
 
     /// Collects the secret values of an object.
     pub(crate) fn of_value(object: &Value) -> Self {
-        Self::gathered(|values| values.object(object))
+        Self::of_object(object.clone())
+    }
+
+    fn of_object(object: Value) -> Self {
+        let is_about_a_secret = is_core_secret(&object);
+        Self { is_about_a_secret, ..Self::gathered(move |values| values.object(&object)) }
     }
 
     /// Collects the secret values of several objects.
     pub(crate) fn of_objects<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Self {
-        Self::gathered(|values| objects.into_iter().for_each(|object| values.object(object)))
-    }
-
-    /// Adds the values of a design, without copying them.
-    pub(crate) fn beside(self, design: Arc<Self>) -> Self {
-        Self { foreign: Some(design), ..self }
+        let objects: Vec<_> = objects.into_iter().cloned().collect();
+        Self::gathered(move |values| objects.iter().for_each(|object| values.object(object)))
     }
 
     /// Collects the credentials in a kubeconfig in JSON.
     pub(crate) fn of_kubeconfig(kubeconfig: &str) -> Self {
         let kubeconfig = serde_json::from_str(kubeconfig).unwrap_or_default();
-        Self::gathered(|values| values.kubeconfig(&kubeconfig))
+        Self::gathered(move |values| values.kubeconfig(&kubeconfig))
     }
 
     /// Collects the given values.
     pub(crate) fn of_values<'a>(texts: impl IntoIterator<Item = &'a str>) -> Self {
-        Self::gathered(|values| texts.into_iter().for_each(|value| values.value(value)))
+        let texts: Vec<_> = texts.into_iter().map(String::from).collect();
+        if texts.is_empty() {
+            return Self::default();
+        }
+        Self::gathered(move |values| texts.iter().for_each(|text| values.value(text)))
     }
 
-    fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
-        Self {
-            encrypted: Self::of_values(values.into_iter().map(String::as_str)).own,
-            ..Self::default()
-        }
+    /// Collects values that were encrypted.
+    pub(crate) fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
+        let encrypted = Self::of_values(values.into_iter().map(String::as_str)).plain;
+        Self { encrypted, ..Self::default() }
     }
 
     /// Collects all texts and numbers in the given values, at any depth.
     pub(crate) fn of_everything<'a>(roots: impl IntoIterator<Item = &'a Value>) -> Self {
-        Self::gathered(|values| roots.into_iter().for_each(|value| values.everything(value)))
+        let roots: Value = roots.into_iter().cloned().collect();
+        Self::gathered(move |values| values.everything(&roots))
     }
 
     /// Collects the credentials in a URL.
     pub(crate) fn of_url(url: &str) -> Self {
-        Self::gathered(|values| values.url(url))
+        let url = url.to_owned();
+        Self::gathered(move |values| values.url(&url))
     }
 
     /// Collects the secret values of a component in the design's own format, in JSON.
@@ -296,19 +194,30 @@ impl Secrets {
         if let Some(object) = object.as_object_mut() {
             object.insert("kind".into(), declaration["component"]["kind"].take());
         }
-        Self::of_value(&object)
+        Self::of_object(object)
     }
 
     /// Combines the values of both.
-    pub(crate) fn and(self, other: Self) -> Self {
-        let encrypted = self.encrypted.and(other.encrypted);
-        Self { own: self.own.and(other.own), encrypted, foreign: self.foreign.or(other.foreign) }
+    pub(crate) fn and(mut self, other: Self) -> Self {
+        for (own, more) in [(&mut self.plain, other.plain), (&mut self.encrypted, other.encrypted)]
+        {
+            for dictionary in more {
+                if !own.iter().any(|known| known.is(&dictionary)) {
+                    own.push(dictionary);
+                }
+            }
+        }
+        self.is_about_a_secret |= other.is_about_a_secret;
+        self
     }
 
-    fn gathered(gather: impl FnOnce(&mut SecretValues)) -> Self {
-        let mut values = SecretValues::default();
-        gather(&mut values);
-        Self { own: Dictionary::new(values.into_inner()), ..Self::default() }
+    /// Reports whether the values were collected for texts about a Secret.
+    pub(crate) fn is_about_a_secret(&self) -> bool {
+        self.is_about_a_secret
+    }
+
+    fn gathered(gather: impl Fn(&mut SecretValues) + Send + Sync + 'static) -> Self {
+        Self { plain: vec![LazyDictionary::new(ShortValues::AsWords, gather)], ..Self::default() }
     }
 
     /// Makes a text from outside printable: removes a quoted diff,
@@ -339,7 +248,7 @@ impl Secrets {
 
     /// Returns `text` with only the values masked that were encrypted, and keeps the line breaks.
     pub(crate) fn mask_encrypted(&self, text: &str) -> String {
-        replace(text, self.with_foreign().map(|secrets| &secrets.encrypted), mask_in_each_line)
+        replace(text, self.encrypted.iter(), mask_in_each_line)
     }
 
     /// Returns `text` with every secret value masked, and keeps the line breaks: a value of several
@@ -348,23 +257,25 @@ impl Secrets {
         replace(text, self.all(), mask_in_each_line)
     }
 
-    fn with_foreign(&self) -> impl Iterator<Item = &Self> {
-        [self].into_iter().chain(self.foreign.as_deref())
-    }
-
-    fn all(&self) -> impl Iterator<Item = &Dictionary> {
-        self.with_foreign().flat_map(|secrets| [&secrets.own, &secrets.encrypted])
+    fn all(&self) -> impl Iterator<Item = &LazyDictionary> {
+        self.plain.iter().chain(&self.encrypted)
     }
 }
 
 fn replace<'a>(
     text: &str,
-    dictionaries: impl Iterator<Item = &'a Dictionary>,
+    dictionaries: impl Iterator<Item = &'a LazyDictionary>,
     by: impl Fn(&str) -> String,
 ) -> String {
+    let places = match text.len() {
+        0 => Vec::new(),
+        1..LONG_TEXT => places(text, dictionaries),
+        LONG_TEXT.. => off_the_worker(|| places(text, dictionaries)),
+    };
+
     let mut out = String::with_capacity(text.len());
     let mut at = 0;
-    for range in merged(text, places(text, dictionaries)) {
+    for range in merged(text, places) {
         out.push_str(&text[at..range.start]);
         at = range.end;
         out.push_str(&by(&text[range]));
@@ -372,25 +283,30 @@ fn replace<'a>(
     out + &text[at..]
 }
 
-fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) -> Vec<SecretSpan> {
-    let dictionaries: Vec<_> = dictionaries.filter(|dictionary| !dictionary.is_empty()).collect();
+fn places<'a>(
+    text: &str,
+    dictionaries: impl Iterator<Item = &'a LazyDictionary>,
+) -> Vec<SecretSpan> {
+    let built = dictionaries.map(LazyDictionary::get);
+    let dictionaries: Vec<_> = built.filter(|dictionary| !dictionary.is_empty()).collect();
     let mut places = Vec::<SecretSpan>::new();
     if dictionaries.is_empty() {
         return places;
     }
 
     views::each(text, |view| {
-        for at in 0..view.bytes.len() {
-            let longest = dictionaries
-                .iter()
-                .map(|dictionary| dictionary.find(&view.bytes, at, |length| view.span(at, length)))
-                .max();
-            let Some(longest) = longest.filter(|longest| longest.length > 0) else { continue };
+        for dictionary in &dictionaries {
+            for at in dictionary.candidates(&view.bytes) {
+                let found = dictionary.find(&view.bytes, at, |length| view.span(at, length));
+                if found.length == 0 {
+                    continue;
+                }
 
-            let (start, end) = view.range(at, longest.length);
-            let place = SecretSpan { start, end, is_whole: longest.is_whole };
-            if !places.last_mut().is_some_and(|last| last.absorb(place)) {
-                places.push(place);
+                let (start, end) = view.range(at, found.length);
+                let place = SecretSpan { start, end, is_whole: found.is_whole };
+                if !places.last_mut().is_some_and(|last| last.absorb(place)) {
+                    places.push(place);
+                }
             }
         }
     });

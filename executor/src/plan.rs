@@ -15,6 +15,7 @@ mod step;
 pub(crate) mod target;
 pub(crate) mod webhooks;
 
+use crate::mask::OfDesign;
 use std::{collections::BTreeMap, ops::Add, time::Duration};
 
 use bytes::Bytes;
@@ -417,11 +418,32 @@ impl Plan {
         self.works().filter_map(Work::object)
     }
 
-    /// Returns the manifests of the Secrets of all clusters.
-    pub(crate) fn secrets(&self) -> Vec<Bytes> {
-        let secrets =
-            self.works().filter_map(Work::object_or_hook).filter(|object| object.head.is_secret());
-        secrets.map(|object| object.manifest.clone()).collect()
+    /// Returns the secret values of all clusters.
+    pub(crate) fn secrets(&self) -> OfDesign {
+        let objects = || self.works().filter_map(Work::object_or_hook);
+        let secrets = objects().filter(|object| object.head.is_secret());
+        let names =
+            objects().flat_map(|object| [&object.head.metadata.name, self.namespace_of(object)]);
+
+        OfDesign::new(
+            secrets.map(|object| object.manifest.clone()).collect(),
+            names.chain(self.clusters.iter().map(String::as_str)),
+            self.sources.all(),
+        )
+    }
+
+    /// Reports whether a real run stores the plan as a revision.
+    pub(crate) fn is_revision(&self) -> bool {
+        self.options.history_max > 0 && self.deploys() && !self.partial
+    }
+
+    /// Returns a Secret that a cluster gets outside the default namespace. Whoever may read Secrets
+    /// in the default namespace must not find it in a revision.
+    pub(crate) fn secret_elsewhere(&self, at: ClusterIx) -> Option<&DirectObject> {
+        let mut objects = self.steps.iter().filter_map(|step| step.work_on(at)?.object_or_hook());
+        objects.find(|object| {
+            object.head.is_secret() && self.namespace_of(object) != self.options.default_namespace
+        })
     }
 
     /// Returns how long a step may take on one cluster.

@@ -26,23 +26,28 @@ spec:
         - name: switchyard-executor
           image: switchyard-executor:dev
           args:
-            - --listen=0.0.0.0:7002
-            # networkpolicy.yaml restricts who may connect.
-            - --insecure-listen
             # The process takes up to twice as much; the rest of the memory limit is for helm.
             - --max-held-bytes=512MiB
+          # It does not check its callers, so it listens on loopback, where only `kubectl port-forward` reaches it. The components
+          # `teams` and `insecure-listen` open it to other pods.
           env:
+            # For the probes, which cannot reach loopback.
+            - name: SWITCHYARD_METRICS_LISTEN
+              value: 0.0.0.0:9100
             - name: SWITCHYARD_PLANNER
               value: http://switchyard-planner:7001
           ports:
             - name: grpc
               containerPort: 7002
+            - name: metrics
+              containerPort: 9100
           readinessProbe:
-            grpc:
-              port: 7002
+            httpGet:
+              path: /readyz
+              port: 9100
           livenessProbe:
-            grpc:
-              port: 7002
+            tcpSocket:
+              port: 9100
             initialDelaySeconds: 10
             failureThreshold: 6
           resources:

@@ -22,6 +22,9 @@ executor:
   env: []
   # A Secret with the key `kubeconfig`, whose contexts requests can name. Without one, they can name `in-cluster`.
   kubeconfigSecretName: ""
+  # Whether pods can call the executor although `callers` is not enabled. Every pod that reaches it can then deploy with its rights, and
+  # only a NetworkPolicy keeps other namespaces out.
+  insecureListen: false
 
 # Secrets for the registry of the images, as in a pod.
 imagePullSecrets: []
@@ -37,7 +40,7 @@ tls:
 
 callers:
   # Whether callers need a token of this cluster. The executor then acts as its caller, and has no rights to objects itself. Needs TLS.
-  # Otherwise every pod of this namespace can deploy with the executor's rights.
+  # Otherwise the executor listens on loopback, where only `kubectl port-forward` reaches it.
   enabled: false
   audience: switchyard
   maxRunsPerCaller: 4
@@ -52,7 +55,7 @@ rights:
   customResourceGroups: []
 
 metrics:
-  # Whether both services serve metrics on port 9100, to the pods of this namespace.
+  # Whether the pods of the following namespace can read the metrics of both services, on port 9100.
   enabled: false
   namespace: monitoring
 

@@ -18,6 +18,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 use switchyard_service::address_pattern::AddressPattern;
 use switchyard_service::http1::{self, Request, Response, plain};
+use switchyard_service::peers::Peers;
 use switchyard_service::program;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
@@ -46,8 +47,8 @@ const MAX_LINES: usize = 50;
 #[command(next_help_heading = "Registration of adapters")]
 #[non_exhaustive]
 pub struct RegisterArgs {
-    /// Address on which Meshery's adapters register, in plain HTTP and without authentication, such
-    /// as 127.0.0.1:9081. Default: none.
+    /// Address on which Meshery's adapters register, in plain HTTP, such as 127.0.0.1:9081. Other
+    /// users and other machines can register only with --insecure-listen. Default: none.
     #[arg(
         long,
         env = "SWITCHYARD_REGISTER_LISTEN",
@@ -75,6 +76,7 @@ pub struct RegisterArgs {
 /// The open port.
 pub(crate) struct Endpoint {
     listener: TcpListener,
+    peers: Peers,
     allowed: Vec<AddressPattern>,
     pub(crate) folder: PathBuf,
 }
@@ -112,6 +114,14 @@ impl Endpoint {
                  without authentication",
             ));
         }
+        let peers = if insecure_listen { Ok(Peers::All) } else { Peers::own_user() };
+        let peers = peers.map_err(|why| {
+            usage(&format!(
+                "cannot tell which user connects ({why}): give --insecure-listen to let every user \
+                 of the machine register adapters"
+            ))
+        })?;
+
         let folder = args
             .register_folder
             .clone()
@@ -133,20 +143,21 @@ impl Endpoint {
         let listener = TcpListener::bind(address).await.map_err(unusable)?;
         let address = listener.local_addr().map_err(unusable)?;
         tracing::info!(%address, folder = %folder.display(), "adapters can register");
-        Ok(Some(Self { listener, allowed: args.register_allow.clone(), folder }))
+        Ok(Some(Self { listener, peers, allowed: args.register_allow.clone(), folder }))
     }
 
     /// Serves for as long as it is polled.
     pub(crate) async fn serve(self, registry: Shared) -> Infallible {
-        let Self { listener, allowed, folder } = self;
+        let Self { listener, peers, allowed, folder } = self;
         let registrar = Arc::new(Mutex::new(Registrar {
             allowed,
             folder,
             registry,
             period: Period::from(Instant::now()),
         }));
-        http1::serve(listener, move |request, peer| respond(registrar.clone(), request, peer.ip()))
-            .await
+        let respond =
+            move |request, peer: SocketAddr| respond(registrar.clone(), request, peer.ip());
+        http1::serve(listener, peers, respond).await
     }
 }
 

@@ -43,7 +43,12 @@ impl Listener {
         Self(ConnectionSource::Memory(connections))
     }
 
-    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+    /// Returns the address on which it listens.
+    ///
+    /// # Errors
+    ///
+    /// If the operating system does not tell.
+    pub fn address(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             ConnectionSource::Port(acceptor) => acceptor.listener.local_addr(),
             ConnectionSource::Memory(_) => Ok(IN_MEMORY),

@@ -47,7 +47,7 @@ const REVIEWS_PER_CALL: usize = 4;
 pub struct AuthArgs {
     /// Cluster that checks the tokens and permissions of callers: a context of --kubeconfig, or
     /// in-cluster. If set, every call but health checks needs a bearer token, or a client
-    /// certificate of --tls-client-ca. Default: none, which lets every caller do everything.
+    /// certificate of --tls-client-ca. Default: none, and an executor serves only its own user.
     #[arg(long, env = "SWITCHYARD_AUTH_CLUSTER", value_name = "CONTEXT", help_heading = "Callers")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub auth_cluster: Option<String>,

@@ -46,14 +46,13 @@ pub struct ServeArgs {
     pub tls_key: Option<PathBuf>,
 
     /// PEM file with the certificate authorities for client certificates. If set, clients must
-    /// present a certificate (mutual TLS). Reloaded when it changes. Default: none, which accepts
-    /// every client.
+    /// present a certificate (mutual TLS). Reloaded when it changes. Default: none.
     #[arg(long, env = "SWITCHYARD_TLS_CLIENT_CA", value_name = "PATH", requires = "tls_cert")]
     pub tls_client_ca: Option<PathBuf>,
 
-    /// Permits a --listen address that is not loopback without TLS: everybody who can reach it can
-    /// deploy, and the traffic is not encrypted. Also permits a --metrics-listen address that is
-    /// not loopback.
+    /// Serves everybody who can connect, on any address, even without TLS or authentication. Anybody
+    /// who reaches such an executor can deploy with its credentials. It does not turn off TLS or
+    /// --auth-cluster.
     #[arg(long, env = "SWITCHYARD_INSECURE_LISTEN")]
     pub insecure_listen: bool,
 
@@ -70,7 +69,7 @@ pub struct ServeArgs {
     pub log: LogFilter,
 
     /// Address and port that serve /metrics for Prometheus, in plaintext. Port 0 selects a free
-    /// port. An address that is not loopback needs --insecure-listen. Default: off.
+    /// port. Default: off.
     #[arg(
         long,
         env = "SWITCHYARD_METRICS_LISTEN",
@@ -164,13 +163,7 @@ impl ServeArgs {
     ///
     /// If an address that is not loopback is not permitted by the other flags.
     pub fn check(&self) -> Result<(), Error> {
-        self.check_address(self.listen)?;
-        match self.metrics_listen {
-            Some(address) if !self.insecure_listen && !is_loopback(address) => {
-                Err(Error::MetricsOpenToAll { address })
-            }
-            _ => Ok(()),
-        }
+        self.check_address(self.listen)
     }
 
     /// Refuses an `address` that is not loopback if there is neither TLS nor `--insecure-listen`.
@@ -187,23 +180,32 @@ pub(crate) fn is_loopback(address: SocketAddr) -> bool {
 /// Reason why a combination of valid flags is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Anybody on the network could deploy.
+    /// Plans and tokens would cross the network in plaintext.
     #[error(
-        "--listen {address} is not loopback: give --tls-cert and --tls-key, or --insecure-listen \
-         for plaintext"
+        "--listen {address} is not loopback: give --tls-cert and --tls-key, and to an executor \
+         also --auth-cluster or --tls-client-ca; or give --insecure-listen for plaintext"
     )]
     OpenToAll {
         /// The requested address.
         address: SocketAddr,
     },
-    /// Metrics are always served in plaintext, even if calls use TLS.
+    /// Anybody on the network could deploy.
     #[error(
-        "--metrics-listen {address} is not loopback: give --insecure-listen, as metrics are \
-         served in plaintext"
+        "--listen {address} is not loopback, and a server certificate keeps no caller out: give \
+         --auth-cluster or --tls-client-ca, or --insecure-listen to let everybody deploy"
     )]
-    MetricsOpenToAll {
+    Unauthenticated {
         /// The requested address.
         address: SocketAddr,
+    },
+    /// Any user of the machine could deploy.
+    #[error(
+        "this system cannot tell which user connects ({why}): give --auth-cluster or \
+         --tls-client-ca, or --insecure-listen to let every user of the machine deploy"
+    )]
+    UsersUnknown {
+        /// The error of the operating system.
+        why: String,
     },
 }
 

@@ -24,6 +24,7 @@ use tokio::{
     time::{Duration, Instant, sleep, timeout},
 };
 use tokio_util::{
+    either::Either,
     sync::CancellationToken,
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
@@ -35,6 +36,7 @@ use crate::{
     config::ServeArgs,
     greeting::{Greeted, greet},
     metrics,
+    peers::{OtherUser, Peers},
     places::{ConnectionSlot, Places},
     tls::{PeerCertificate, Tls},
 };
@@ -72,6 +74,7 @@ pub(crate) struct OpenCall {
 /// Limits for connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Bounds {
+    peers: Peers,
     places: Places,
     idle: Option<Duration>,
     age: Option<Duration>,
@@ -79,9 +82,10 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    pub(crate) fn new(args: &ServeArgs, authenticates: bool) -> Self {
+    pub(crate) fn new(args: &ServeArgs, peers: Peers, authenticates: bool) -> Self {
         let bound = |duration: Duration| Some(duration).filter(|duration| !duration.is_zero());
         Self {
+            peers,
             places: Places::new(
                 args.max_connections.map(usize::from),
                 args.max_connections_per_peer.map(usize::from),
@@ -120,8 +124,13 @@ pub(crate) async fn serve<S>(
         };
         match bounds.places.take(peer.ip()) {
             Ok(place) => {
+                let other_user = match &stream {
+                    Either::Left(socket) => bounds.peers.refusal(socket),
+                    Either::Right(_) => None,
+                };
                 let connection = Connection {
                     peer,
+                    other_user,
                     bounds: bounds.clone(),
                     closing: closing.clone(),
                     _place: place,
@@ -145,6 +154,8 @@ pub(crate) async fn serve<S>(
 
 struct Connection {
     peer: SocketAddr,
+    /// Set if the calls are refused. The connection is served, so that the caller learns why.
+    other_user: Option<OtherUser>,
     bounds: Bounds,
     closing: CancellationToken,
     _place: ConnectionSlot,
@@ -223,11 +234,15 @@ impl Connection {
     {
         let calls = Calls::default();
         let opened = calls.clone();
+        let other_user = self.other_user;
         let service = service_fn(move |request: Request<Incoming>| {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(opened.open());
             if let Some(certificate) = &certificate {
                 request.extensions_mut().insert(certificate.clone());
+            }
+            if let Some(other_user) = other_user {
+                request.extensions_mut().insert(other_user);
             }
             service.clone().oneshot(request)
         });

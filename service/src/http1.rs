@@ -4,13 +4,14 @@
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
+use futures::future::{Either, ready};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 
-use crate::accept::Acceptor;
+use crate::{accept::Acceptor, peers::Peers};
 
 /// Maximum number of open connections. Further ones wait.
 const CONNECTIONS: usize = 16;
@@ -22,21 +23,23 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub type Request = http::Request<Incoming>;
 pub type Response = http::Response<Full<Bytes>>;
 
-/// Serves requests for as long as it is polled. `respond` also gets the address of the client.
+/// Serves the `peers` for as long as it is polled. `respond` also gets the client's address.
 pub async fn serve<F>(
     listener: TcpListener,
+    peers: Peers,
     respond: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
 ) -> Infallible
 where
     F: Future<Output = Response> + Send + 'static,
 {
-    serve_up_to(listener, CONNECTIONS, respond).await
+    serve_up_to(listener, peers, CONNECTIONS, respond).await
 }
 
 /// Like [`serve`], with another maximum number of open connections.
 #[doc(hidden)]
 pub async fn serve_up_to<F>(
     listener: TcpListener,
+    peers: Peers,
     most_connections: usize,
     respond: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
 ) -> Infallible
@@ -54,8 +57,12 @@ where
             Some(_) = connections.join_next() => continue,
         };
         let respond = respond.clone();
+        let other_user = peers.refusal(&stream);
         let service = service_fn(move |request| {
-            let response = respond(request, peer);
+            let response = match other_user {
+                None => Either::Left(respond(request, peer)),
+                Some(why) => Either::Right(ready(plain(StatusCode::FORBIDDEN, &why.to_string()))),
+            };
             async move { Ok::<_, Infallible>(response.await) }
         });
         let mut server = http1::Builder::new();

@@ -32,6 +32,7 @@ pub mod http1;
 pub mod instruments;
 pub mod listen;
 pub mod metrics;
+pub mod peers;
 mod places;
 pub mod program;
 pub mod received;

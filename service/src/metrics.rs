@@ -36,6 +36,7 @@ use crate::{
     attributes,
     http1::{self, Request, Response, plain},
     instruments,
+    peers::Peers,
     telemetry::lost,
 };
 
@@ -93,8 +94,8 @@ impl Endpoint {
     /// Serves requests for as long as it is polled.
     pub(crate) async fn serve(self) -> Infallible {
         let Self { listener, registry } = self;
-        http1::serve(listener, move |request, _| std::future::ready(respond(&registry, &request)))
-            .await
+        let respond = move |request, _| std::future::ready(respond(&registry, &request));
+        http1::serve(listener, Peers::All, respond).await
     }
 }
 

@@ -31,6 +31,7 @@ use crate::{
     config::{self, ServeArgs},
     connection::{self, Bounds},
     guard::{GuardLayer, GuardState},
+    peers::Peers,
     shutdown::{LAST_WORDS, Shutdown},
     status::chain,
     tls,
@@ -98,6 +99,7 @@ pub struct Server {
     parent_later: Vec<&'static str>,
     polled: Vec<&'static str>,
     to_the_end: Vec<&'static str>,
+    peers: Peers,
     auth: Option<Auth>,
     ruled: Vec<&'static str>,
     routes: RoutesBuilder,
@@ -116,6 +118,7 @@ impl Server {
             parent_later: Vec::new(),
             polled: Vec::new(),
             to_the_end: Vec::new(),
+            peers: Peers::All,
             auth: None,
             ruled: Vec::new(),
             routes: Routes::builder(),
@@ -170,6 +173,12 @@ impl Server {
         self
     }
 
+    /// Refuses the calls of everybody but these peers. Health checks are always served.
+    pub fn peers(mut self, peers: Peers) -> Self {
+        self.peers = peers;
+        self
+    }
+
     /// Requires an identity for every call but health checks, if there is an `auth`. `methods` are
     /// the paths of the methods that have a rule for who may call them; all other methods of the
     /// added services are denied.
@@ -220,6 +229,7 @@ impl Server {
             parent_later,
             polled,
             to_the_end,
+            peers,
             auth,
             ruled,
             mut routes,
@@ -253,11 +263,7 @@ impl Server {
             max_message_bytes: args.max_message_bytes(),
             budget,
         });
-        if auth.is_none() && !config::is_loopback(address) {
-            tracing::warn!(%address, "everybody who can connect may make every call; set \
-                                      --auth-cluster to check callers");
-        }
-        let bounds = Bounds::new(&args, auth.is_some());
+        let bounds = Bounds::new(&args, peers, auth.is_some());
         let service = ServiceBuilder::new()
             // Outermost first: gRPC-Web is translated to gRPC before anything else, spans include
             // calls that are refused, and only authenticated calls draw on the guard's memory

@@ -20,9 +20,11 @@ pub const AUDIENCE: &str = "switchyard";
 const GROUP: &str = "switchyard.dev";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
-/// Makes a service check its callers with the cluster of this context in `kubeconfig`.
+/// Makes a service check its callers with the cluster of this context in `kubeconfig`. An executor
+/// acts with its own rights, unless it also gets `--impersonate`.
 pub fn authenticating(service: Preparation, kubeconfig: &Path, context: &str) -> Preparation {
     service
+        .env("SWITCHYARD_IMPERSONATE", "false")
         .arg("--kubeconfig")
         .arg(kubeconfig)
         .arg("--auth-cluster")

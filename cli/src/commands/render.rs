@@ -1,12 +1,6 @@
 //! `render`: prints the objects of a plan.
 
-use prost::Message as _;
-use serde_json::Value;
 use switchyard_executor::embedded::Masker;
-use switchyard_proto::{
-    hooks,
-    v1::{PlanPartKind, PlanStep},
-};
 use tokio_util::sync::CancellationToken;
 
 use super::plan::{PlanPurpose, planned};
@@ -95,17 +89,9 @@ async fn of_chart(
 }
 
 pub(super) fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
-    let steps = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
-    let mut all = Vec::new();
-    for (clusters, manifest) in
-        hooks::each_object_once(steps.filter_map(|part| PlanStep::decode(&*part.bytes).ok()))
-    {
-        all.push((clusters, serde_json::from_str::<Value>(&manifest).unwrap_or_default()));
-    }
-    let encrypted: Vec<_> =
-        plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
+    let all = plan.objects();
     let masker = (!output.show_secrets)
-        .then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));
+        .then(|| Masker::new(all.iter().map(|(_, object)| object), plan.sources.iter()));
     let mut outputs = Vec::new();
     for (clusters, object) in &all {
         let masked = masker.as_ref().map(|masker| masker.object(object));

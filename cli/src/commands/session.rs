@@ -334,7 +334,7 @@ impl Session<'_> {
     /// Does what comes after a run, and returns the exit code.
     pub(super) async fn end(&self, origin: &Origin<'_>, plan: &Plan, run: &Run<'_>) -> Exit {
         let exit = run.exit(self.stop.is_cancelled());
-        origin.after_run(run, &plan.header, exit, self.format, self.screen).await
+        origin.after_run(run, plan, exit, self.format, self.screen).await
     }
 
     fn source(&self, plan: &Plan, method: Method, hold: Hold) -> EventSource {

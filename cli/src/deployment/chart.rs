@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use switchyard_executor::embedded::Masker;
 use switchyard_proto::v1::{self, Operation, PlanRequest, PlanSource};
 use tokio::sync::SetOnce;
 
@@ -23,7 +24,7 @@ use crate::{
     args::Format,
     error::{Error, Exit},
     model::{names::target_name, run::Run},
-    plan::{default_namespace, only_report_left_overs},
+    plan::{Plan, default_namespace, only_report_left_overs},
     render,
     sources::{
         chart::{Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds},
@@ -463,7 +464,7 @@ impl Rendered<'_> {
     }
 
     /// Ends a deployment that has succeeded.
-    pub(super) async fn after(&self, run: &Run<'_>, format: Format) -> Exit {
+    pub(super) async fn after(&self, run: &Run<'_>, plan: &Plan, format: Format) -> Exit {
         let screen = self.calls.screen;
         let changed = run.results().filter(|result| result.change() != v1::Change::Unchanged);
         let changed: HashSet<_> = changed.map(target_name).collect();
@@ -478,16 +479,33 @@ impl Rendered<'_> {
             let notes = source.chart.as_ref().map_or("", |chart| &chart.notes);
             let is_news = source.is_install() || changed.contains(context.as_str());
             if is_news && !notes.trim().is_empty() && shown.insert(notes) {
+                let masked = masked_notes(source, plan);
                 let text = format!(
                     "\nNotes of the chart for {}:\n{}",
                     render::remark(context),
-                    render::quotation(&screen.masked(notes))
+                    render::quotation(&masked)
                 );
-                // Notes often contain a password. The other formats are for programs and pull
-                // requests, so there the notes go to standard error.
-                if format == Format::Text { screen.result(&text) } else { screen.note(&text) }
+                // The other formats are for programs and pull requests.
+                if format == Format::Text {
+                    screen.result(&text)
+                } else {
+                    screen.note(&text)
+                }
+                if masked != notes {
+                    screen.note_once(
+                        "`switchyard get notes --show-secrets` prints the masked values".into(),
+                    );
+                }
             }
         }
         exit
     }
+}
+
+/// Returns the notes of a chart without the secret values of its plan.
+fn masked_notes(source: &PlanSource, plan: &Plan) -> String {
+    let Some(chart) = &source.chart else { return String::new() };
+    let objects: Vec<_> = plan.objects().into_iter().map(|(_, object)| object).collect();
+    let values = serde_json::from_str(&chart.values).unwrap_or_default();
+    Masker::new(&objects, [source]).notes(&chart.notes, &values, &objects)
 }

@@ -177,11 +177,12 @@ impl Origin<'_> {
     pub(crate) async fn after_run(
         &self,
         run: &Run<'_>,
-        header: &PlanHeader,
+        plan: &Plan,
         exit: Exit,
         format: Format,
         screen: &Screen,
     ) -> Exit {
+        let header = &plan.header;
         match self {
             Self::Stored(..) => {
                 note_left_overs(run, screen);
@@ -195,7 +196,7 @@ impl Origin<'_> {
             _ if header.operation() == Operation::Test => self.tested(run, header, screen),
             Self::Name(_) => note_if_absent(run, screen),
             Self::Chart(_, rendered) if header.operation() == Operation::Deploy => {
-                rendered.after(run, format).await
+                rendered.after(run, plan, format).await
             }
             Self::Files(_) | Self::Chart(..) => exit,
         }

@@ -277,7 +277,8 @@ mod tests {
             (ExtendedReason::PermissionDenied, "ClusterRole"),
             (ExtendedReason::AuthUnavailable, "try again"),
         ] {
-            let refused = Error::Refused(extended_refusal(reason, "no").into());
+            let refusal = extended_refusal(reason, "no").precondition("PERMISSION", "get", "ask");
+            let refused = Error::Refused(refusal.into());
             assert!(
                 error(&refused)
                     .split_once("no\nhelp: ")

@@ -52,7 +52,7 @@ impl Hidden {
             return text.to_owned();
         }
         self.for_quotations
-            .get_or_insert_with(|| Masker::new([], &Vec::from_iter(self.values.iter().cloned())))
+            .get_or_insert_with(|| Masker::of_encrypted(&self.values))
             .without_encrypted(text)
     }
 
@@ -67,7 +67,7 @@ impl Hidden {
                 .values
                 .iter()
                 .filter(|value| value.len() >= EVERYWHERE && !self.public.contains(*value));
-            Masker::new([], &Vec::from_iter(secret.cloned()))
+            Masker::of_encrypted(secret)
         });
         let masked = masker.without_encrypted(text);
         if masked == text {

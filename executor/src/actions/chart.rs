@@ -36,6 +36,7 @@ use super::{
     context::Context, direct::DirectActions,
 };
 use crate::{
+    clients::addresses::Reach,
     clients::helm::{Bounds, Helm, Places},
     kubernetes::{
         locks::Locking,
@@ -187,8 +188,11 @@ impl ChartKey {
     /// Refuses values that helm would not read as the URL of a chart and a namespace.
     fn check(&self) -> Result<(), Failure> {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        let url = self.shown().parse::<http::Uri>().unwrap_or_default();
         let what = if !self.url.starts_with("https://") && !self.url.starts_with("oci://") {
             "its URL must start with https:// or oci://".to_owned()
+        } else if let Err(denied) = Reach::NoLinkLocal.check(url.host().unwrap_or_default()) {
+            denied.to_string()
         } else if !identity::names_a_file(&self.url) {
             "its URL names no file".to_owned()
         } else if self.namespace.len() > 63

@@ -39,7 +39,7 @@ impl fmt::Display for NotAllowed {
         // The command has no way to send a kubeconfig.
         if *impersonates {
             let advice = by_client("; send a kubeconfig with the request", "");
-            write!(f, ", which no adapter gets with --impersonate{advice}")
+            write!(f, ", which an adapter gets only with --impersonate=false{advice}")
         } else {
             let alternative = by_client(", or send a kubeconfig with the request", "");
             write!(f, "; {SET_ADAPTER_ALLOW} {address}{alternative}")

@@ -299,7 +299,7 @@ impl StatusReader<'_> {
         let mut logs = Vec::new();
         for object in objects {
             let Some((note, own)) = object.note.take() else { continue };
-            let secrets = own.and(Secrets::clone(&design.secrets()));
+            let secrets = own.and(design.secrets());
             object.cause = capped(&secrets.render(&note));
             if let Some(blamed) = object.blamed.take()
                 && logs.len() < MOST_LOGS

@@ -18,8 +18,6 @@ use tonic::service::Routes;
 pub use crate::api::config::StartError;
 #[doc(hidden)]
 pub use crate::clients::helm::archive::read_yaml as read_as_helm;
-#[doc(hidden)]
-pub use crate::policy::diff::whole::Masker;
 use crate::{
     api::{
         config::{self, RunLock},
@@ -44,6 +42,8 @@ use crate::{
         plugin::PluginUser,
     },
 };
+#[doc(hidden)]
+pub use crate::{mask::is_secret_variable, policy::diff::whole::Masker};
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in
 /// [`Flags`](crate::Flags).

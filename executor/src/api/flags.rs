@@ -27,10 +27,10 @@ pub struct Args {
     /// Reject credentials sent in requests.
     #[arg(long, env = "SWITCHYARD_DENY_REQUEST_KUBECONFIGS")]
     pub deny_request_kubeconfigs: bool,
-    /// Do not connect to loopback, link-local, private and other special addresses for an API
-    /// server or adapter named in a request. Host names are checked when they are resolved. Does
-    /// not apply to contexts of --kubeconfig, adapters of --adapter-allow, and helm, which fetches
-    /// charts itself.
+    /// Do not connect to loopback, private and other special addresses for an API server or adapter
+    /// named in a request. Link-local addresses are always refused. Host names are checked when
+    /// they are resolved. Does not apply to contexts of --kubeconfig, adapters of --adapter-allow,
+    /// and helm, which fetches charts itself.
     #[arg(long, env = "SWITCHYARD_DENY_PRIVATE_ADDRESSES")]
     pub deny_private_addresses: bool,
     /// Maximum number of writes in flight per cluster and run; a request may ask for fewer. Without
@@ -229,9 +229,18 @@ pub struct Flags {
     pub auth: AuthArgs,
     /// Act as the caller on the contexts of --kubeconfig, so that each cluster's RBAC decides and
     /// its audit log names the caller. Adapters then never receive the executor's credentials.
-    /// Requires --auth-cluster.
-    #[arg(long, env = "SWITCHYARD_IMPERSONATE", requires_if("true", "auth_cluster"))]
-    pub impersonate: bool,
+    /// With --impersonate=false, a permitted caller has all rights of the executor. Default: true
+    /// with --auth-cluster.
+    #[arg(
+        long,
+        env = "SWITCHYARD_IMPERSONATE",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        requires_if("true", "auth_cluster"),
+    )]
+    pub impersonate: Option<bool>,
     /// Maximum number of concurrent runs of one caller in this executor, including those being
     /// started. Requires --auth-cluster. Default: none; only --max-runs applies.
     #[arg(

@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use switchyard_service::{
     auth::{Auth, AuthArgs},
     config::duration,
+    peers::Peers,
     program,
     serve::{Drained, Listener, Server},
     shutdown::Shutdown,
@@ -20,7 +21,7 @@ use super::{
 use crate::{
     clients::{adapter::Adapters, addresses::Reach, helm, prometheus::UnlistedUrlPolicy},
     engine::{self, callers::Callers, history::ProgramKind, rollouts::Rollouts},
-    kubernetes::client::{access::Access, connector::Connector},
+    kubernetes::client::{access::Access, connector::Connector, impersonation},
 };
 
 /// Path of the method whose plan may carry the call's trace context.
@@ -109,7 +110,7 @@ pub async fn run(
         planner_key: None,
         planner_timeout: duration(config::PLANNER_TIMEOUT).map_err(program::Error::usage)?,
         auth: AuthArgs::default(),
-        impersonate: false,
+        impersonate: None,
         max_runs_per_caller: None,
     };
     run_with(flags, listener, shutdown).await
@@ -221,11 +222,15 @@ async fn serve(
         adapter_cert,
         adapter_key,
     } = args;
+    let address = listener.address().map_err(program::Error::failed)?;
+    let peers = Peers::of_executor(&serve, auth.auth_cluster.is_some(), address)
+        .map_err(|error| program::Error::usage(error.to_string()))?;
+
     let tls = config::adapter_tls(
         adapter_ca.as_deref(),
         adapter_cert.as_deref().zip(adapter_key.as_deref()),
     )?;
-    let reach = if deny_private_addresses { Reach::Public } else { Reach::All };
+    let reach = if deny_private_addresses { Reach::Public } else { Reach::NoLinkLocal };
     let access =
         Access::new(kubeconfig.as_deref(), deny_request_kubeconfigs, reach).map_err(|error| {
             let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
@@ -233,11 +238,20 @@ async fn serve(
         })?;
     let access = access.with_connector(clusters);
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
+    let impersonate = impersonate.unwrap_or(auth.is_some());
     if auth.is_none() && (impersonate || max_runs_per_caller.is_some()) {
         return Err(program::Error::usage(
             "--impersonate and --max-runs-per-caller require --auth-cluster",
         ));
     }
+    if impersonate && impersonation::is_denied_everywhere(&access).await {
+        return Err(program::Error::usage(
+            "with --auth-cluster, the executor acts as its callers, but none of its clusters lets \
+             it: grant it the verb `impersonate` on their users or serviceaccounts and on their \
+             groups, or give --impersonate=false to let callers use the executor's own rights",
+        ));
+    }
+
     let files = grpc::TlsFiles { ca: planner_ca, cert: planner_cert, key: planner_key };
     let planner = remote_planner(planner, files)?;
     let helm = config::helm(helm)?;
@@ -257,7 +271,7 @@ async fn serve(
         tracing::warn!(trouble, "a context of --kubeconfig cannot be used");
     }
 
-    let server = Server::new(&serve, shutdown.clone()).auth(auth.clone(), WITH_RULE);
+    let server = Server::new(&serve, shutdown.clone()).peers(peers).auth(auth.clone(), WITH_RULE);
     let max_bytes = serve.max_message_bytes();
     let (server, planner) = if let Some(add_planner) = add_planner {
         let (server, routes) = add_planner(server);

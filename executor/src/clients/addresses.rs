@@ -1,4 +1,5 @@
-//! Keeps requests from reaching private addresses (`--deny-private-addresses`).
+//! Keeps requests from reaching link-local addresses and, with `--deny-private-addresses`, all
+//! private addresses.
 //!
 //! Callers name API servers, adapters and chart hosts. Without this check, the executor would
 //! connect them to addresses that only it can reach: its own loopback, the cloud's metadata
@@ -25,14 +26,20 @@ pub(crate) enum Reach {
     /// All addresses.
     #[default]
     All,
-    /// Only to addresses of the public Internet.
+    /// All but link-local addresses, where clouds hand out credentials.
+    NoLinkLocal,
+    /// Only addresses of the public Internet.
     Public,
 }
 
 /// Error for an address that is not permitted. It does not reveal whether anything listens there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this address is not allowed (--deny-private-addresses)")]
-pub(crate) struct Denied;
+pub(crate) enum Denied {
+    #[error("a request may not name a link-local address")]
+    LinkLocal,
+    #[error("this address is not allowed (--deny-private-addresses)")]
+    Private,
+}
 
 /// Error for a host name that cannot be resolved.
 #[derive(Debug, thiserror::Error)]
@@ -44,14 +51,15 @@ impl Reach {
     /// are resolved.
     pub(crate) fn check(self, host: &str) -> Result<(), Denied> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        match bare.parse::<IpAddr>() {
-            Ok(address) if !self.permits(address) => Err(Denied),
-            _ => Ok(()),
-        }
+        bare.parse().ok().and_then(|address| self.denial(address)).map_or(Ok(()), Err)
     }
 
-    fn permits(self, address: IpAddr) -> bool {
-        self == Self::All || is_public(address)
+    fn denial(self, address: IpAddr) -> Option<Denied> {
+        match self {
+            Self::NoLinkLocal | Self::Public if is_link_local(address) => Some(Denied::LinkLocal),
+            Self::Public if !is_public(address) => Some(Denied::Private),
+            Self::All | Self::NoLinkLocal | Self::Public => None,
+        }
     }
 
     /// Returns a connector that dials only permitted addresses. It checks names only; use
@@ -61,9 +69,12 @@ impl Reach {
     }
 
     fn only_permitted(self, mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-        let none = addresses.is_empty();
-        addresses.retain(|address| self.permits(address.ip()));
-        if addresses.is_empty() && !none { Err(io::Error::other(Denied)) } else { Ok(addresses) }
+        let first_denial = addresses.first().and_then(|address| self.denial(address.ip()));
+        addresses.retain(|address| self.denial(address.ip()).is_none());
+        match first_denial {
+            Some(denied) if addresses.is_empty() => Err(io::Error::other(denied)),
+            _ => Ok(addresses),
+        }
     }
 }
 
@@ -92,6 +103,20 @@ impl Service<Name> for Resolver {
                 .map_err(|error| io::Error::new(error.kind(), NotResolved::from(error)))?;
             Ok(reach.only_permitted(found.collect())?.into_iter())
         })
+    }
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    /// The prefix of the IPv6 addresses at which AWS offers its link-local services.
+    const OF_AWS: [u16; 2] = [0xfd00, 0xec2];
+
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => {
+            address.is_unicast_link_local()
+                || address.segments().starts_with(&OF_AWS)
+                || embedded(address).is_some_and(|address| address.is_link_local())
+        }
     }
 }
 
@@ -193,8 +218,8 @@ mod tests {
             "fec0::1",
             "100::1",
         ] {
-            assert!(!Reach::Public.permits(denied.parse().unwrap()), "{denied}");
-            assert!(Reach::All.permits(denied.parse().unwrap()), "{denied}");
+            assert!(Reach::Public.check(denied).is_err(), "{denied}");
+            assert!(Reach::All.check(denied).is_ok(), "{denied}");
         }
         for permitted in [
             "1.1.1.1",
@@ -204,14 +229,30 @@ mod tests {
             "::ffff:1.1.1.1",
             "64:ff9b::101:101",
         ] {
-            assert!(Reach::Public.permits(permitted.parse().unwrap()), "{permitted}");
+            assert!(Reach::Public.check(permitted).is_ok(), "{permitted}");
         }
     }
 
     #[test]
+    fn link_local_addresses_are_refused_without_the_flag() {
+        for host in
+            ["169.254.0.1", "[::ffff:169.254.0.1]", "64:ff9b::a9fe:1", "fe80::1", "fd00:ec2::1"]
+        {
+            assert_eq!(Reach::NoLinkLocal.check(host), Err(Denied::LinkLocal), "{host}");
+        }
+        for host in ["127.0.0.1", "10.0.0.1", "fd00::1", "1.1.1.1"] {
+            assert_eq!(Reach::NoLinkLocal.check(host), Ok(()), "{host}");
+        }
+
+        let resolved = ["169.254.0.1:1", "10.0.0.1:1"].map(|address| address.parse().unwrap());
+        assert_eq!(Reach::NoLinkLocal.only_permitted(resolved.into()).unwrap(), resolved[1..]);
+        assert!(Reach::NoLinkLocal.only_permitted(resolved[..1].into()).is_err());
+    }
+
+    #[test]
     fn host_that_is_an_address_is_checked_with_and_without_brackets() {
-        assert_eq!(Reach::Public.check("[::1]"), Err(Denied));
-        assert_eq!(Reach::Public.check("::1"), Err(Denied));
+        assert_eq!(Reach::Public.check("[::1]"), Err(Denied::Private));
+        assert_eq!(Reach::Public.check("::1"), Err(Denied::Private));
         assert_eq!(Reach::Public.check("localhost"), Ok(()));
         assert_eq!(Reach::All.check("127.0.0.1"), Ok(()));
     }
@@ -228,7 +269,7 @@ mod tests {
             assert!(resolve(Reach::All).await.unwrap() > 0, "{host}");
             assert_eq!(
                 resolve(Reach::Public).await.unwrap_err().to_string(),
-                Denied.to_string(),
+                Denied::Private.to_string(),
                 "{host}"
             );
         }

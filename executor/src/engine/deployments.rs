@@ -49,6 +49,8 @@ pub(crate) struct Loaded {
     /// `None` if the steps were not asked for.
     pub(crate) content: Option<RevisionContent>,
     pub(crate) source: Option<v1::PlanSource>,
+    /// The numbers of the next and of the latest revision, if this one is not the latest.
+    pub(crate) successors: BTreeSet<u32>,
 }
 
 /// What is read of a revision.
@@ -193,7 +195,11 @@ impl Engine {
                 revision.namespace
             )));
         }
+
+        let numbers = deployment.iter().flat_map(|deployment| &deployment.revisions);
+        let later = numbers.map(|other| other.number).filter(|other| other > number);
         Ok(Ok(Loaded {
+            successors: later.clone().min().into_iter().chain(later.max()).collect(),
             digest: revision.digest.clone(),
             content: content.flatten(),
             source: source.flatten(),

@@ -115,10 +115,10 @@ pub(super) fn cannot_continue(then: Rights, now: Rights) -> Option<&'static str>
             Some("it has a caller, and this executor has no --auth-cluster")
         }
         (Impersonated, Checked) => {
-            Some("it began with --impersonate, which this executor does not have")
+            Some("it began with impersonation, and this executor has --impersonate=false")
         }
         (Unchecked | Checked, Impersonated) => {
-            Some("it began without --impersonate, which this executor has")
+            Some("it began without impersonation, so it needs an executor with --impersonate=false")
         }
     }
 }

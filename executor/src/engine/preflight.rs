@@ -27,6 +27,7 @@ use super::{
     error::Error,
     history::{History, ProgramKind},
     intake::{Accepted, Outlook},
+    revision_place,
     state::Engine,
 };
 use crate::{
@@ -254,11 +255,12 @@ impl Preflight {
         if plan.mode() == RunMode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
-        let secrets =
-            Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
+        let secrets = Arc::new(plan.secrets());
         let sites = tokio::select! {
             sites = async {
-                sites(plan, self.clusters(begun, plan, access, &secrets).await?).await
+                let clusters = self.clusters(begun, plan, access, &secrets).await?;
+                self.check_place_of_revision(plan, &clusters).await?;
+                sites(plan, clusters).await
             } => {
                 sites?
             }
@@ -266,6 +268,24 @@ impl Preflight {
             () = engine.shutdown.draining() => return Err(Error::ShuttingDown),
         };
         Ok(PreflightResult { sites: Arc::new(sites), secrets, not_allowed })
+    }
+
+    async fn check_place_of_revision(
+        &self,
+        plan: &Plan,
+        clusters: &Clusters<Arc<Cluster>>,
+    ) -> Result<(), Error> {
+        // A rollout is checked in its dry runs, and must be able to finish after those.
+        let is_under_way = self.may_give_up || (self.child.is_some() && !plan.dry_run);
+        match &self.engine.locking {
+            Some(locking) if plan.is_revision() && !is_under_way => {
+                let clusters = clusters.iter_enumerated().map(|(at, cluster)| (at, &**cluster));
+                let deadline = Instant::now() + CHECK_TIMEOUT;
+                revision_place::check(plan, Vec::from_iter(clusters), &locking.namespace, deadline)
+                    .await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the clusters of a plan, or one error that names all that cannot be used. `secrets`

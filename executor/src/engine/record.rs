@@ -116,8 +116,7 @@ pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<ClusterHandle>) -> 
 
 impl Recording {
     pub(super) fn new(Accepted { plan, parts, .. }: &Accepted, asks_clusters: bool) -> Self {
-        let is_revision =
-            plan.options.history_max > 0 && plan.deploys() && !plan.partial && !plan.dry_run;
+        let is_revision = plan.is_revision() && !plan.dry_run;
         let drafts =
             if is_revision { parts.clone().map(|parts| Drafts::new(plan, parts)) } else { None };
         Self { drafts, asks_clusters, ..Self::default() }

@@ -11,6 +11,7 @@ pub(crate) mod connector;
 pub(crate) mod discovery;
 pub(crate) mod fence;
 mod identity;
+pub(crate) mod impersonation;
 pub(crate) mod kept;
 mod obstacle;
 pub(crate) mod plugin;
@@ -34,6 +35,7 @@ use serde::de::IgnoredAny;
 pub(crate) use switchyard_service::cluster::throttle::Deadline;
 use switchyard_service::{
     attributes as common,
+    cluster::token,
     cluster::{
         Version,
         throttle::{self, Repeats},
@@ -113,6 +115,11 @@ pub(crate) enum Error {
     NoResponse { server: String, why: NoResponse },
     #[error("its API server does not accept the credentials ({0}); renew them, or log in again")]
     Rejected(StatusCode),
+    #[error(
+        "its API server needs credentials ({0}), which are never sent to an http:// address; use \
+         https:// as the server in the kubeconfig"
+    )]
+    RejectedWithoutTls(StatusCode),
     #[error(
         "the executor may not act as the caller there; grant its credentials the verb \
          `impersonate` on {0}"
@@ -418,6 +425,11 @@ impl Connection {
             {
                 Err(Error::MayNotImpersonate(caller.resources()))
             }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+                if !token::is_encrypted(&self.cluster_config.config) =>
+            {
+                Err(Error::RejectedWithoutTls(reply.status))
+            }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Rejected(reply.status)),
             status => Err(Error::UnexpectedStatus { status, path }),
         }
@@ -446,7 +458,7 @@ impl Connection {
                     return list.metadata.resource_version.parse().ok();
                 }
                 // The credentials may permit the other list.
-                Err(Error::Rejected(_)) => {}
+                Err(Error::Rejected(_) | Error::RejectedWithoutTls(_)) => {}
                 Err(_) => return None,
             }
         }

@@ -1,8 +1,10 @@
-//! Dictionary of secret values, which finds the value that begins at a given place of a text.
+//! Dictionary of secret values, which finds them in a text.
+
+use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
 /// Minimum length, in bytes, of values that are masked anywhere. A shorter value is masked only as
 /// a separate word, since it may be part of harmless words: `test` in `latest`.
-const ANYWHERE: usize = 8;
+pub(super) const ANYWHERE: usize = 8;
 /// Values shorter than this, in bytes, are masked only in quotes: `no` and `1` are in every other
 /// sentence.
 const WORD: usize = 4;
@@ -13,11 +15,19 @@ const BEGINNING: usize = 12;
 /// Longer values are kept as pieces of this many bytes, each of which begins in the middle of the
 /// one before. Otherwise a text of one repeated character would be compared with a whole value at
 /// each of its bytes.
-const PIECE: usize = 128;
+pub(super) const PIECE: usize = 128;
 const OVERLAP: usize = PIECE / 2;
 
+/// Where a value of fewer than [`ANYWHERE`] bytes is masked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ShortValues {
+    /// Wherever it is not part of a longer word. This suits a text that may quote the value.
+    AsWords,
+    /// Wherever it is a whole value or argument, so `redis` stays in `redis-cli`.
+    AsArguments,
+}
+
 /// Sorted values without duplicates.
-#[derive(Clone, Default)]
 pub(super) struct Dictionary {
     /// The first piece of each value.
     values: Vec<Vec<u8>>,
@@ -25,6 +35,9 @@ pub(super) struct Dictionary {
     within: Vec<Option<usize>>,
     /// All further pieces.
     rests: Vec<Vec<u8>>,
+    /// Finds the first bytes of all pieces. A text is compared with the pieces only there.
+    starts: AhoCorasick,
+    short_values: ShortValues,
 }
 
 /// A secret value in a text, or the beginning of one.
@@ -36,17 +49,14 @@ pub(super) struct SecretMatch {
 }
 
 impl Dictionary {
-    pub(super) fn new(mut values: Vec<Vec<u8>>) -> Self {
+    pub(super) fn new(mut values: Vec<Vec<u8>>, short_values: ShortValues) -> Self {
         let mut rests = Vec::new();
         for value in values.iter_mut().filter(|value| value.len() > PIECE) {
             let starts = (OVERLAP..=value.len() - OVERLAP).step_by(OVERLAP);
             rests.extend(starts.map(|start| value[start..value.len().min(start + PIECE)].to_vec()));
             *value = value[..PIECE].to_vec();
         }
-        Self::of_pieces(values, rests)
-    }
 
-    fn of_pieces(mut values: Vec<Vec<u8>>, mut rests: Vec<Vec<u8>>) -> Self {
         values.retain(|value| !value.is_empty());
         for pieces in [&mut values, &mut rests] {
             pieces.sort_unstable();
@@ -62,17 +72,22 @@ impl Dictionary {
             within.push(open.last().copied());
             open.push(ix);
         }
-        Self { values, within, rests }
+
+        let pieces = values.iter().chain(&rests);
+        let mut starts: Vec<_> = pieces.map(|piece| &piece[..piece.len().min(ANYWHERE)]).collect();
+        starts.sort_unstable();
+        starts.dedup();
+        let starts = searcher(starts);
+        Self { values, within, rests, starts, short_values }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    pub(super) fn and(mut self, other: Self) -> Self {
-        self.values.extend(other.values);
-        self.rests.extend(other.rests);
-        Self::of_pieces(self.values, self.rests)
+    /// Returns the positions in a text at which a secret value may begin.
+    pub(super) fn candidates<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
+        self.starts.find_overlapping_iter(text).map(|found| found.start())
     }
 
     /// Returns the secret value that begins at `at`; its length is 0 if there is none. `span`
@@ -99,7 +114,7 @@ impl Dictionary {
         // text in sort order, so following `within` from there finds them all.
         while let Some(ix) = next {
             let length = self.values[ix].len();
-            if length <= before.length && stands_alone(text, at, length) {
+            if length <= before.length && self.short_values.masks(text, at, length) {
                 return SecretMatch { length, is_whole: true };
             }
             next = self.within[ix];
@@ -122,14 +137,39 @@ fn common_prefix(piece: Option<&Vec<u8>>, text: &[u8]) -> SecretMatch {
     SecretMatch { length, is_whole: length == piece.len() }
 }
 
-/// Reports whether a value of `length` bytes at `at` is masked there.
-fn stands_alone(text: &[u8], at: usize, length: usize) -> bool {
-    let before = at.checked_sub(1).map(|before| text[before]);
-    let behind = text.get(at + length).copied();
-    match length {
-        ANYWHERE.. => true,
-        WORD.. => ![before, behind].iter().flatten().any(u8::is_ascii_alphanumeric),
-        _ => before == behind && matches!(before, Some(b'"' | b'\'' | b'`')),
+/// Returns a searcher for all patterns at once. Most are used for a few texts only, so it is the
+/// kind that is quickest to build.
+pub(super) fn searcher(patterns: impl IntoIterator<Item = impl AsRef<[u8]>>) -> AhoCorasick {
+    AhoCorasick::builder()
+        .kind(Some(AhoCorasickKind::NoncontiguousNFA))
+        .dense_depth(1)
+        .build(patterns)
+        .expect("the patterns of a plan are far below the limit of 2 GiB")
+}
+
+impl ShortValues {
+    /// Reports whether a value of `length` bytes at `at` is masked there.
+    fn masks(self, text: &[u8], at: usize, length: usize) -> bool {
+        let before = text[..at].iter().rev();
+        let behind = text[at + length..].iter();
+        match length {
+            ANYWHERE.. => true,
+            WORD.. => !self.continues(before) && !self.continues(behind),
+            _ => {
+                let [before, behind] = [text[..at].last(), text.get(at + length)];
+                before == behind && matches!(before, Some(b'"' | b'\'' | b'`'))
+            }
+        }
+    }
+
+    /// Reports whether the bytes on one side of a value, nearest first, make it part of a word.
+    fn continues<'a>(self, mut side: impl Iterator<Item = &'a u8>) -> bool {
+        match side.next() {
+            Some(b'-' | b'_' | b'.' | b'/') if self == Self::AsArguments => {
+                side.next().is_some_and(u8::is_ascii_alphanumeric)
+            }
+            nearest => nearest.is_some_and(u8::is_ascii_alphanumeric),
+        }
     }
 }
 
@@ -139,7 +179,9 @@ mod tests {
 
     fn length(values: &[&str], text: &str, at: usize) -> usize {
         let values = values.iter().map(|value| value.as_bytes().to_vec()).collect();
-        Dictionary::new(values).find(text.as_bytes(), at, |length| length).length
+        Dictionary::new(values, ShortValues::AsWords)
+            .find(text.as_bytes(), at, |length| length)
+            .length
     }
 
     #[test]

@@ -2,9 +2,11 @@ use base64::{
     Engine,
     prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD},
 };
+use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
 use serde_json::json;
+use switchyard_proto::v1::{PlanSource, RenderedChart};
 
 use super::*;
 
@@ -262,7 +264,8 @@ fn unmasked_text_is_not_printed() {
 #[test]
 fn every_source_of_secrets_is_masked() {
     let secret_of = |value: &str| json!({"kind": "Secret", "stringData": {"key": value}});
-    let design = Arc::new(OfDesign::new(vec![secret_of("of-the-design").to_string().into()]));
+    let design =
+        Arc::new(OfDesign::new(vec![secret_of("of-the-design").to_string().into()], [], []));
     let cluster =
         OfCluster { credentials: Secrets::of_values(["of-the-cluster"]), design: design.clone() };
     let own = secret_of("of-the-object").to_string();
@@ -294,7 +297,7 @@ fn values_of_another_components_secret_are_masked_unless_they_are_common_words()
     let secret =
         json!({"kind": "Secret", "stringData": {"password": "S3CR3T-7f1", "user": "admin"}})
             .to_string();
-    let design = OfDesign::new(vec![Bytes::from(secret)]);
+    let design = OfDesign::new(vec![Bytes::from(secret)], [], []);
     let pod = json!({"kind": "Pod", "spec": {"args": ["S3CR3T-7f1"]}}).to_string();
     let masked = Secrets::around(pod.as_bytes(), &design).mask("admin said S3CR3T-7f1");
     assert_eq!(masked, "admin said [redacted]");
@@ -429,7 +432,7 @@ fn argument_after_a_flag_for_a_secret_is_masked() {
 fn user_name_in_a_secret_is_no_secret_in_other_objects() {
     let secret =
         json!({"kind": "Secret", "stringData": {"DB_USER": "postgres", "other": "wordpress"}});
-    let design = OfDesign::new(vec![Bytes::from(secret.to_string())]);
+    let design = OfDesign::new(vec![Bytes::from(secret.to_string())], [], []);
     assert_eq!(Secrets::around(b"{}", &design).mask("postgres wordpress"), "postgres [redacted]");
 }
 
@@ -519,4 +522,45 @@ fn long_value_of_an_immutable_field_is_left_out() {
     let wanted = "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: …: \
                   field is immutable]";
     assert_eq!(Secrets::default().render(&refusal.into()), wanted);
+}
+
+fn design_with(entries: Value, chart_values: &Value) -> Secrets {
+    let secret = json!({"kind": "Secret", "stringData": entries}).to_string();
+    let chart = RenderedChart { values: chart_values.to_string(), ..Default::default() };
+    let source = PlanSource { chart: Some(chart), ..Default::default() };
+    OfDesign::new(vec![secret.into()], ["web", "prod", "shop-database"], [&source]).secrets()
+}
+
+#[test]
+fn short_value_of_another_secret_is_masked_as_a_whole_argument() {
+    let entries =
+        json!({"a": "Xk3v9Qz", "b": "redis", "tls": "true", "port": "5432", "stage": "prod"});
+    let secrets = design_with(entries, &Value::Null);
+
+    for text in ["-a Xk3v9Qz", "--auth=Xk3v9Qz", "tcp://:Xk3v9Qz@host", "Use Xk3v9Qz."] {
+        assert_eq!(secrets.mask(text), text.replace("Xk3v9Qz", MASK));
+    }
+    let ordinary = "redis-cli --tls true -p 5432 -h redis.prod /etc/redis in prod";
+    assert_eq!(secrets.mask(ordinary), ordinary);
+}
+
+#[test]
+fn chart_value_is_secret_if_a_file_in_a_secret_contains_it() {
+    let values = json!({
+        "routing": "it's-a-walrus",
+        "elsewhere": "ordinary-value",
+        "host": "shop-database",
+        "user": "postgres",
+    });
+    let file = "route: 'it''s-a-walrus'\nhost: shop-database\n";
+    let secrets = design_with(json!({"config": file, "username": "postgres"}), &values);
+
+    let text = "it's-a-walrus ordinary-value shop-database postgres";
+    assert_eq!(secrets.mask(text), "[redacted] ordinary-value shop-database postgres");
+}
+
+#[test]
+fn name_that_only_mentions_a_secret_does_not_hide_a_small_number() {
+    let settings = json!({"password_min_length": 8, "TOKEN_TTL": "3600", "password": 4711});
+    assert_eq!(mask(&settings, "'8' 3600 4711"), "'8' 3600 [redacted]");
 }

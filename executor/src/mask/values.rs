@@ -45,6 +45,27 @@ const OF_REFERENCE: [&str; 10] = [
 ];
 /// Ends of keys whose value is the name of a Secret, as in `inject-ca-from-secret`.
 const OF_SECRET_NAME: [&str; 4] = ["fromsecret", "casecret", "tlssecret", "pullsecret"];
+/// The fields of a Secret, beside its metadata, that contain no secret value.
+const PUBLIC_IN_SECRET: [&str; 4] = ["apiVersion", "kind", "type", "immutable"];
+const STANDARD_METADATA: [&str; 15] = [
+    "name",
+    "generateName",
+    "namespace",
+    "labels",
+    "annotations",
+    "ownerReferences",
+    "finalizers",
+    "uid",
+    "resourceVersion",
+    "generation",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "managedFields",
+    "selfLink",
+];
+/// Numbers with up to this many digits are ports, counts and durations.
+const SMALL_NUMBER: usize = 5;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Accepts base64 that was written by hand, with or without padding.
@@ -63,11 +84,18 @@ impl SecretValues {
         self.0
     }
 
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&[u8]) -> bool) {
+        self.0.retain(|value| is_kept(value));
+    }
+
     /// Adds the secret values of an object.
     pub(super) fn object(&mut self, object: &Value) {
         if object["kind"] == "Secret" {
             self.everything(&object["data"]);
             self.everything(&object["stringData"]);
+        }
+        if is_core_secret(object) {
+            self.misplaced(object);
         }
         self.sensitive(object);
         if let Some(earlier) = last_applied(object) {
@@ -78,28 +106,35 @@ impl SecretValues {
     /// Adds the values of a Secret that are secret in other objects too. A user name such as
     /// `postgres` is not: it is also an image, a label and the name of a Service.
     pub(super) fn of_secret(&mut self, secret: &Value) {
-        for (field, is_encoded) in [("data", true), ("stringData", false)] {
-            for (key, value) in secret[field].as_object().into_iter().flatten() {
-                let text = value.as_str().unwrap_or_default();
-                let decoded = if is_encoded {
-                    STANDARD.decode(text).unwrap_or_default()
-                } else {
-                    text.into()
-                };
-
-                let is_name =
-                    decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
-                let identifies =
-                    !is_sensitive(key) && IDENTIFYING.iter().any(|end| plain(key).ends_with(end));
-                if !(identifies && is_name && !decoded.is_empty()) {
-                    self.everything(value);
-                }
+        for ((key, value), decoded) in entries(secret) {
+            let is_name =
+                decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
+            let identifies =
+                !is_sensitive(key) && IDENTIFYING.iter().any(|end| plain(key).ends_with(end));
+            if !(identifies && is_name && !decoded.is_empty()) {
+                self.everything(value);
             }
         }
 
+        self.misplaced(secret);
         self.sensitive(&secret["metadata"]);
         if let Some(earlier) = last_applied(secret) {
             self.of_secret(&earlier);
+        }
+    }
+
+    /// Adds the values of a Secret that are not in `data` or `stringData`, but were meant to be.
+    fn misplaced(&mut self, secret: &Value) {
+        for (key, value) in secret.as_object().into_iter().flatten() {
+            match (key.as_str(), value) {
+                ("data" | "stringData", Value::Object(_)) => {}
+                ("metadata", Value::Object(metadata)) => metadata
+                    .iter()
+                    .filter(|(inner, _)| is_private_in_secret(key, Some(inner)))
+                    .for_each(|(_, value)| self.everything(value)),
+                _ if is_private_in_secret(key, None) => self.everything(value),
+                _ => {}
+            }
         }
     }
 
@@ -224,14 +259,55 @@ impl SecretValues {
 
     /// Adds everything below `value`.
     pub(super) fn everything(&mut self, value: &Value) {
-        match value {
-            Value::Object(map) => map.values().for_each(|value| self.everything(value)),
-            Value::Array(items) => items.iter().for_each(|item| self.everything(item)),
-            Value::String(text) => self.value(text),
-            Value::Number(number) => spellings(number).iter().for_each(|text| self.value(text)),
-            Value::Null | Value::Bool(_) => {}
-        }
+        each_text(value, &mut |text| self.value(text));
     }
+}
+
+/// Calls `visit` with each text below `value`, and with each spelling of each number.
+pub(super) fn each_text(value: &Value, visit: &mut impl FnMut(&str)) {
+    match value {
+        Value::Object(map) => map.values().for_each(|value| each_text(value, visit)),
+        Value::Array(items) => items.iter().for_each(|item| each_text(item, visit)),
+        Value::String(text) => visit(text),
+        Value::Number(number) => spellings(number).iter().for_each(|text| visit(text)),
+        Value::Null | Value::Bool(_) => {}
+    }
+}
+
+/// Returns the entries of a Secret, each with its decoded content.
+pub(super) fn entries(secret: &Value) -> impl Iterator<Item = ((&String, &Value), Vec<u8>)> {
+    let of = |field: &str| secret[field].as_object().into_iter().flatten();
+    let text = |value: &Value| value.as_str().unwrap_or_default().as_bytes().to_vec();
+
+    let encoded =
+        of("data").map(move |entry| (entry, STANDARD.decode(text(entry.1)).unwrap_or_default()));
+    encoded.chain(of("stringData").map(move |entry| (entry, text(entry.1))))
+}
+
+/// Reports whether an object is a Secret of Kubernetes, and not a custom resource of that name.
+pub(crate) fn is_core_secret(object: &Value) -> bool {
+    object["kind"] == "Secret"
+        && object["apiVersion"].as_str().is_none_or(|version| version == "v1")
+}
+
+/// Reports whether a field of a Secret is masked, given the first two keys of its path.
+pub(crate) fn is_private_in_secret(key: &str, inner: Option<&str>) -> bool {
+    match key {
+        "metadata" => inner.is_some_and(|inner| !STANDARD_METADATA.contains(&inner)),
+        _ => !PUBLIC_IN_SECRET.contains(&key),
+    }
+}
+
+/// Reports whether a text is a boolean or a small number.
+pub(super) fn is_trivial(text: &str) -> bool {
+    let is_number = text.len() <= SMALL_NUMBER && text.bytes().all(|byte| byte.is_ascii_digit());
+    let booleans = ["true", "false", "yes", "no", "on", "off"];
+    is_number || booleans.iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
+/// Reports whether the name of a variable marks its value as secret, as `DB_PASSWORD` does.
+pub fn is_secret_variable(name: &str, value: &str) -> bool {
+    names_a_secret(name) && !is_trivial(value) && !is_reference(name, &value.into())
 }
 
 /// Returns the number as it was written, and as Go prints it once it is a `float64`: in JSON, and
@@ -290,11 +366,13 @@ fn names_a_secret(key: &str) -> bool {
     !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word))
 }
 
-/// Reports whether a value under a sensitive name only says where the secret is, or how long it
-/// lasts.
+/// Reports whether a value under a sensitive name only describes the secret: where it is, how long
+/// it lasts, or a setting such as `password_min_length: 8`.
 fn is_reference(name: &str, value: &Value) -> bool {
     let name = plain(name);
     match value {
+        Value::String(text) if is_trivial(text) && !names_a_secret(&name) => true,
+        Value::Number(number) if is_trivial(&number.to_string()) && !names_a_secret(&name) => true,
         Value::Object(map) => {
             ["name", "secretName", "path"].iter().any(|key| map.contains_key(*key))
                 && map.keys().all(|key| OF_REFERENCE.contains(&key.as_str()))

@@ -71,7 +71,7 @@ impl Sources {
         self.all.iter().any(|source| source.replaces.is_some())
     }
 
-    pub(crate) fn secret_values(&self) -> impl Iterator<Item = &str> {
-        self.all.iter().flat_map(|source| &source.secret_values).map(String::as_str)
+    pub(crate) fn all(&self) -> &[v1::PlanSource] {
+        &self.all
     }
 }

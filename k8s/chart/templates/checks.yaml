@@ -10,3 +10,6 @@
 {{- if and .Values.callers.enabled (or .Values.rights.namespace .Values.rights.customResourceGroups) }}
   {{- fail "with callers.enabled, the executor has the rights of each caller; remove `rights`, and grant them to the callers" }}
 {{- end }}
+{{- if and .Values.callers.enabled .Values.executor.insecureListen }}
+  {{- fail "executor.insecureListen has no effect with callers.enabled; remove one of them" }}
+{{- end }}

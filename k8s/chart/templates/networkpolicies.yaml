@@ -1,4 +1,4 @@
-# Without callers.enabled, whoever reaches the executor can deploy. This policy covers every pod of the namespace.
+# This policy covers every pod of the namespace.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "switchyard.metadata" (list "switchyard" .Release.Namespace) }}

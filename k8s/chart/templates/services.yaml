@@ -8,7 +8,7 @@
 {{- $kubeconfig := and $isExecutor $values.executor.kubeconfigSecretName }}
 {{- $registry := and (not $isExecutor) $values.registry }}
 {{- $registration := and (not $isExecutor) $values.registration.enabled }}
-{{- $hasMetricsPort := or $values.metrics.enabled $store }}
+{{- $hasMetricsPort := or $values.metrics.enabled $isExecutor }}
 {{- $isReplicated := gt (int $own.replicas) 1 }}
 ---
 apiVersion: apps/v1
@@ -71,12 +71,14 @@ spec:
         - name: {{ $name }}
           image: {{ quote $own.image }}
           args:
+            {{- if or (not $isExecutor) $values.callers.enabled }}
             - --listen=0.0.0.0:{{ $port }}
+            {{- end }}
             - {{ print "--max-held-bytes=" $own.maxHeldBytes | quote }}
             {{- if $tls }}
             - --tls-cert=/etc/switchyard/tls/tls.crt
             - --tls-key=/etc/switchyard/tls/tls.key
-            {{- else }}
+            {{- else if not $isExecutor }}
             # The NetworkPolicy restricts who may connect.
             - --insecure-listen
             {{- end }}
@@ -85,12 +87,11 @@ spec:
             - {{ print "--auth-audience=" $values.callers.audience | quote }}
             {{- end }}
             {{- if and $values.callers.enabled $isExecutor }}
-            - --impersonate
             - --max-runs-per-caller={{ $values.callers.maxRunsPerCaller }}
             # No team can write here, so none can remove a Lease.
             - --lock-namespace={{ $.Release.Namespace }}
             {{- end }}
-          {{- if or $isExecutor $hasMetricsPort $registry $registration $own.env }}
+          {{- if or $hasMetricsPort $registry $registration $own.env }}
           env:
             {{- if and $isExecutor $tls }}
             - {name: SWITCHYARD_PLANNER, value: "https://switchyard-planner.{{ $.Release.Namespace }}.svc:7001"}
@@ -122,8 +123,10 @@ spec:
             {{- if $hasMetricsPort }}
             - {name: SWITCHYARD_METRICS_LISTEN, value: "0.0.0.0:9100"}
             {{- end }}
-            {{- if or $hasMetricsPort $registration }}
-            # Permits these ports beside TLS, which stays on for calls.
+            {{- if and $isExecutor $own.insecureListen }}
+            - {name: SWITCHYARD_LISTEN, value: "0.0.0.0:7002"}
+            {{- end }}
+            {{- if or $own.insecureListen $registration }}
             - {name: SWITCHYARD_INSECURE_LISTEN, value: "true"}
             {{- end }}
             {{- range $own.env }}
@@ -138,12 +141,20 @@ spec:
             {{- if $registration }}
             - {name: registration, containerPort: 9081}
             {{- end }}
+          {{- if $isExecutor }}
+          # Probes cannot reach a port on loopback.
+          readinessProbe:
+            httpGet: {path: /readyz, port: 9100}
+          livenessProbe:
+            tcpSocket: {port: 9100}
+          {{- else }}
           {{- /* Kubernetes' gRPC probes do not support TLS. */}}
           {{- $probe := ternary "grpc" "tcpSocket" (not $tls) }}
           readinessProbe:
             {{ $probe }}: {port: {{ $port }}}
           livenessProbe:
             {{ $probe }}: {port: {{ $port }}}
+          {{- end }}
             initialDelaySeconds: 10
             failureThreshold: 6
           {{- if $store }}

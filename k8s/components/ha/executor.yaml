@@ -45,17 +45,7 @@ spec:
                   key: url
             - name: SWITCHYARD_STORE_KEY_FILE
               value: /etc/switchyard/store/key
-            # For the startup probe.
-            - name: SWITCHYARD_METRICS_LISTEN
-              value: 0.0.0.0:9100
-            # Permits this port beside TLS, which stays on for calls.
-            - name: SWITCHYARD_INSECURE_LISTEN
-              value: "true"
-          ports:
-            - name: metrics
-              containerPort: 9100
-          # A new version migrates the database before it serves. The liveness probe must not end that, and the pod
-          # must not count as ready, although its port is open. Unlike a gRPC probe, this one works with TLS too.
+          # A new version migrates the database before it serves, and the liveness probe must not end that.
           startupProbe:
             httpGet:
               path: /readyz

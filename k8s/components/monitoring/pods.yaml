@@ -15,9 +15,6 @@ spec:
           env:
             - name: SWITCHYARD_METRICS_LISTEN
               value: 0.0.0.0:9100
-            # Permits this port beside TLS, which stays on for calls.
-            - name: SWITCHYARD_INSECURE_LISTEN
-              value: "true"
           ports:
             - name: metrics
               containerPort: 9100
@@ -33,15 +30,3 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9100"
-    spec:
-      containers:
-        - name: switchyard-executor
-          env:
-            - name: SWITCHYARD_METRICS_LISTEN
-              value: 0.0.0.0:9100
-            # Permits this port beside TLS, which stays on for calls.
-            - name: SWITCHYARD_INSECURE_LISTEN
-              value: "true"
-          ports:
-            - name: metrics
-              containerPort: 9100

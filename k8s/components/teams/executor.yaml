@@ -19,7 +19,6 @@ spec:
             # The API server does not accept a token for this audience, so it is of no use elsewhere.
             - --auth-audience=switchyard
             - --max-held-bytes=512MiB
-            - --impersonate
             - --max-runs-per-caller=4
             # No team can write here, so none can remove a Lease.
             - --lock-namespace=switchyard
@@ -28,15 +27,6 @@ spec:
               value: https://switchyard-planner.switchyard.svc:7001
             - name: SWITCHYARD_PLANNER_CA
               value: /etc/switchyard/tls/ca.crt
-          # Kubernetes' gRPC probes do not support TLS.
-          readinessProbe:
-            grpc: null
-            tcpSocket:
-              port: 7002
-          livenessProbe:
-            grpc: null
-            tcpSocket:
-              port: 7002
           volumeMounts:
             - name: tls
               mountPath: /etc/switchyard/tls

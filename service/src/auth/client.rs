@@ -159,7 +159,7 @@ fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::E
         .pool_timer(TokioTimer::new())
         .build::<_, Body>(https);
 
-    let (bearer, other) = token::credentials(config)?;
+    let (bearer, other) = token::for_api_server(config)?;
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .layer(config.extra_headers_layer()?)

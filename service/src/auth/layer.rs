@@ -18,6 +18,7 @@ use crate::{
     attributes,
     connection::{HEADERS, after},
     guard::{GuardState, late},
+    peers::OtherUser,
     rpc,
     status::{self, ExtendedReason, Refusal, capped, extended_refusal},
     tls::PeerCertificate,
@@ -27,7 +28,7 @@ use crate::{
 /// The only service that needs no identity: probes cannot send one.
 const HEALTH: &str = tonic_health::pb::health_server::SERVICE_NAME;
 
-/// Without an [`Auth`], the layer passes every call on unchanged.
+/// Without an [`Auth`], the layer refuses only the calls of an [`OtherUser`].
 #[derive(Debug, Clone)]
 pub(crate) struct AuthLayer(pub(crate) Option<Auth>, pub(crate) Arc<GuardState>);
 
@@ -61,6 +62,20 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let path = rpc::split_path(request.uri().path());
+        let is_health_check = path.is_some_and(|(service, _)| service == HEALTH);
+        if let Some(other_user) = request.extensions().get::<OtherUser>()
+            && !is_health_check
+        {
+            let text = format!(
+                "{other_user}; call it as that user, or start it with --auth-cluster or \
+                 --insecure-listen"
+            );
+            let refusal = extended_refusal(ExtendedReason::PermissionDenied, text);
+            let response = deny(&span_of(&request), None, refusal);
+            return Either::Right(Box::pin(std::future::ready(Ok(response))));
+        }
+
         let Some(auth) = self.auth.clone() else { return Either::Left(self.inner.call(request)) };
 
         let token = Token::take(request.headers_mut());
@@ -74,17 +89,14 @@ where
             return Either::Right(Box::pin(std::future::ready(Ok(response))));
         }
 
-        if rpc::split_path(request.uri().path()).is_some_and(|(service, _)| service == HEALTH) {
+        if is_health_check {
             return Either::Left(self.inner.call(request));
         }
 
         let certificate = request.extensions_mut().remove::<PeerCertificate>();
         let certificate =
             certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
-        let span = request
-            .extensions()
-            .get::<Unparented>()
-            .map_or_else(Span::current, |span| span.0.clone());
+        let span = span_of(&request);
         let timeout = rpc::timeout(request.headers());
         let inner = self.inner.clone();
         let watch = Arc::clone(&self.watch);
@@ -177,6 +189,10 @@ impl Credential {
             )),
         }
     }
+}
+
+fn span_of(request: &Request<Body>) -> Span {
+    request.extensions().get::<Unparented>().map_or_else(Span::current, |span| span.0.clone())
 }
 
 fn unauthenticated(text: &'static str) -> Refusal {

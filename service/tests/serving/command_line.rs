@@ -3,7 +3,9 @@
 use crate::support::{Args, PROGRAM};
 use switchyard_service::{
     config::{ByteSize, LogFormat},
-    listen, program,
+    listen,
+    peers::Peers,
+    program,
 };
 
 fn parse(flags: &[&str]) -> Result<Args, clap::Error> {
@@ -118,20 +120,20 @@ async fn a_port_file_that_cannot_be_written_is_named() {
 }
 
 #[test]
-fn metrics_open_to_others_need_permission() {
-    for open in ["0.0.0.0:9100", "192.0.2.1:9100", "[::]:9100"] {
-        let error = refusal(&["--metrics-listen", open]);
-        assert!(
-            error.contains(open)
-                && error.contains("--metrics-listen")
-                && error.contains("--insecure-listen"),
-            "{error}"
-        );
-        // TLS protects only the calls, not the metrics.
-        refusal(&["--metrics-listen", open, "--tls-cert", "c.pem", "--tls-key", "k.pem"]);
-        assert!(parse(&["--metrics-listen", open, "--insecure-listen"]).is_ok());
+fn executor_beyond_loopback_has_to_authenticate_or_opt_out() {
+    let peers = |flags: &str, has_auth_cluster| {
+        let args = parse(&flags.split(' ').collect::<Vec<_>>()).unwrap().serve;
+        Peers::of_executor(&args, has_auth_cluster, args.listen).map_err(|error| error.to_string())
+    };
+    let with_tls = "--listen 0.0.0.0:1 --tls-cert c.pem --tls-key k.pem";
+
+    assert!(peers(with_tls, false).unwrap_err().contains("--auth-cluster or --tls-client-ca"));
+    assert_eq!(peers(with_tls, true), Ok(Peers::All));
+    for flag in ["--tls-client-ca ca.pem", "--insecure-listen"] {
+        assert_eq!(peers(&format!("{with_tls} {flag}"), false), Ok(Peers::All));
     }
-    assert!(parse(&["--metrics-listen", "127.0.0.1:9100"]).is_ok());
+    let on_loopback = peers("--metrics-listen 0.0.0.0:9100", false).ok();
+    assert_eq!(on_loopback, cfg!(target_os = "linux").then_some(Peers::OwnUser));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod follow_up;
 mod guarantees;
 mod identity;
 mod impersonate;
+mod other_users;
 mod permissions;
 mod reservations;
 mod reviews;

@@ -8,6 +8,7 @@ mod judge;
 mod lives;
 mod others;
 mod record;
+mod secrets;
 mod server;
 mod sops;
 mod unchanged;

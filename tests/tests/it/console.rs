@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Starts the user's console for all contexts, and returns it with its URL.
-async fn start(user: &User, flags: &str) -> (Going, String) {
+pub(crate) async fn start(user: &User, flags: &str) -> (Going, String) {
     let line = format!("switchyard console --all-contexts --listen 127.0.0.1:0 {flags}");
     let mut console = user.start(&line).await;
     let url = url_in(&console.until("Ctrl-C ends it").await).unwrap();
@@ -56,7 +56,7 @@ pub(crate) fn digest_on(page: &Reply) -> &str {
 }
 
 /// Returns every page that can be reached from the first, each once it has all its data.
-async fn all_pages(visitor: &Visitor) -> BTreeMap<String, Reply> {
+pub(crate) async fn all_pages(visitor: &Visitor) -> BTreeMap<String, Reply> {
     let mut pages = BTreeMap::new();
     let mut paths = vec!["/".to_owned()];
     while let Some(path) = paths.pop() {

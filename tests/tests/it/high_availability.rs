@@ -168,6 +168,7 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
         "teams monitoring",
         "ha teams monitoring",
         "registration",
+        "insecure-listen ha",
         "ha teams monitoring registration",
         "registration monitoring teams ha",
     ];

@@ -85,6 +85,7 @@ async fn chart_renders_each_form() {
         ("base", None, vec![]),
         ("base", Some("ha"), vec![ha.clone()]),
         ("base", Some("registration"), vec![json!({"registration": {"enabled": true}})]),
+        ("base", Some("insecure-listen"), vec![json!({"executor": {"insecureListen": true}})]),
         ("overlays/example", None, vec![example]),
         ("overlays/namespaced", None, vec![json!({"rights": {"namespace": "apps"}})]),
         ("overlays/ha", None, vec![ha.clone(), metrics.clone()]),
@@ -110,6 +111,11 @@ async fn chart_renders_each_form() {
                 "{kustomization}: {name}\n{object}\n{}",
                 expected[&name]
             );
+            if name.contains("Deployment") && name.ends_with("executor") {
+                let pod = object.to_string();
+                let is_open = pod.contains("0.0.0.0:7002") && !pod.contains("--auth-cluster");
+                assert_eq!(is_open, component == Some("insecure-listen"), "{kustomization}");
+            }
         }
     }
 

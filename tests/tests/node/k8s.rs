@@ -13,7 +13,7 @@ use switchyard_tests::{
     sandbox::{Image, Node, Postgres},
 };
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::Team, user::Going};
 
 const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 
@@ -25,9 +25,9 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     // This test takes longest, so it asks for its places on the node before it does anything else.
     let (operator, team) = tokio::join!(Team::new(node, "switchyard"), Team::new(node, "apps"));
     import_images(node).await;
-    chart_is_deployed_and_takes_a_call(node, &operator, &team).await;
+    chart_is_deployed_and_takes_a_call(&operator, &team).await;
 
-    let services = install(node, &operator, "overlays/namespaced").await;
+    let (services, _forward) = install(node, &operator, "overlays/namespaced").await;
     team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m"))
         .await
         .ends(0, &["created", "ready"]);
@@ -38,7 +38,7 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
         ""
     );
 
-    let services = install(node, &operator, "base").await;
+    let (services, _forward) = install(node, &operator, "base").await;
     team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m"))
         .await
         .ends(0, &["created", "ready"]);
@@ -57,7 +57,16 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
         .run(&format!("kubectl create secret generic switchyard-store {secret}"))
         .await
         .ends(0, &[]);
-    let services = install(node, &operator, "overlays/ha").await;
+    // A port-forward ends with its pod, so this run needs the Service.
+    let opened = json!({
+        "resources": ["k8s/overlays/ha"],
+        "components": ["k8s/components/insecure-listen"],
+    });
+    operator.write("kustomization.yaml", &opened.to_string());
+    operator.run(&format!("ln -s {K8S} k8s && kubectl apply -k .")).await.ends(0, &[]);
+    rolled_out(&operator).await;
+    assert!(pod_reaches(&operator, &team, "executor").await);
+    let services = flags(node, &operator, forward(node, &operator, "executor").await).await;
     let migrate = job(pod(container(&format!("echo migrating; {HOLD}; echo migrated"))));
     let objects = [annotated(migrate, json!({"helm.sh/hook": "pre-upgrade"})), slow(1)];
     let flags = format!("{services} --wait --logs --on-disconnect continue --timeout 10m");
@@ -85,7 +94,7 @@ async fn import_images(node: &Node) {
 }
 
 /// Ends with an undeploy, so that the forms for kustomize find none of its objects.
-async fn chart_is_deployed_and_takes_a_call(node: &Node, operator: &Team, team: &Team) {
+async fn chart_is_deployed_and_takes_a_call(operator: &Team, team: &Team) {
     // The node has no DNS, so the executor is told the fixed address of the planner's Service.
     operator.write(
         "no-dns.yaml",
@@ -96,7 +105,12 @@ async fn chart_is_deployed_and_takes_a_call(node: &Node, operator: &Team, team: 
     let install = format!("switchyard deploy services --chart {K8S}/chart --patch no-dns.yaml");
     operator.run(&format!("{install} --wait --timeout 4m --yes")).await.ends(0, &["succeeded"]);
 
-    let url = format!("http://{}", forward(node, operator, "executor").await);
+    // The node enforces no NetworkPolicy.
+    assert!(pod_reaches(operator, team, "planner").await);
+    assert!(!pod_reaches(operator, team, "executor").await);
+
+    let (address, _forward) = port_forward(operator).await;
+    let url = format!("http://{address}");
     let manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: in-one-call}}";
     let mut plan = client::deploy(manifest, &["in-cluster"]);
     plan.name = "in-one-call".into();
@@ -126,15 +140,44 @@ async fn forward(node: &Node, operator: &Team, service: &str) -> SocketAddr {
     node.forward(operator.run(&line).await.ends(0, &[]).out.parse().unwrap()).unwrap()
 }
 
-/// Applies a folder of `k8s/`. Returns the flags with which the command uses its Services.
-async fn install(node: &Node, operator: &Team, form: &str) -> String {
+/// Reports whether a pod of the team can connect to a pod of the planner or of the executor.
+async fn pod_reaches(operator: &Team, team: &Team, service: &str) -> bool {
+    let path = "{.items[0].status.podIP} {.items[0].spec.containers[0].ports[?(@.name==\"grpc\")].containerPort}";
+    let line = format!(
+        "kubectl get pods -l app.kubernetes.io/name=switchyard-{service} -o jsonpath='{path}'"
+    );
+    let address = operator.run(&line).await.ends(0, &[]).out.clone();
+
+    let script = format!("if nc -w 5 {address} </dev/null; then echo open; else echo closed; fi");
+    team.write("probe.yaml", &manifests(&[job(pod(container(&script)))]));
+    team.run("kubectl create -f probe.yaml").await.ends(0, &[]);
+    team.until("kubectl get job task", &["1/1"]).await;
+    let log =
+        team.run("kubectl logs job/task && kubectl delete job task --cascade=foreground").await;
+    log.ends(0, &[]).out.lines().any(|line| line.ends_with("open"))
+}
+
+/// Returns the address of a port-forward to the executor, which lasts as long as its process.
+async fn port_forward(operator: &Team) -> (SocketAddr, Going) {
+    let mut kubectl = operator
+        .start("kubectl port-forward --address 127.0.0.1 service/switchyard-executor :7002")
+        .await;
+    let said = kubectl.until(" -> 7002").await;
+    let address = said.split_whitespace().find_map(|word| word.parse().ok());
+    (address.unwrap(), kubectl)
+}
+
+/// Applies a folder of `k8s/`. Returns the flags with which the command uses the services.
+async fn install(node: &Node, operator: &Team, form: &str) -> (String, Going) {
     operator.run(&format!("kubectl apply -k {K8S}/{form}")).await.ends(0, &[]);
     rolled_out(operator).await;
-    let mut flags = Vec::new();
-    for service in ["executor", "planner"] {
-        flags.push(format!("--{service} http://{}", forward(node, operator, service).await));
-    }
-    format!("{} --context in-cluster -n apps", flags.join(" "))
+    let (executor, kubectl) = port_forward(operator).await;
+    (flags(node, operator, executor).await, kubectl)
+}
+
+async fn flags(node: &Node, operator: &Team, executor: SocketAddr) -> String {
+    let planner = forward(node, operator, "planner").await;
+    format!("--executor http://{executor} --planner http://{planner} --context in-cluster -n apps")
 }
 
 /// Waits until both Deployments have only pods of their present versions, and all of those are

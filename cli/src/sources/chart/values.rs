@@ -5,6 +5,7 @@ use std::{io, path::Path};
 
 use bytes::Bytes;
 use serde_json::{Map, Value};
+use switchyard_executor::embedded::{Masker, read_as_helm};
 use switchyard_proto::{presentable, v1::File};
 
 use super::options::ValueOptions;
@@ -171,15 +172,19 @@ impl Values {
         self.files.iter().any(Argument::is_from_a_plugin)
     }
 
-    /// Returns a message of helm without the texts of `--set` and its like.
+    /// Returns a message of helm without the texts of `--set` and its like, and without the secret
+    /// values of files.
     pub(super) fn masked(&self, said: &str) -> String {
-        let texts = self
-            .settings()
-            .filter_map(|argument| str::from_utf8(argument.content()).ok())
-            .map(str::trim);
-        texts
-            .filter(|text| text.len() >= SHORTEST_MASKED)
-            .fold(said.to_owned(), |said, text| said.replace(text, "***"))
+        let settings =
+            self.settings().filter_map(|argument| str::from_utf8(argument.content()).ok());
+        let long = settings.map(str::trim).filter(|text| text.len() >= SHORTEST_MASKED);
+        let long: Vec<_> = long.map(String::from).collect();
+        let files = self
+            .files
+            .iter()
+            .filter_map(|file| read_as_helm::<Value>(str::from_utf8(file.content()).ok()?));
+
+        Masker::of_encrypted(&long).notes(said, &files.collect(), &[])
     }
 
     /// Adds `a=1,b={"c":2}`, or one JSON object.

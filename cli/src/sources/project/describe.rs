@@ -132,6 +132,9 @@ impl Project {
             let ClusterInputReader { mut reader, files, mut group, changes, .. } = input;
             trace.add(&reader.scope.trace);
             files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
+            let of_variables = Vec::from_iter(std::mem::take(&mut reader.scope.secret_values));
+            files.listener().hide(&of_variables);
+            group.secret_values.extend(of_variables);
             if !reader.scope.uses_cluster {
                 common.insert(selected, groups.len());
             }

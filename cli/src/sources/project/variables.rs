@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
 };
 
+use switchyard_executor::embedded::is_secret_variable;
 use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
 
 use super::references::{CLOSE, LONGEST, OPEN, Piece, Reference, pieces, reference_at};
@@ -82,6 +83,8 @@ pub(super) struct Scope<'a> {
     pub(super) misspellings: Vec<Mistake>,
     /// Values from outside that are empty, or the text `false`.
     pub(super) odd_values: Vec<Mistake>,
+    /// The values of the variables whose names mark them as secret.
+    pub(super) secret_values: BTreeSet<String>,
     /// Whether the reference that is being read has met a value from outside.
     is_from_outside: bool,
     /// The variables whose values are being read.
@@ -174,6 +177,7 @@ impl<'a> Scope<'a> {
             mistakes: Vec::new(),
             misspellings: Vec::new(),
             odd_values: Vec::new(),
+            secret_values: BTreeSet::new(),
             is_from_outside: false,
             open: Vec::new(),
             bytes: 0,
@@ -321,6 +325,13 @@ impl<'a> Scope<'a> {
             let why = "is empty, as a secret is that a CI job lacks; set it, or declare it in \
                        `inputs` with `default: \"\"` if it may be empty";
             self.note_if_untyped(reference, written, at, why);
+        }
+
+        if let (Reference::Var(name) | Reference::Env(name), Value::String(text)) =
+            (reference, &value)
+            && is_secret_variable(name, text)
+        {
+            self.secret_values.insert(text.to_string());
         }
 
         let node = Node::new(at, value);

@@ -315,7 +315,7 @@ fn with_known_servers(
 fn take_source(
     intake: &mut Intake,
     revision: &v1::StoredRevision,
-    Loaded { digest, content, source }: Loaded,
+    Loaded { digest, content, source, .. }: Loaded,
 ) -> Result<(String, RevisionContent), intake::Error> {
     if let Some(source) = source {
         intake.take(Some(Part::Source(v1::PlanSource {

@@ -15,7 +15,7 @@ use crate::{
     engine::{
         Engine,
         deployments::{Extent, Loaded},
-        intake::Intake,
+        intake::{self, Intake},
     },
     policy::diff::whole::Masker,
 };
@@ -43,17 +43,32 @@ pub(super) async fn get(
     // Only the objects show which of the values and the notes are secret.
     let extent = if show_secrets && without_objects { Extent::Source } else { Extent::All };
     let loaded = engine.revision(caller, (cluster, &access), &revision, extent).await?;
-    let Loaded { digest, content, source } = loaded.map_err(refuse::revision)?;
+    let loaded = loaded.map_err(refuse::revision)?;
+
+    // A value may have moved into a Secret since. A successor that is gone masks nothing.
+    let mut successors = Vec::new();
+    if !show_secrets {
+        for &number in &loaded.successors {
+            let successor = v1::StoredRevision { number, ..revision.clone() };
+            let read = engine.revision(caller, (cluster, &access), &successor, Extent::All).await?;
+            successors.extend(read.ok());
+        }
+    }
+
     let opening = tokio::task::spawn_blocking(move || {
-        let mut source = source.unwrap_or_default();
-        let steps = match content {
-            Some(content) => intake.open(&revision, &digest, &content)?.1,
-            None => Vec::new(),
+        let mut open = |Loaded { digest, content, source, .. }| {
+            let steps = match content {
+                Some(content) => intake.open(&revision, &digest, &content)?.1,
+                None => Vec::new(),
+            };
+            let manifests = hooks::each_object_once(steps).into_iter().map(|(_, json)| json);
+            Ok((source.unwrap_or_default(), manifests.collect::<Vec<_>>()))
         };
-        let mut manifests: Vec<_> =
-            hooks::each_object_once(steps).into_iter().map(|(_, manifest)| manifest).collect();
+        let (mut source, mut manifests) = open(loaded)?;
         if !show_secrets {
-            mask(&mut source, &mut manifests);
+            let successors: Result<Vec<_>, intake::Error> =
+                successors.into_iter().map(open).collect();
+            mask(&mut source, &mut manifests, &successors?);
         }
         if without_objects {
             manifests.clear();
@@ -72,10 +87,18 @@ pub(super) async fn get(
     })))
 }
 
-fn mask(source: &mut v1::PlanSource, manifests: &mut [String]) {
+fn mask(
+    source: &mut v1::PlanSource,
+    manifests: &mut [String],
+    successors: &[(v1::PlanSource, Vec<String>)],
+) {
     let parse = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
     let objects: Vec<_> = manifests.iter().map(parse).collect();
-    let masker = Masker::new(&objects, &std::mem::take(&mut source.secret_values));
+    let later: Vec<_> = successors.iter().flat_map(|(_, manifests)| manifests).map(parse).collect();
+    let sources = successors.iter().map(|(source, _)| source).chain([&*source]);
+    let masker = Masker::new(objects.iter().chain(&later), sources);
+
+    source.secret_values.clear();
     if let Some(chart) = &mut source.chart {
         let values = parse(&chart.values);
         chart.notes = masker.notes(&chart.notes, &values, &objects);
@@ -112,7 +135,7 @@ mod tests {
         };
         let mut source = v1::PlanSource { chart: Some(chart), ..Default::default() };
 
-        mask(&mut source, &mut []);
+        mask(&mut source, &mut [], &[]);
 
         assert!(source.chart == Some(v1::RenderedChart::default()));
     }

@@ -263,7 +263,10 @@ impl RevisionWriter<'_> {
         }
         let revisions =
             RevisionStore { cluster: &record.cluster, design: &self.deployment.design, deadline };
-        let mut refusal = unreadable();
+        let mut refusal = Failure::new(
+            Reason::Forbidden,
+            "its Secrets are in several namespaces, and the run has no Lease in the lock namespace",
+        );
         for namespace in self.namespaces() {
             let place = RevisionLocation { namespace, digest, parts: content.parts() };
             match revisions.write(place, content, &self.deployment.namespace).await {
@@ -281,10 +284,16 @@ impl RevisionWriter<'_> {
 
     /// Returns the namespaces of the run's Leases. A deployment within one namespace prefers that
     /// one, so that its secret values go with the namespace. The charts of a registry may have
-    /// credentials, which are not for the users of that namespace.
+    /// credentials, which are not for the users of that namespace. A Secret of another namespace is
+    /// never stored there.
     fn namespaces(&self) -> Vec<&String> {
-        let mut namespaces: Vec<_> = self.attempt.record.namespaces.iter().collect();
-        if self.deployment.namespaces.len() == 1 && !self.attempt.plan.names_charts {
+        let RevisionWriteAttempt { plan, at, record, .. } = self.attempt;
+        if plan.secret_elsewhere(at).is_some() {
+            return Vec::from_iter(record.lock_namespace());
+        }
+
+        let mut namespaces: Vec<_> = record.namespaces.iter().collect();
+        if self.deployment.namespaces.len() == 1 && !plan.names_charts {
             namespaces.sort_by_key(|namespace| **namespace != self.deployment.namespace);
         }
         namespaces

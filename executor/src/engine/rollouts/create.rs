@@ -28,7 +28,7 @@ use crate::{
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
-    mask::OfDesign,
+    mask::Secrets,
     rollout::{
         Machine,
         state::only,
@@ -232,8 +232,8 @@ impl Rollouts {
 /// Returns the stages without the values in their queries that the plans declare to be secret.
 fn masked_stages(request: &PartialRolloutRequest) -> Vec<v1::PlannedStage> {
     let sources = request.variants.iter().filter_map(|variant| variant.template.source.as_ref());
-    let values = sources.flat_map(|source| &source.secret_values).map(String::as_str);
-    let secrets = OfDesign::default().with_encrypted(values).secrets();
+    let values = sources.flat_map(|source| &source.secret_values);
+    let secrets = Secrets::of_encrypted(values);
 
     let mut stages = request.strategy.stages.clone();
     for check in stages.iter_mut().flat_map(|stage| &mut stage.checks) {

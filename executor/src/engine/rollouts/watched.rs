@@ -73,8 +73,7 @@ impl<'a> SoakContext<'a> {
         };
         let formers = inherited::formers_in(&checkpoints);
         // The status of an object may quote a password that this version has replaced.
-        let secrets =
-            Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
+        let secrets = Arc::new(plan.secrets());
         for (step, former) in &formers {
             if plan.steps.get(*step).is_some_and(Step::is_secret) {
                 secrets.add_former(

@@ -22,7 +22,10 @@ use std::{
 use kube::config::{AuthInfo, Config, ExecAuthCluster, Kubeconfig};
 use secrecy::ExposeSecret;
 use sha2::{Digest, Sha256};
-use switchyard_service::{auth::Identity, cluster::proxy::Proxy};
+use switchyard_service::{
+    auth::Identity,
+    cluster::{proxy::Proxy, token},
+};
 
 pub(crate) use self::error::{Error, unusable};
 use self::{
@@ -430,9 +433,11 @@ impl Access {
 
         let has_credentials =
             of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
-        let exec = if has_credentials { None } else { of_user.exec };
-        let Some(exec) = exec else {
-            return Ok(ClusterConfig::new(load(kubeconfig, Some(context)).await?, None, entries));
+        let without_plugin = load(kubeconfig.clone(), Some(context)).await?;
+        // No credentials are sent without TLS, so the plugin has nothing to do then.
+        let needs_plugin = !has_credentials && token::is_encrypted(&without_plugin);
+        let (true, Some(exec)) = (needs_plugin, of_user.exec) else {
+            return Ok(ClusterConfig::new(without_plugin, None, entries));
         };
 
         let info = select(&kubeconfig, Some(context))?

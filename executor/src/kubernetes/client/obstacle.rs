@@ -129,7 +129,7 @@ mod tests {
             (wrapped(io(io::ErrorKind::TimedOut)), Obstacle::Timeout),
             (wrapped(io(io::ErrorKind::ConnectionReset)), Obstacle::Reset),
             (wrapped(h2::Error::from(h2::Reason::INTERNAL_ERROR)), Obstacle::Other),
-            (wrapped(io::Error::other(Denied)), Obstacle::Denied),
+            (wrapped(io::Error::other(Denied::Private)), Obstacle::Denied),
             // The text does not count: a peer may have chosen it.
             (wrapped("connection refused: certificate lookup"), Obstacle::Other),
         ];

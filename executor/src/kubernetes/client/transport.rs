@@ -134,7 +134,7 @@ fn on_connections(
     version: Version,
     ClusterConfig { config, plugin, caller, .. }: &ClusterConfig,
 ) -> Result<Client, kube::Error> {
-    let (bearer, other) = token::credentials(config)?;
+    let (bearer, other) = token::for_api_server(config)?;
     let authenticated = ServiceBuilder::new()
         .map_request(move |request: Request<Body>| bearer.add_to(request))
         .option_layer(other)

@@ -124,6 +124,11 @@ impl ClusterDeploymentRecord {
         })
     }
 
+    /// Returns the lock namespace, if the run has a Lease there.
+    pub(crate) fn lock_namespace(&self) -> Option<&String> {
+        (!self.claim.is_beside()).then_some(&self.claim.namespace)
+    }
+
     /// Looks for the Secrets of the recorded revisions, and returns the record without those that
     /// are gone. Otherwise an unchanged plan would count as stored for ever.
     pub(crate) async fn checked_former(&self, deadline: Instant) -> Option<&Deployment> {

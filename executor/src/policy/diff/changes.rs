@@ -7,10 +7,10 @@ pub(crate) use super::shown::DisplayValue;
 use super::{
     lines::Lines,
     lists::{self, ListKeyFields},
-    shown::Masking,
+    shown::{Masking, without_values},
 };
 use crate::{
-    mask::Secrets,
+    mask::{self, Secrets},
     policy::{
         managed_fields,
         proof::{APPLIED, DEPENDS_ON, TRACKING},
@@ -177,6 +177,12 @@ pub(crate) fn show(changes: Vec<FieldChange<'_>>, secrets: &Secrets) -> (Vec<Fie
     let mut room = MAX_ALL_UNIFIED;
     let field =
         |FieldChange { path, before, after, path_before, field, item, order }: FieldChange<'_>| {
+            if secrets.is_about_a_secret() && is_private_in_secret(&path) {
+                let [before, after] = [before, after]
+                    .map(|value| DisplayValue::of(value.map(without_values).as_ref()));
+                return FieldDiff { path, before, after, path_before, ..FieldDiff::default() };
+            }
+
             let is_data =
                 matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
             let masking = Masking { secrets, key: &field, is_data };
@@ -212,7 +218,17 @@ pub(crate) fn show(changes: Vec<FieldChange<'_>>, secrets: &Secrets) -> (Vec<Fie
                 changed_by: None,
             }
         };
-    (changes.into_iter().take(MAX_FIELDS).map(field).collect(), left_out)
+    (mask::off_the_worker(|| changes.into_iter().take(MAX_FIELDS).map(field).collect()), left_out)
+}
+
+fn is_private_in_secret(path: &str) -> bool {
+    match segments(path).as_deref() {
+        Some([Segment::Key(key), Segment::Key(inner), ..]) => {
+            mask::is_private_in_secret(key, Some(inner))
+        }
+        Some([Segment::Key(key), ..]) => mask::is_private_in_secret(key, None),
+        _ => true,
+    }
 }
 
 fn is_of_the_server(path: &str, key: &str) -> bool {

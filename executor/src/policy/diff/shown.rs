@@ -5,7 +5,10 @@ use serde_json::Value;
 use switchyard_service::status::capped;
 
 use super::lines::Lines;
-use crate::mask::{MASK, Secrets};
+use crate::{
+    mask::{MASK, Secrets},
+    policy::proof::APPLIED,
+};
 
 /// Maximum length of a value, in bytes.
 pub(super) const MAX_VALUE: usize = 1024;
@@ -21,7 +24,7 @@ pub(crate) struct DisplayValue {
 }
 
 impl DisplayValue {
-    fn of(masked: Option<&Value>) -> Self {
+    pub(super) fn of(masked: Option<&Value>) -> Self {
         let json = masked.map(Value::to_string).unwrap_or_default();
         Self { is_cut: json.len() > MAX_VALUE, text: capped(&json, MAX_VALUE) }
     }
@@ -85,7 +88,8 @@ impl Masking<'_> {
                         Masking { key, ..self }.value(value),
                     )
                 };
-                map.iter().map(entry).collect()
+                // A weak password could be guessed from the digest of its manifest.
+                map.iter().filter(|(key, _)| *key != APPLIED).map(entry).collect()
             }
             Value::Array(items) => items.iter().map(|item| self.value(item)).collect(),
             Value::String(text) => collapsed(self.text(text)).into(),
@@ -115,6 +119,18 @@ impl Masking<'_> {
                 .join("\n"),
             _ => self.secrets.mask_by_line(text),
         }
+    }
+}
+
+/// Returns the keys below a field of a Secret, with the mask in place of each value.
+pub(super) fn without_values(value: &Value) -> Value {
+    match value {
+        Value::Object(map) => {
+            map.iter().map(|(key, value)| (key.clone(), without_values(value))).collect()
+        }
+        Value::Array(items) => items.iter().map(without_values).collect(),
+        Value::Null => Value::Null,
+        Value::String(_) | Value::Number(_) | Value::Bool(_) => MASK.into(),
     }
 }
 

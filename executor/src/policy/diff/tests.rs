@@ -197,7 +197,7 @@ proptest! {
         padding in prop_oneof![Just(0), 0..200_usize],
     ) {
         let secret = |value: &str| repeating(0, value, 0);
-        let design = OfDesign::new(vec![secret(&new).to_string().into()]);
+        let design = OfDesign::new(vec![secret(&new).to_string().into()], [], []);
         design.add_former("east", &secret(&old));
         let before = repeating(ways.0, &old, padding);
         let after = repeating(if ways.2 { ways.0 } else { ways.1 }, &new, padding);
@@ -217,7 +217,7 @@ proptest! {
         way in 2..8_usize,
         padding in 0..200_usize,
     ) {
-        let design = OfDesign::new(vec![repeating(0, &new, 0).to_string().into()]);
+        let design = OfDesign::new(vec![repeating(0, &new, 0).to_string().into()], [], []);
         let [before, after] = [&old, &new].map(|value| repeating(way, value, padding));
         let output =
             format!("{:?}", diff(Some(&before), &after, || Secrets::around(b"{}", &design)),);

@@ -1,29 +1,41 @@
 //! Masks whole objects, values and notes for a reader, by the rules of a diff.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use serde_json::Value;
+use switchyard_proto::v1::PlanSource;
 
-use super::shown::Masking;
-use crate::{
-    mask::{MASK, OfDesign, Secrets},
-    plan::kind,
-};
+use super::shown::{Masking, without_values};
+use crate::mask::{OfDesign, Secrets, is_core_secret, is_private_in_secret};
 
 /// Fields whose keys the user chooses.
 const DATA: [&str; 3] = ["data", "stringData", "binaryData"];
 
 /// Masks the secret values of one deployment in what belongs to it.
 pub struct Masker {
-    design: Arc<Secrets>,
+    design: Secrets,
 }
 
 impl Masker {
-    /// Takes all objects of the deployment, and the values that were encrypted.
-    pub fn new<'a>(objects: impl IntoIterator<Item = &'a Value>, encrypted: &[String]) -> Self {
-        let secrets = objects.into_iter().filter(|object| is_secret(object));
-        let design = OfDesign::new(secrets.map(|secret| secret.to_string().into()).collect());
-        Self { design: design.with_encrypted(encrypted.iter().map(String::as_str)).secrets() }
+    /// Takes all objects of the deployment, and their sources.
+    pub fn new<'a>(
+        objects: impl IntoIterator<Item = &'a Value>,
+        sources: impl IntoIterator<Item = &'a PlanSource>,
+    ) -> Self {
+        let mut secrets = Vec::new();
+        let mut names = Vec::new();
+        for object in objects {
+            if is_core_secret(object) {
+                secrets.push(object.to_string().into());
+            }
+            names.extend(["name", "namespace"].map(|key| object["metadata"][key].as_str()));
+        }
+        Self { design: OfDesign::new(secrets, names.into_iter().flatten(), sources).secrets() }
+    }
+
+    /// Takes only values that were encrypted.
+    pub fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
+        Self { design: Secrets::of_encrypted(values) }
     }
 
     /// Returns an object, or the declaration of a component, without secret values.
@@ -34,7 +46,7 @@ impl Masker {
         } else {
             Secrets::of_value(object).and(Secrets::of_declaration(&object.to_string()))
         };
-        masked(&without_secret_data(object.clone()), &own.beside(self.design.clone()))
+        masked(&without_secret_data(object.clone()), &own.and(self.design.clone()))
     }
 
     /// Returns the values of a chart without secret ones. A short one is found only in the Secret
@@ -56,16 +68,24 @@ impl Masker {
 
     fn around(&self, values: &Value, objects: &[Value]) -> Secrets {
         let ordinary = objects.iter().filter(|object| object["kind"] != "CustomResourceDefinition");
-        Secrets::of_objects(ordinary.chain([values])).beside(self.design.clone())
+        Secrets::of_objects(ordinary.chain([values])).and(self.design.clone())
     }
 }
 
-/// Replaces each value of a Secret by the mask.
+/// Masks everything in a Secret except its type and its standard metadata.
 pub(super) fn without_secret_data(mut object: Value) -> Value {
-    if is_secret(&object) {
-        for key in DATA {
-            let data = object.get_mut(key).and_then(Value::as_object_mut);
-            data.into_iter().flatten().for_each(|(_, value)| *value = MASK.into());
+    if !is_core_secret(&object) {
+        return object;
+    }
+
+    for (key, value) in object.as_object_mut().into_iter().flatten() {
+        if is_private_in_secret(key, None) {
+            *value = without_values(value);
+        }
+        for (inner, value) in value.as_object_mut().into_iter().flatten() {
+            if is_private_in_secret(key, Some(inner)) {
+                *value = without_values(value);
+            }
         }
     }
     object
@@ -77,18 +97,11 @@ pub(super) fn masked(object: &Value, secrets: &Secrets) -> Value {
     for (key, value) in object.as_object().into_iter().flatten() {
         let is_data = DATA.contains(&key.as_str());
         let stays = matches!(key.as_str(), "apiVersion" | "kind")
-            || (is_data && value.is_object() && is_secret(object));
+            || (is_core_secret(object) && is_private_in_secret(key, None));
         let masking = Masking { secrets, key, is_data };
         fields.insert(key.clone(), if stays { value.clone() } else { masking.value(value) });
     }
     fields.into()
-}
-
-fn is_secret(object: &Value) -> bool {
-    kind::is_secret(
-        object["apiVersion"].as_str().unwrap_or_default(),
-        object["kind"].as_str().unwrap_or_default(),
-    )
 }
 
 impl fmt::Debug for Masker {

@@ -1,4 +1,4 @@
-//! `--impersonate`: the cluster's RBAC decides what a caller may do, and its audit log names the
+//! Impersonation: the cluster's RBAC decides what a caller may do, and its audit log names the
 //! caller.
 
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -30,6 +30,26 @@ struct Team {
     name: String,
     namespace: String,
     client: Client,
+}
+
+#[tokio::test]
+async fn executor_that_may_impersonate_nowhere_does_not_start() {
+    let cluster = Sandbox::shared().await.unwrap().east();
+    let tenants = Tenants::on(cluster).await.unwrap();
+    let account = tenants.add("executor").await.unwrap();
+    let token = Credential::Token(tenants.token(&account, &[]).await.unwrap());
+    let kubeconfig =
+        Kubeconfig::new().context("home", &cluster.url(), cluster.authority().certificate(), token);
+    let folder = Folder::new("impersonate").unwrap();
+    let file = folder.write("kubeconfig.yaml", &kubeconfig.to_string()).unwrap();
+    let executor =
+        || Program::Executor.prepare().arg("--kubeconfig").arg(&file).arg("--auth-cluster=home");
+
+    let error = executor().start_serving().await.unwrap_err();
+    assert!(format!("{error:#}").contains("--impersonate=false"), "{error:#}");
+    executor().arg("--impersonate=false").start_serving().await.unwrap();
+    cluster.grant(&account.name, &["impersonate"], "", &["groups"]).await.unwrap();
+    executor().start_serving().await.unwrap();
 }
 
 /// The cases share one executor.
@@ -79,7 +99,6 @@ async fn executor_acts_as_the_caller() {
         .arg("--kubeconfig")
         .arg(folder.write("kubeconfig.yaml", &kubeconfig).unwrap())
         .arg("--auth-cluster=home")
-        .arg("--impersonate")
         .arg("--adapter-allow=127.0.0.1:*")
         .arg("--helm")
         .arg(tools.path(Tool::Helm).unwrap())

@@ -75,7 +75,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
     failed.ends(2, &[]).notes(&[
         "helm cannot render the chart chart for cluster",
         "shop/templates/seen.yaml:1",
-        "***",
+        "[redacted]",
     ]);
 
     case.user

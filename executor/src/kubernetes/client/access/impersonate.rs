@@ -42,10 +42,7 @@ pub(crate) enum Error {
          components; call as a user, or as a ServiceAccount outside {KUBE_SYSTEM}"
     )]
     Reserved(String),
-    #[error(
-        "the executor acts only as callers (--impersonate), and this run has none; start the run \
-         again"
-    )]
+    #[error("the executor acts only as callers, and this run has none; start the run again")]
     NoCaller,
 }
 

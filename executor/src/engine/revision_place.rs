@@ -1,0 +1,48 @@
+//! Refuses a run whose revision could only be stored where it would reveal a Secret.
+
+use futures::future::join_all;
+use k8s_openapi::api::authorization::v1::ResourceAttributes;
+use switchyard_service::wording::phrases::HISTORY_MAX;
+use tokio::time::Instant;
+
+use super::error::Error;
+use crate::{
+    kubernetes::objects::{Cluster, rights},
+    plan::{Plan, target::ClusterIx},
+};
+
+/// Checks that the lock namespace can take the revision on each cluster that needs it there.
+pub(super) async fn check(
+    plan: &Plan,
+    clusters: Vec<(ClusterIx, &Cluster)>,
+    lock_namespace: &str,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let refusal = async |at: ClusterIx, cluster: &Cluster| {
+        let secret = plan.secret_elsewhere(at)?;
+        let request = ResourceAttributes {
+            verb: Some("create".into()),
+            resource: Some("secrets".into()),
+            namespace: Some(lock_namespace.into()),
+            ..ResourceAttributes::default()
+        };
+        if rights::allow(cluster, request, deadline).await? {
+            return None;
+        }
+
+        let why = format!(
+            "the credentials may not store a revision in the lock namespace {lock_namespace}. In \
+             namespace {}, the revision would reveal Secret {}/{} to everybody who may read \
+             Secrets there. Give --lock-namespace a namespace with suitable readers, or set \
+             {HISTORY_MAX} 0 to store no revisions",
+            plan.options.default_namespace,
+            plan.namespace_of(secret),
+            secret.head.metadata.name,
+        );
+        Some((cluster.name.clone(), why))
+    };
+
+    let reviews: Vec<_> = clusters.into_iter().map(|(at, cluster)| refusal(at, cluster)).collect();
+    let refusals: Vec<_> = join_all(reviews).await.into_iter().flatten().collect();
+    if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }
+}
