@@ -417,11 +417,15 @@ pub(crate) struct Apply {
     /// Take over objects of other deployments; the same as --existing take-over
     #[arg(long, conflicts_with = "existing")]
     take_ownership: bool,
+    /// Deploy without the fleet that the deployment was made with, which removes its overrides
+    #[arg(long, conflicts_with = "fleet")]
+    leave_fleet: bool,
     /// Create namespaces that do not exist
     #[arg(long)]
     create_namespace: bool,
     /// Wait until objects are ready; one that does not become ready fails the run, and what depends
-    /// on it is not applied [default: only before --prune deletes a workload]
+    /// on it is not applied [default: only for declared dependencies and sync waves, and before
+    /// --prune deletes a workload]
     #[arg(
         long,
         visible_alias = "require-ready",
@@ -863,7 +867,7 @@ impl Rollback {
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: self.wait,
-            prune_without_waiting: self.wait == Some(false),
+            without_waiting: self.wait == Some(false),
             on_failure: self.on_failure.map(OnFailureArg::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             keep_crds_in_use: None,
@@ -991,7 +995,11 @@ impl Input {
             clusters,
             include_dependencies: false,
             registry,
-            options: Some(RunOptions { default_namespace: namespace, ..RunOptions::default() }),
+            options: Some(RunOptions {
+                default_namespace: namespace,
+                on_disconnect: v1::OnDisconnect::Stop.into(),
+                ..RunOptions::default()
+            }),
             encoded: true,
             problems_as_parts: true,
             only: self.only.clone(),
@@ -1014,6 +1022,7 @@ impl Input {
             images: Vec::new(),
             refuse_unknown_fields: false,
             refuse_ciphertext: false,
+            without_revisions: false,
         }
     }
 }
@@ -1094,6 +1103,7 @@ impl RunArgs {
             (false, false) => v1::Prune::Report,
         };
 
+        request.without_revisions = apply.history_max == Some(0);
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
             step_timeout: self.timeout.map(step_timeout),
@@ -1115,7 +1125,7 @@ impl RunArgs {
             prune_at_most: self.prune_at_most.unwrap_or_default(),
             on_failure: on_failure.into(),
             require_ready: apply.wait == Some(true) || apply.is_atomic(),
-            prune_without_waiting: apply.wait == Some(false),
+            without_waiting: apply.wait == Some(false),
             allow_prune_all: self.allow_prune_all || is_by_name,
             recreate_immutable: apply.recreate_immutable,
             take_over_managers: apply.take_over_managers.clone(),
@@ -1131,8 +1141,9 @@ impl RunArgs {
             report_diff: false,
             logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),
-            // The name is set later, once the executor is known to support the option.
+            // The planner names the fleet.
             fleet_name: String::new(),
+            leave_fleet: apply.leave_fleet,
             app_version: apply.app_version.clone().unwrap_or_default(),
         });
     }

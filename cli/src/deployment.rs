@@ -6,6 +6,7 @@
 
 mod calls;
 mod chart;
+mod earlier_values;
 mod files;
 mod from_helm;
 pub(crate) mod given;
@@ -83,12 +84,12 @@ impl Deployment<'_> {
         let PlannerRequest { message: mut request, sources, .. } =
             self.inputs().await?.rendered_offline(planner, offline).await?;
 
-        let mut planned = plan::plan_input(planner, &request).await;
+        let mut planned = plan::plan(planner, request.clone()).await;
         if let Err(Refusal::Problems(problems)) = &planned
             && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
         {
             request.name = PLACEHOLDER.into();
-            planned = plan::plan_input(planner, &request).await;
+            planned = plan::plan(planner, request.clone()).await;
         }
 
         Ok(Plan { sources, ..problems::show_findings(planned, &request, is_json, screen)? })
@@ -129,7 +130,7 @@ impl Deployment<'_> {
 
         Ok(Inputs {
             source,
-            request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request },
+            request: PlanRequest { fleet: Some(fleet.input()), ..request },
             groups,
         })
     }

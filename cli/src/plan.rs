@@ -11,11 +11,10 @@ use switchyard_proto::v1::{
     self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
     plan_response::Part, plan_step::Route,
 };
-use switchyard_service::ciphertext::has_ciphertext;
 use switchyard_service::wording::{Client, Wording};
 use tonic::Status;
 
-use crate::{connect::Planner, error::Error, mask, sources::sops::in_output::carries_ciphertext};
+use crate::{connect::Planner, error::Error, mask};
 
 /// A plan, for the executor and for people.
 #[derive(Clone, Debug, Default)]
@@ -30,9 +29,6 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<PlanStep>,
     /// The number of variants of the steps that have some, by their ids.
     pub(crate) variants: HashMap<String, usize>,
-    /// Ids of the steps whose objects have ciphertext of SOPS that they are not meant to carry.
-    /// Such steps come from a planner that is too old to know `refuse_ciphertext`.
-    pub(crate) with_ciphertext: Vec<String>,
     /// Whether an object is meant to have the mask, which its chart's values may then have too.
     pub(crate) allows_mask: bool,
     /// What it was made from, for the executor.
@@ -69,11 +65,6 @@ impl Plan {
             Some(Route::Adapter(adapter)) => &adapter.declaration,
             None => "",
         };
-        if has_ciphertext(object.as_bytes())
-            && !serde_json::from_str(object).is_ok_and(|object| may_have_ciphertext(&object))
-        {
-            self.with_ciphertext.push(step.id.clone());
-        }
         self.allows_mask |= mask::is_allowed_by(object);
         if step.variant.take().is_some() {
             *self.variants.entry(step.id.clone()).or_default() += 1;
@@ -120,20 +111,7 @@ pub(crate) fn only_report_left_overs(options: &mut v1::RunOptions) {
     options.allow_prune_all = false;
 }
 
-/// Plans what a user has given. Other requests may have ciphertext, such as that for the objects
-/// which a Helm release has in the cluster already.
-pub(crate) async fn plan_input(planner: &Planner, request: &PlanRequest) -> Result<Plan, Refusal> {
-    plan(planner, PlanRequest { refuse_ciphertext: true, ..request.clone() }).await
-}
-
 pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan, Refusal> {
-    let source = request.design.as_ref().and_then(|design| design.source.as_ref());
-    // Such a planner would say that the design is missing.
-    if matches!(source, Some(v1::design::Source::FilesByCluster(_)))
-        && matches!(planner.has_feature("one_plan").await, Ok(false))
-    {
-        return Err(too_old_for_one_plan());
-    }
     let responses = match planner {
         Planner::Server(client) => {
             client.clone().plan(request).await.map(|response| response.into_inner().boxed())
@@ -158,9 +136,6 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
                 Some(Part::Problem(problem)) => problems.push(problem),
                 Some(Part::Encoded(part)) => {
                     match part.kind() {
-                        PlanPartKind::Header if !parts.is_empty() => {
-                            return Err(too_old_for_one_plan());
-                        }
                         PlanPartKind::Header => {
                             plan.header = PlanHeader::decode(&*part.bytes).map_err(damaged)?
                         }
@@ -182,18 +157,6 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
             Err(_) => return Err(Refusal::Problems(problems)),
         }
     }
-}
-
-/// Takes a manifest, or the declaration of a component.
-fn may_have_ciphertext(object: &serde_json::Value) -> bool {
-    [object, &object["component"], &object["configuration"]].into_iter().any(carries_ciphertext)
-}
-
-fn too_old_for_one_plan() -> Refusal {
-    Refusal::Status(Status::unimplemented(
-        "the clusters differ, and the server of --planner is too old to plan them together; \
-         upgrade it, or leave --planner out",
-    ))
 }
 
 fn masked(mut step: PlanStep) -> PlanStep {

@@ -291,13 +291,13 @@ impl AttemptResult {
                 .map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
     }
 
-    /// Reports whether the object was waited for and is not ready on some cluster.
-    pub(crate) fn is_not_ready(&self) -> bool {
+    /// Returns what the waits of the attempt have found.
+    pub(crate) fn readiness(&self) -> impl Iterator<Item = v1::Readiness> {
         let own = self.result.as_ref().ok().and_then(|done| done.readiness.as_ref());
         let all = own
             .into_iter()
             .chain(self.checked.iter().filter_map(|checked| checked.readiness.as_ref()));
-        all.into_iter().any(|ready| ready.readiness != v1::Readiness::Ready)
+        all.map(|ready| ready.readiness)
     }
 
     /// Returns an attempt that ended before anything was sent.

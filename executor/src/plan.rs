@@ -13,10 +13,15 @@ pub(crate) mod removal;
 mod source;
 mod step;
 pub(crate) mod target;
+mod waiting;
 pub(crate) mod webhooks;
 
 use crate::mask::OfDesign;
-use std::{collections::BTreeMap, ops::Add, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::Add,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -64,6 +69,8 @@ pub(crate) struct Plan {
     pub(crate) adapters: PerAdapter<String>,
     pub(crate) options: Options,
     pub(crate) steps: Steps<Step>,
+    /// The steps that must be ready before others start, even in a run that does not wait for all.
+    pub(crate) prerequisites: HashSet<StepIx>,
     /// Trace context of the Plan call; empty if the call was not traced.
     pub(crate) traceparent: String,
     /// The words of the run's messages.
@@ -109,8 +116,8 @@ pub(crate) struct Options {
     pub(crate) on_failure: v1::OnFailure,
     /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
     pub(crate) require_ready: bool,
-    /// Whether left-over workloads are deleted before the plan's workloads are ready.
-    pub(crate) prune_without_waiting: bool,
+    /// Whether the run waits neither for prerequisites nor before a prune.
+    pub(crate) without_waiting: bool,
     pub(crate) recreate_immutable: bool,
     /// The field managers that the request names, and Helm's field managers if the run takes over a
     /// release or its objects.
@@ -129,6 +136,7 @@ pub(crate) struct Options {
     pub(crate) revertible: bool,
     pub(crate) history_max: usize,
     pub(crate) fleet_name: String,
+    pub(crate) leave_fleet: bool,
 }
 
 /// A component that an adapter carries out.

@@ -74,7 +74,6 @@ pub struct Intake {
     name: String,
     strict: bool,
     check_schemas: bool,
-    refuse_ciphertext: bool,
     /// The overrides of its clusters, which the service sets.
     pub(crate) variant: Option<Variant>,
     /// The files that positions refer to, once the request is planned.
@@ -107,8 +106,8 @@ enum DesignInput {
 }
 
 impl Intake {
-    /// Converts a request and fills in defaults: the operation, the namespace, the behaviour when a
-    /// client disconnects. The step timeout stays absent, because its default depends on the route.
+    /// Converts a request and fills in defaults: the operation, the namespace, the number of
+    /// revisions. The step timeout stays absent, because its default depends on the route.
     pub fn new(request: v1::PlanRequest, limits: Limits) -> Result<Self, Unfit> {
         let budget = Budget::of_document(request.registry.as_ref().map_or(0, Message::encoded_len));
         let intake = Self::within(request, limits, &budget)?;
@@ -135,7 +134,6 @@ impl Intake {
             encoded,
             // Read by the service.
             problems_as_parts: _,
-            one_plan: _,
             only,
             except,
             with_dependencies,
@@ -149,7 +147,10 @@ impl Intake {
             patches,
             images,
             refuse_unknown_fields: _,
-            refuse_ciphertext,
+            without_revisions,
+            // These have no effect.
+            one_plan: _,
+            refuse_ciphertext: _,
         } = request;
         let mut mistakes = Mistakes::default();
         if !patches.is_empty() || !images.is_empty() {
@@ -161,7 +162,8 @@ impl Intake {
         if fleet.is_some() {
             mistakes.add(
                 "fleet",
-                "a fleet can give several plans; use the service, or the embedded planner".into(),
+                "a fleet is planned for each cluster; use the service, or the embedded planner"
+                    .into(),
             );
         }
         let tests = operation == v1::Operation::Test as i32;
@@ -189,6 +191,9 @@ impl Intake {
         let mut options = options.unwrap_or_default();
         if is_by_name && undeploys {
             remove_everything(&mut options);
+        }
+        if !undeploys && !tests && options.history_max == 0 && !without_revisions {
+            options.history_max = switchyard_proto::DEFAULT_HISTORY;
         }
         let options = self::options(options, &mut mistakes);
 
@@ -247,7 +252,6 @@ impl Intake {
                 name,
                 strict,
                 check_schemas,
-                refuse_ciphertext,
                 variant: None,
                 origins: Origins::default(),
                 operation,
@@ -278,11 +282,13 @@ impl Intake {
             let joined = files.insert(Joined::with_capacity(
                 given.iter().map(|file| file.content.len() + 1).sum(),
             ));
-            for v1::File { name, content, keep, rendered, helm_release } in std::mem::take(given) {
+            for file in std::mem::take(given) {
+                let v1::File { name, content, keep, rendered, helm_release, deployed } = file;
                 joined.handling = Handling {
                     keeps: keep,
                     is_rendered: rendered,
                     is_of_helm_release: helm_release,
+                    is_deployed: deployed,
                 };
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
@@ -292,7 +298,6 @@ impl Intake {
             name: self.name.clone(),
             strict: self.strict,
             check_schemas: self.check_schemas,
-            refuse_ciphertext: self.refuse_ciphertext,
             tests: self.tests,
             variant: self.variant.take(),
             files,
@@ -711,14 +716,9 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         );
         mistakes.add("options.default_namespace", message);
     }
-    match v1::OnDisconnect::try_from(options.on_disconnect) {
-        Ok(v1::OnDisconnect::Unspecified) => options.set_on_disconnect(v1::OnDisconnect::Stop),
-        Ok(_) => {}
-        Err(_) => mistakes
-            .add("options.on_disconnect", format!("unknown value {}", options.on_disconnect)),
-    }
     derived::fill_defaults(&mut options);
     for (field, unknown) in [
+        ("options.on_disconnect", v1::OnDisconnect::try_from(options.on_disconnect).err()),
         ("options.existing", v1::Existing::try_from(options.existing).err()),
         ("options.prune", v1::Prune::try_from(options.prune).err()),
         ("options.on_failure", v1::OnFailure::try_from(options.on_failure).err()),

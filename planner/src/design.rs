@@ -24,7 +24,7 @@ use std::vec;
 
 pub use self::fields::{Field, Keys, Location};
 use self::typos::ComponentFormat;
-pub(crate) use self::typos::{Typo, TypoImpact};
+pub(crate) use self::typos::{Typo, TypoImpact, resembles};
 
 use switchyard_service::wording::by_client;
 

@@ -31,6 +31,8 @@ pub(crate) struct Handling {
     pub(crate) is_rendered: bool,
     /// Whether they get the label and the annotations of a Helm release.
     pub(crate) is_of_helm_release: bool,
+    /// Whether they are in the cluster already, so that refusing them would prevent nothing.
+    pub(crate) is_deployed: bool,
 }
 
 /// The files that a text consists of. Empty if the text did not come from files.

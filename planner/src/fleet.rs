@@ -192,11 +192,6 @@ impl Fleet {
         self.check(self.warnings.clone()).err().map(Invalid::into_problems).unwrap_or_default()
     }
 
-    /// Reports whether any cluster gets something of its own.
-    pub fn has_overrides(&self) -> bool {
-        self.entries.iter().any(|entry| !entry.overrides.is_empty())
-    }
-
     /// Returns the stages that have some of these clusters; `None` if the fleet has no stages.
     pub fn strategy(&self, clusters: &[String]) -> Option<v1::Strategy> {
         if self.stages.is_empty() {
@@ -276,13 +271,18 @@ impl Fleet {
 impl Variant {
     pub(crate) fn changes(&self) -> Changes<'_> {
         let Some((fleet, cluster)) = &self.fleet else {
-            return Changes::new(self.common.changes.iter(), Vec::new());
+            return Changes::new(self.common.changes.iter());
         };
         let overrides = fleet
             .overrides_of(cluster)
             .iter()
             .flat_map(|&position| &fleet.overrides[usize::from(position)].changes);
-        Changes::new(self.common.changes.iter().chain(overrides), fleet.warnings.clone())
+        Changes::new(self.common.changes.iter().chain(overrides))
+    }
+
+    /// Returns what is valid in the fleet, and most likely not meant.
+    pub(crate) fn doubts(&self) -> &[Problem] {
+        self.fleet.as_ref().map_or(&[], |(fleet, _)| &fleet.warnings)
     }
 
     /// Returns the files that the changes are in, in the order of their positions.

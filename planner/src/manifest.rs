@@ -15,7 +15,7 @@ mod versions;
 pub(crate) mod yaml_text;
 
 pub(crate) use clean::clean_manifest;
-pub use clean::{Cleaned, Suspicion, clean};
+pub use clean::{Cleaned, Effect, Suspicion, clean};
 pub use marks::Marks;
 pub use name::{Chosen, Rule, choose, is_label};
 pub use versions::instead_of;

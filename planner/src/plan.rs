@@ -4,6 +4,8 @@
 
 mod ciphertext;
 mod draft;
+mod findings;
+mod hook_annotations;
 mod hooks;
 mod input;
 mod masks;
@@ -322,12 +324,10 @@ pub(crate) struct Extras {
     pub(crate) instance: String,
     /// The name for a design without an id; may be empty.
     pub(crate) name: String,
-    /// Whether every typo is a problem.
+    /// Whether a doubt is a problem.
     pub(crate) strict: bool,
-    /// Whether objects are checked against their schemas.
+    /// Whether an object that every cluster would refuse is a problem.
     pub(crate) check_schemas: bool,
-    /// Whether a value that SOPS has encrypted is a problem, and not only a warning.
-    pub(crate) refuse_ciphertext: bool,
     /// Whether the plan has only the test hooks.
     pub(crate) tests: bool,
     pub(crate) variant: Option<Variant>,
@@ -354,22 +354,12 @@ pub(crate) fn plan_with(
         default_namespace,
         limits,
     } = request;
-    let Extras {
-        instance,
-        name,
-        strict,
-        check_schemas,
-        refuse_ciphertext,
-        tests,
-        variant,
-        mut files,
-    } = extras;
+    let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
     let mut options = PlanOptions {
         instance,
         name,
         strict,
         check_schemas,
-        refuse_ciphertext,
         tests,
         is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
         variant,
@@ -417,7 +407,6 @@ struct PlanOptions {
     name: String,
     strict: bool,
     check_schemas: bool,
-    refuse_ciphertext: bool,
     tests: bool,
     /// Whether the request has a list of files that is empty.
     is_name_alone: bool,
@@ -534,8 +523,8 @@ fn planned(
         warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
     }
 
+    let rules = findings::Rules::new(&options, origins);
     let mut drafts = draft::Drafts {
-        strict: options.strict,
         installs_charts: options.charts && options.operation == Operation::Deploy,
         ..Default::default()
     };
@@ -547,20 +536,13 @@ fn planned(
     drafts.take(
         components,
         registries,
-        &options.default_namespace,
+        (&options.default_namespace, rules),
         &mut problems,
         &mut warnings,
         budget,
     )?;
     if options.check_schemas {
-        schemas::check(
-            &drafts.semantic,
-            text,
-            options.strict,
-            &mut problems,
-            &mut warnings,
-            budget,
-        )?;
+        schemas::check(&drafts.semantic, text, rules, &mut problems, &mut warnings, budget)?;
     }
     if options.operation == Operation::Deploy {
         masks::check(&drafts.semantic, &mut problems);
@@ -577,11 +559,7 @@ fn planned(
 
     // After the selection, so that a caller without the key can deploy the other objects.
     if options.operation == Operation::Deploy && !options.tests {
-        if options.refuse_ciphertext {
-            ciphertext::refuse(&drafts.semantic, &mut problems);
-        } else {
-            ciphertext::warn(&drafts.semantic, &mut warnings);
-        }
+        ciphertext::refuse(&drafts.semantic, origins, &mut problems);
     }
 
     let addresses = drafts.bad_addresses();

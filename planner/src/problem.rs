@@ -122,7 +122,7 @@ impl Kind {
                 "Send Kubernetes manifests, or one Meshery design: a document with `components`, \
                  or with `services` in the format until 2024."
             }
-            Self::WrongType => "Change the value to the expected type.",
+            Self::WrongType => "Correct the value.",
             Self::UnresolvedReference => {
                 "Use the path of a string in this document, such as \
                  `$(#ref.components.0.displayName)`."

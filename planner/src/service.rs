@@ -147,7 +147,7 @@ impl Planner {
                 of_response: &of_response,
             };
             // Planning finds out what the input is, which decides the nouns of the problems.
-            let parts = wording.sync_scope(|| (planning.plans(request), Wording::current()));
+            let parts = wording.sync_scope(|| (planning.plan_for_all(request), Wording::current()));
             // Released only when the work has ended, not already when the caller has gone.
             drop(permit);
             parts
@@ -173,11 +173,11 @@ impl Planner {
             Err(Refused { status, .. }) => return Err(status),
         };
         drop(stop_on_drop);
-        let (strategy, plans) = parts;
+        let (strategy, plan) = parts;
         let strategy = strategy
             .map(|strategy| PlanResponse { strategy: Some(strategy), ..Default::default() });
-        let before_plans = confirmation.into_iter().chain(strategy);
-        let held = before_plans.chain(plans.into_iter().flatten()).map(move |part| {
+        let before_plan = confirmation.into_iter().chain(strategy);
+        let held = before_plan.chain(plan).map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;
             Ok(part)

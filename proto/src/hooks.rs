@@ -16,7 +16,8 @@ pub const HELM: &str = "helm.sh/hook";
 pub const ARGO_CD: &str = "argocd.argoproj.io/hook";
 /// Annotation with the wave of an object, or the weight of an Argo CD hook.
 pub const SYNC_WAVE: &str = "argocd.argoproj.io/sync-wave";
-const WEIGHT: &str = "helm.sh/hook-weight";
+/// Annotation with the weight of a Helm hook.
+pub const WEIGHT: &str = "helm.sh/hook-weight";
 /// Annotation with the `generateName` of a hook in a plan, whose name is then only a placeholder.
 pub const GENERATE_NAME: &str = "switchyard.dev/generate-name";
 
@@ -209,6 +210,18 @@ impl Role {
     pub fn hook(self) -> Option<Hook> {
         if let Self::Hook(hook) = self { Some(hook) } else { None }
     }
+}
+
+/// Returns the events that the tool of a hook annotation defines, also those that never come in a
+/// run.
+pub fn known_events(key: &str) -> Vec<&'static str> {
+    if key == ARGO_CD {
+        return vec!["PreSync", "Sync", "PostSync", "PreDelete", "PostDelete", "SyncFail", "Skip"];
+    }
+
+    let of_helm_3 = Event::ALL.into_iter().filter(|(event, _)| *event != Event::Sync);
+    let of_helm_2 = ["crd-install", "test-success", "test-failure"];
+    of_helm_3.map(|(_, name)| name).chain(of_helm_2).collect()
 }
 
 /// Returns the entries of a comma-separated list, in lower case.

@@ -72,6 +72,9 @@ pub const MAX_CHART_VALUES: usize = 1024 * 1024;
 /// Number of revisions that Deploy and the command keep by default.
 pub const DEFAULT_HISTORY: u32 = 10;
 
+/// Annotation with which a user declares an object ready as soon as it is written.
+pub const ASSUME_READY: &str = "switchyard.dev/assume-ready";
+
 /// Highest value of `RunOptions.history_max`.
 pub const MAX_HISTORY: u32 = 100;
 

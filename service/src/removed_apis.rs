@@ -15,6 +15,13 @@ pub fn advice(api_version: &str, kind: &str) -> Option<String> {
     Some(format!("{kind} in {api_version} was removed in Kubernetes {release}; {instead}"))
 }
 
+/// Reports whether a kind was removed from this version so recently that some supported clusters
+/// still serve it.
+pub fn is_in_a_supported_release(api_version: &str, kind: &str) -> bool {
+    const OLDEST_SUPPORTED: &str = "1.27";
+    removed_in(api_version, kind).is_some_and(|release| release > OLDEST_SUPPORTED)
+}
+
 /// Returns the release of Kubernetes since which a kind is no longer served in this version
 /// (<https://kubernetes.io/docs/reference/using-api/deprecation-guide/>).
 fn removed_in(api_version: &str, kind: &str) -> Option<&'static str> {

@@ -32,12 +32,14 @@ pub use parts::PlanParts;
 /// designs come close to it.
 const MAX_MESSAGE: usize = 16 * 1024 * 1024;
 
-/// Returns a request to deploy a design, given as text, to clusters.
+/// Returns a request to deploy a design, given as text, to clusters. The run stores revisions only
+/// if the caller sets `history_max`.
 pub fn deploy(document: impl Into<String>, clusters: &[&str]) -> PlanRequest {
     PlanRequest {
         design: Some(v1::Design { source: Some(v1::design::Source::Document(document.into())) }),
         operation: v1::Operation::Deploy.into(),
         clusters: clusters.iter().map(|&name| name.to_owned()).collect(),
+        without_revisions: true,
         ..PlanRequest::default()
     }
 }

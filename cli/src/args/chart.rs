@@ -41,8 +41,8 @@ pub(crate) struct ChartArgs {
     /// Keep the values of the last deployment, beneath those that are given
     #[arg(long, alias = "reset-then-reuse-values")]
     pub(crate) reuse_values: bool,
-    /// Go back to the chart's defaults for all values that are not given, also if that prunes
-    /// objects
+    /// Go back to the chart's defaults for all values that are not given [default: without any
+    /// values, the last ones are kept]
     #[arg(long, conflicts_with = "reuse_values")]
     pub(crate) reset_values: bool,
     /// Leave out the `crds` folder of the chart
@@ -141,6 +141,7 @@ impl ChartArgs {
             values,
             reuse_values: flags.reuse_values,
             reset_values: flags.reset_values,
+            is_of_project: false,
             skip_crds: flags.skip_crds,
             post_renderer: flags.post_renderer,
             post_renderer_args: flags.post_renderer_args,

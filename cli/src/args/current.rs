@@ -92,7 +92,7 @@ impl RunArgs {
             prune: if self.prune { v1::Prune::Delete } else { defaults.prune() }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: Some(apply.wait == Some(true)),
-            prune_without_waiting: apply.wait == Some(false),
+            without_waiting: apply.wait == Some(false),
             on_failure: OnFailureArg::option(self.on_failure.unwrap_or_default()).into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             step_timeout: self.timeout.map(step_timeout),

@@ -17,7 +17,10 @@ pub(super) const DOWNLOADS: &str = "Downloads";
 /// alone, and comes first.
 pub(crate) const FLAGS: [(&str, &str); 15] = [
     ("Input", "filename kustomize image patch strict"),
-    ("Target", "namespace create-namespace context all-contexts fleet kubeconfig name instance"),
+    (
+        "Target",
+        "namespace create-namespace context all-contexts fleet leave-fleet kubeconfig name instance",
+    ),
     ("Preview", "dry-run yes"),
     (
         "Waiting and failure",

@@ -93,7 +93,7 @@ pub(crate) struct Abort {
     /// Show what would be reverted and deleted, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask on a terminal
+    /// Do not ask for approval; needed if there is no terminal
     #[arg(short, long)]
     pub(crate) yes: bool,
 }

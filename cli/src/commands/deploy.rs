@@ -294,15 +294,6 @@ impl Subcommand {
             let resolving = records::resolve_for_older_servers(planner, executor, &mut request);
             interruptible(stop, resolving).await?;
         }
-        if self.deploys() && apply.history_max.is_none() && executor.knows("history_max").await {
-            request.options.get_or_insert_default().history_max = switchyard_proto::DEFAULT_HISTORY;
-        }
-        if let Some(name) = fleet.as_ref().and_then(Fleet::recorded_name)
-            && self.operation() == Operation::Deploy
-            && executor.knows("fleet_name").await
-        {
-            request.options.get_or_insert_default().fleet_name = name;
-        }
         Ok(Deployment { source, fleet, request, sops })
     }
 }

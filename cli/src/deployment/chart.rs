@@ -12,12 +12,13 @@ use tokio::sync::SetOnce;
 
 use super::{
     calls::Calls,
+    earlier_values::{self, ValuesRequest},
     files::{self, OfClusters},
     from_helm::{self, Takeover},
     history::{self, DeploymentHistory, InstallStage, Last},
     kept_rendering,
     own_context::{self, OwnContextNeed},
-    rendering::{ClusterRenderer, Earlier, on_cluster},
+    rendering::{ClusterRenderer, on_cluster},
     request::PlannerRequest,
 };
 use crate::{
@@ -27,7 +28,10 @@ use crate::{
     plan::{Plan, default_namespace, only_report_left_overs},
     render,
     sources::{
-        chart::{Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds},
+        chart::{
+            Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds,
+            values::ReusedValues,
+        },
         deployment_source::{ChartSource, ClusterGroup, FromHelm},
     },
 };
@@ -45,7 +49,6 @@ pub(crate) struct Rendered<'a> {
 struct OnCluster {
     context: String,
     source: PlanSource,
-    earlier: Earlier,
     takeover: Option<Takeover>,
 }
 
@@ -136,11 +139,8 @@ pub(super) async fn request<'a>(
         message.options.get_or_insert_default().app_version =
             rendered_chart.chart.contents().await.version.clone();
     }
-    if message.operation() == Operation::Deploy {
-        rendered_chart.guard_omitted_values(message.options.get_or_insert_default());
-        if source.asks {
-            rendered_chart.guard_dropped(message.options.get_or_insert_default());
-        }
+    if message.operation() == Operation::Deploy && source.asks {
+        rendered_chart.guard_dropped(message.options.get_or_insert_default());
     }
 
     request.sources = rendered_chart.sources();
@@ -160,7 +160,7 @@ impl Renderer<'_> {
             namespace: default_namespace(request).to_owned(),
             context: Some(context.to_owned()),
             is_upgrade: true,
-            reused: None,
+            reused: ReusedValues::default(),
             overrides: group.overrides.clone(),
             provided_apis: source.apis_provided_on(context),
         };
@@ -188,24 +188,26 @@ impl Renderer<'_> {
         if source.from_helm != FromHelm::No
             && let ChartCluster::Direct(client) = &cluster
         {
-            takeover =
-                Takeover::begin(client, &release, &mut history, options, source.from_helm).await?;
+            takeover = Takeover::begin(client, &release, &mut history, source.from_helm).await?;
         }
 
         release.is_upgrade = history.stage == InstallStage::Installed;
-        let reuses = options.reuse_values
-            || (takeover.is_some() && !options.has_values() && !options.reset_values);
-        let earlier =
-            Earlier::of(&history, options, reuses, !group.overrides.is_empty()).map_err(|why| {
-                Error::Cluster(format!(
-                    "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give \
-                     them with --values",
-                    release.name
-                ))
-            })?;
-        release.reused = earlier.argument();
+        let values_request = ValuesRequest {
+            options,
+            has_overrides: !group.overrides.is_empty(),
+            takes_over: takeover.is_some(),
+            deploys: request.operation() == Operation::Deploy,
+        };
+        let kept = earlier_values::kept(&history, &values_request).map_err(|why| {
+            Error::Cluster(format!("{} on cluster {context}: {why}", release.name))
+        })?;
+        if let Some((values, last)) = kept {
+            release.reused = chart.values().reuse(values, &last.integer_keys, &release.overrides);
+            // The chart was rendered ahead without these values.
+            template = None;
+        }
 
-        let secret_values = secret_values(group, &history, &earlier);
+        let secret_values = secret_values(group, &history, kept.map(|(values, _)| values));
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
 
         let (files, mut record) = loop {
@@ -241,8 +243,11 @@ impl Renderer<'_> {
                 break rendered?;
             }
         };
-        record.omitted_values =
-            if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
+        record.omitted_values.clear();
+        record.integer_keys = chart.values().integer_keys(&release.reused);
+        let has_own_values = kept.is_some() || options.has_values();
+        record.has_own_values =
+            (!record.values.is_empty() && !options.is_of_project).then_some(has_own_values);
 
         let mut plan_source = PlanSource {
             clusters: vec![context.to_owned()],
@@ -258,8 +263,7 @@ impl Renderer<'_> {
             takeover.find_dropped(calls, new, &plan_source, &history.objects).await?;
         }
 
-        let on_cluster =
-            OnCluster { context: context.to_owned(), source: plan_source, earlier, takeover };
+        let on_cluster = OnCluster { context: context.to_owned(), source: plan_source, takeover };
         Ok((OfClusters { clusters: vec![context.to_owned()], files }, on_cluster))
     }
 
@@ -353,17 +357,15 @@ impl Renderer<'_> {
 fn secret_values(
     group: &ClusterGroup,
     history: &DeploymentHistory,
-    earlier: &Earlier,
+    kept: Option<&str>,
 ) -> Vec<String> {
     let mut secrets = group.secret_values.clone();
-    if let (Last::Known { secret_values, .. }, Earlier::Reused(values) | Earlier::Omitted(values)) =
-        (&history.last, earlier)
-    {
-        let kept = secret_values.iter().filter(|secret| {
+    if let (Last::Known { secret_values, .. }, Some(values)) = (&history.last, kept) {
+        let reused = secret_values.iter().filter(|secret| {
             let quoted = serde_json::Value::from(secret.as_str()).to_string();
             values.contains(&quoted[1..quoted.len() - 1]) && !group.secret_values.contains(secret)
         });
-        secrets.extend(kept.cloned());
+        secrets.extend(reused.cloned());
     }
     secrets
 }
@@ -385,34 +387,6 @@ impl Rendered<'_> {
 
         kept_rendering::limit(&mut sources);
         sources
-    }
-
-    /// Warns if the values of an earlier deployment are omitted, and turns pruning off. Otherwise
-    /// the run would delete objects that those values have enabled, such as a
-    /// PersistentVolumeClaim.
-    fn guard_omitted_values(&self, options: &mut v1::RunOptions) {
-        let prunes = options.prune() == v1::Prune::Delete;
-        let cause =
-            self.clusters.iter().find_map(|OnCluster { context, earlier, .. }| match earlier {
-                Earlier::Omitted(_) => {
-                    Some(format!("an earlier deployment to cluster {context} had values"))
-                }
-                Earlier::MayBeOmitted(why) if prunes => {
-                    Some(format!("the values on cluster {context} cannot be read ({why})"))
-                }
-                _ => None,
-            });
-        let Some(cause) = cause else { return };
-
-        self.calls.screen.note(&render::caution(&format!(
-            "{cause}, and this command gives none, so the chart's defaults apply{}; give the \
-             values, or keep them with --reuse-values, or confirm the defaults with --reset-values",
-            if prunes { " and nothing is pruned" } else { "" }
-        )));
-
-        if prunes {
-            only_report_left_overs(options);
-        }
     }
 
     /// Turns pruning off if a takeover adopts objects that the new version lacks. They become

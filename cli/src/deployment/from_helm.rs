@@ -29,9 +29,7 @@ use crate::{
     run::Method,
     sources::{
         chart::{
-            Release,
-            options::ChartOptions,
-            output,
+            Release, output,
             release::{self, ReleaseRecord, Stored},
         },
         deployment_source::FromHelm,
@@ -131,9 +129,12 @@ fn chart_of(stored: &Stored) -> v1::RenderedChart {
 /// Returns the request for the objects of a release as Helm has written them, including objects
 /// that a patch now drops.
 fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanRequest {
+    let without_revisions = options.history_max == 0;
+    let files = files.into_iter().map(|file| File { deployed: true, ..file }).collect();
     PlanRequest {
         options: Some(RunOptions {
             default_namespace: default_namespace(new).to_owned(),
+            leave_fleet: true,
             ..options
         }),
         fleet: None,
@@ -141,6 +142,7 @@ fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanR
         images: Vec::new(),
         dry_run: false,
         strict: false,
+        without_revisions,
         include_dependencies: false,
         ..with_files(new, files)
     }
@@ -153,7 +155,6 @@ impl Takeover {
         client: &kube::Client,
         release: &Release,
         history: &mut DeploymentHistory,
-        options: &ChartOptions,
         from_helm: FromHelm,
     ) -> Result<Option<Self>, Error> {
         let Release { name, namespace, .. } = release;
@@ -162,21 +163,13 @@ impl Takeover {
             release.context.as_deref().unwrap_or_default()
         );
 
-        let names_values = options.has_values() || options.reuse_values || options.reset_values;
         let record = match ReleaseRecord::read(client, namespace, name)
             .await
             .map_err(|why| unreadable(&label, why))?
         {
             Some(record) => record,
             None if from_helm == FromHelm::IfPresent => return Ok(None),
-            None if history.stage == InstallStage::Installed && names_values => return Ok(None),
-            None if history.stage == InstallStage::Installed => {
-                let advice = "leave out --from-helm, and give its values with --values or keep \
-                              them with --reuse-values";
-                return Err(Error::Cluster(format!(
-                    "the {label} has been taken over already; {advice}"
-                )));
-            }
+            None if history.stage == InstallStage::Installed => return Ok(None),
             None => {
                 return Err(Error::Cluster(format!(
                     "there is no {label}; check the name and --namespace with `helm list \
@@ -226,7 +219,7 @@ impl Takeover {
         let stored = &self.revisions[0];
         let chart = chart_of(stored);
         let RunOptions { history_max, step_timeout, require_ready, .. } =
-            new.options.clone().unwrap_or_default();
+            calls.plan(new).await?.header.options.unwrap_or_default();
         // If only one revision is kept, it is the new version and not the release.
         self.keeps_revisions = history_max > 1;
 

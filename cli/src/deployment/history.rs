@@ -70,6 +70,7 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
         operation: Operation::Deploy.into(),
         options: Some(options),
         dry_run: false,
+        without_revisions: true,
         only: Vec::new(),
         except: Vec::new(),
         with_dependencies: false,

@@ -53,7 +53,6 @@ impl Origin<'_> {
 
     pub(crate) fn set_fleet(&mut self, fleet: Option<FleetInput>) {
         if let Self::Files(request) | Self::Name(request) | Self::Chart(request, _) = self {
-            request.message.one_plan = fleet.is_some();
             request.message.fleet = fleet;
         }
     }
@@ -82,7 +81,7 @@ impl Origin<'_> {
         let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else {
             return None;
         };
-        Some(PlanRequest { one_plan: false, ..search_of(&request.message) })
+        Some(search_of(&request.message))
     }
 
     /// Makes the run only report its left-overs. Reports whether it would have deleted them.
@@ -106,7 +105,7 @@ impl Origin<'_> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.dry_run = dry_run;
-                let planned = plan::plan_input(request.planner, &request.message).await;
+                let planned = plan::plan(request.planner, request.message.clone()).await;
                 let plan = show_findings(planned, &request.message, is_json, screen)?;
                 if let Some(setting) = request.namespace_setting {
                     check_namespace(&plan, setting, plan::default_namespace(&request.message))?;

@@ -1,7 +1,6 @@
 //! Shows the problems and warnings of the planner, with the lines of the files that they are about.
 
 use switchyard_proto::v1::{self, PlanRequest};
-use switchyard_service::ciphertext::ALLOW_CIPHERTEXT;
 
 use crate::{
     args,
@@ -37,17 +36,6 @@ pub(super) fn show_findings(
             ..screen.source_map().original_warning(warning)
         };
         screen.note_once(render::warning(&warning, &excerpts));
-    }
-
-    if let Some(id) = plan.with_ciphertext.first()
-        && request.operation() == v1::Operation::Deploy
-    {
-        return Err(Error::Usage(format!(
-            "{id} would reach the cluster with a value that SOPS has encrypted; give the \
-             encrypted file itself to -f or --values, with its `sops` section, so that it is \
-             decrypted. If the application decrypts it, annotate the object with \
-             `{ALLOW_CIPHERTEXT}: \"true\"`"
-        )));
     }
 
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());

@@ -16,8 +16,7 @@ use crate::{
     plan::{self, with_files},
     run::Method,
     sources::chart::{
-        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds,
-        options::ChartOptions, output, release, values::Argument,
+        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, output, release,
     },
 };
 
@@ -30,59 +29,6 @@ pub(super) struct ClusterRenderer<'a> {
     pub(super) history: &'a DeploymentHistory,
     /// The digest of the patches and images of a project.
     pub(super) changes: Option<Digest>,
-}
-
-/// What becomes of the values of the last deployment.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Earlier {
-    /// There are no earlier values, or the user has said what counts in their place.
-    Replaced,
-    Reused(String),
-    /// The user has given no values, perhaps by mistake.
-    Omitted(String),
-    /// The user has given no values, and the earlier ones cannot be read, for this reason.
-    MayBeOmitted(String),
-}
-
-impl Earlier {
-    /// `reuses` says whether the earlier values are asked for. The error says why they are not
-    /// available.
-    pub(super) fn of(
-        history: &DeploymentHistory,
-        options: &ChartOptions,
-        reuses: bool,
-        has_overrides: bool,
-    ) -> Result<Self, String> {
-        let gives_none = !options.has_values() && !has_overrides && !options.reset_values;
-        match &history.last {
-            Last::Known { chart, .. } => {
-                let values = if chart.omitted_values.is_empty() {
-                    &chart.values
-                } else {
-                    &chart.omitted_values
-                };
-                Ok(match values.clone() {
-                    values if values.is_empty() => Self::Replaced,
-                    values if reuses => Self::Reused(values),
-                    values if gives_none => Self::Omitted(values),
-                    _ => Self::Replaced,
-                })
-            }
-            _ if history.stage == InstallStage::Nothing => Ok(Self::Replaced),
-            Last::Unreadable(why) if reuses => Err(why.clone()),
-            Last::Unreadable(why) if gives_none => Ok(Self::MayBeOmitted(why.clone())),
-            Last::None | Last::WithoutChart if reuses => Err("no revision has them, since an \
-                                                              earlier release of Switchyard or \
-                                                              --history-max 0 has deployed it"
-                .into()),
-            _ => Ok(Self::Replaced),
-        }
-    }
-
-    pub(super) fn argument(&self) -> Option<Argument> {
-        let Self::Reused(values) = self else { return None };
-        Some(Argument::values("the values of the last deployment", values.clone().into()))
-    }
 }
 
 /// Returns the digest of what a chart deploys. Patches count, so that a Job that is named after the

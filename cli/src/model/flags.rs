@@ -6,7 +6,7 @@ const RENAMED: [(&str, &str); 7] = [
     ("default_namespace", "--namespace"),
     ("step_timeout", "--timeout"),
     ("create_namespaces", "--create-namespace"),
-    ("prune_without_waiting", "--wait=false"),
+    ("without_waiting", "--wait=false"),
     ("require_ready", "--wait"),
     ("roll_back_on_cancel", "--rollback-on-cancel"),
 ];
@@ -35,7 +35,7 @@ const PARENTS: [&str; 6] =
     ["header.options.", "options.", "start.", "stored.", "filter.", "registry."];
 
 /// Options whose flags have the same words.
-const OPTIONS: [&str; 20] = [
+const OPTIONS: [&str; 21] = [
     "allow_prune_all",
     "app_version",
     "delete_data",
@@ -45,6 +45,7 @@ const OPTIONS: [&str; 20] = [
     "include_dependencies",
     "keep_crds_in_use",
     "keep_objects",
+    "leave_fleet",
     "max_in_flight",
     "on_disconnect",
     "on_failure",

@@ -280,9 +280,7 @@ mod tests {
             let refusal = extended_refusal(reason, "no").precondition("PERMISSION", "get", "ask");
             let refused = Error::Refused(refusal.into());
             assert!(
-                error(&refused)
-                    .split_once("no\nhelp: ")
-                    .is_some_and(|(_, help)| help.contains(hint))
+                error(&refused).split_once("\nhelp: ").is_some_and(|(_, help)| help.contains(hint))
             );
             assert_eq!(refused.exit(), crate::error::Exit::Refused);
         }

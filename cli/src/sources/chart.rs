@@ -49,7 +49,7 @@ use self::{
     output::Api,
     proxy::Proxy,
     release::Stored,
-    values::{Argument, Values},
+    values::{Argument, ReusedValues, Values},
 };
 use crate::{
     digest::{self, Digest},
@@ -84,7 +84,7 @@ pub(crate) struct Release {
     pub(crate) context: Option<String>,
     pub(crate) is_upgrade: bool,
     /// The values of an earlier deployment, beneath those of the command.
-    pub(crate) reused: Option<Argument>,
+    pub(crate) reused: ReusedValues,
     /// The values for the release's cluster, which take precedence over `--values`.
     pub(crate) overrides: Vec<Argument>,
     /// The APIs that other deployments will have added to the cluster.
@@ -214,6 +214,10 @@ impl Chart {
     /// Returns the digest of all values of a release.
     pub(crate) fn digest_of_values(&self, release: &Release) -> Digest {
         values::digest(self.arguments(release))
+    }
+
+    pub(crate) fn values(&self) -> &Values {
+        &self.values
     }
 
     /// Returns what the rendering depends on beside the chart and its values. Returns `None` if two
@@ -445,7 +449,7 @@ impl Chart {
     fn arguments<'a>(&'a self, release: &'a Release) -> impl Iterator<Item = &'a Argument> {
         release
             .reused
-            .iter()
+            .arguments()
             .chain(self.values.files())
             .chain(&release.overrides)
             .chain(self.values.settings())

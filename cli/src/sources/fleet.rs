@@ -89,12 +89,6 @@ impl Fleet {
         self.fleet.members(&contexts).map_err(|invalid| problems_in(&self.file, invalid))
     }
 
-    /// Returns the name of the fleet that the clusters record. Returns `None` if deploying without
-    /// the fleet would change no object.
-    pub(crate) fn recorded_name(&self) -> Option<String> {
-        if self.fleet.has_overrides() { self.name() } else { None }
-    }
-
     /// Returns the name of the fleet's file. The folder is left out, so that the name is the same
     /// in every CI job and a repeated `deploy` still joins its rollout.
     pub(crate) fn name(&self) -> Option<String> {

@@ -8,13 +8,13 @@ pub(crate) mod changes;
 pub(crate) mod declarations;
 mod deployments;
 mod describe;
-mod doubts;
 mod environment;
 mod files;
 pub(crate) mod former;
 mod inputs;
 pub(crate) mod machine;
 pub(crate) mod member;
+mod misuse;
 mod options;
 pub(crate) mod order;
 pub(crate) mod ownership;
@@ -159,7 +159,7 @@ impl Project {
         inputs::check_types(&mut reader, &outline.inputs, &variables);
         let health_rules = field(fields, "healthRules").and_then(|field| reader.text(field));
         let read = deployments::read(&mut reader, fields, &environments, &chosen.key, extent);
-        files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
+        files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
         let (deployments, warnings) = reader.finish(read)?;
         let environment =
             Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
@@ -230,39 +230,34 @@ impl Project {
         &self.environment.fleet
     }
 
-    /// Returns what the clusters record of the fleet; `None` if it has no overrides.
+    /// Returns what the clusters record of the fleet; `None` if a run without the project
+    /// would lose neither overrides nor stages.
     pub(crate) fn fleet_name(&self) -> Option<String> {
-        if self.environment.overrides.is_empty() { None } else { self.fleet().name() }
+        let matters = !self.environment.overrides.is_empty() || self.fleet().has_stages();
+        self.fleet().name().filter(|_| matters)
     }
 
-    /// Warns of selectors that are valid but most likely not meant. With `is_strict`, fails
-    /// instead.
-    pub(crate) fn check_selectors(
-        &self,
-        is_strict: bool,
-        files: &ProjectFiles<'_>,
-    ) -> Result<(), ReadError> {
-        let fleet_warnings = self.fleet().warnings();
-        if is_strict && !fleet_warnings.is_empty() {
-            return Err(fleet_warnings.into());
-        }
-        warn(&fleet_warnings, files);
-        Ok(())
-    }
-
-    /// Warns of variables that most likely do not do what is meant, or fails with `is_strict`. Also
-    /// fails if `--var` has named a variable that no file declares or uses. Call this after all
-    /// files have been read.
-    pub(crate) fn check_vars(
+    /// Warns of checks and maps of variables that may mislead. With `is_strict`, fails instead.
+    pub(crate) fn report_doubts(
         &self,
         is_strict: bool,
         files: &mut ProjectFiles<'_>,
     ) -> Result<(), ReadError> {
-        let doubts = files.take_doubts();
+        let doubts = [self.fleet().warnings(), files.take_doubts()].concat();
         if is_strict && !doubts.is_empty() {
             return Err(doubts.into());
         }
         warn(&doubts, files);
+        Ok(())
+    }
+
+    /// Fails if a variable does not do what is meant, or if `--var` has named a variable that no
+    /// file declares or uses. Call this after all files have been read.
+    pub(crate) fn check_vars(&self, files: &mut ProjectFiles<'_>) -> Result<(), ReadError> {
+        let mistakes = files.take_mistakes();
+        if !mistakes.is_empty() {
+            return Err(mistakes.into());
+        }
 
         let unused = self.unused.borrow();
         let Some(name) = unused.iter().min() else { return Ok(()) };

@@ -660,7 +660,7 @@ const (
 	ProblemCode_PROBLEM_CODE_LIMIT_EXCEEDED ProblemCode = 3
 	// The document is well-formed, but is not a design.
 	ProblemCode_PROBLEM_CODE_NOT_A_DESIGN ProblemCode = 4
-	// A field has a value of the wrong type.
+	// A field has a value of the wrong type or, with `check_schemas`, a value that every cluster refuses.
 	ProblemCode_PROBLEM_CODE_WRONG_TYPE ProblemCode = 5
 	// A reference `$(#ref.…)` does not resolve, or `$(#use …)` is used, which is not supported.
 	ProblemCode_PROBLEM_CODE_UNRESOLVED_REFERENCE ProblemCode = 6
@@ -694,11 +694,11 @@ const (
 	ProblemCode_PROBLEM_CODE_MORE_PROBLEMS ProblemCode = 20
 	// `only`, `except` or `placements` of the request has an entry that is not exactly one component. The field is that of the request.
 	ProblemCode_PROBLEM_CODE_SELECTION_INVALID ProblemCode = 21
-	// A key is most likely misspelled or misplaced, and ignoring it would empty an object or the plan, or the request is `strict`.
+	// A key is most likely misspelled or misplaced; the message suggests the right one.
 	ProblemCode_PROBLEM_CODE_UNKNOWN_KEY ProblemCode = 22
 	// The input consists of Kubernetes manifests, and the request has no `name`.
 	ProblemCode_PROBLEM_CODE_DESIGN_NAME_MISSING ProblemCode = 23
-	// An annotation that tells Switchyard how to apply the object has a value that it does not accept.
+	// An annotation under `switchyard.dev/` is unknown, or an annotation that Switchyard reads has an invalid value.
 	ProblemCode_PROBLEM_CODE_ANNOTATION_INVALID ProblemCode = 24
 	// The fleet has a mistake, such as a selector that matches no cluster or a patch that hits no object.
 	ProblemCode_PROBLEM_CODE_FLEET_INVALID ProblemCode = 25
@@ -706,7 +706,8 @@ const (
 	ProblemCode_PROBLEM_CODE_PATCH_INVALID ProblemCode = 26
 	// An object has `[redacted]` in place of a value, as masked output does, and would overwrite the real one.
 	ProblemCode_PROBLEM_CODE_VALUE_MASKED ProblemCode = 27
-	// An object has a value that SOPS has encrypted, which would overwrite the real one. Only with `PlanRequest.refuse_ciphertext`.
+	// An object has a value that SOPS has encrypted, which would overwrite the real one. A SopsSecret may have such values,
+	// and so may an object with the annotation `switchyard.dev/allow-ciphertext: "true"`.
 	ProblemCode_PROBLEM_CODE_VALUE_ENCRYPTED ProblemCode = 28
 )
 
@@ -840,9 +841,9 @@ const (
 	// The design has no id, and takes that of the Meshery response around it. The executor migrates objects of the plan that have the
 	// id derived from the design's name and no tracking annotation.
 	WarningCode_WARNING_CODE_OUTER_ID WarningCode = 15
-	// A key is ignored that is most likely misspelled or misplaced; the message suggests the right one.
+	// A key in a rendered chart is most likely misspelled or misplaced; the message suggests the right one.
 	WarningCode_WARNING_CODE_UNKNOWN_KEY WarningCode = 16
-	// A manifest is a hook for an event that never comes, such as a misspelled one, and is not part of the plan.
+	// A manifest is a hook for an event that never comes, such as `SyncFail`, and is not part of the plan.
 	WarningCode_WARNING_CODE_HOOK_LEFT_OUT WarningCode = 17
 	// The registry has no entry, or several, for exactly the component's model, version and kind; the message says which one is used.
 	WarningCode_WARNING_CODE_MODEL_CHOSEN WarningCode = 18

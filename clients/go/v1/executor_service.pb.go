@@ -615,8 +615,7 @@ func (CancelledBy) EnumDescriptor() ([]byte, []int) {
 // Request to plan a design and carry the plan out.
 type DeployRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to deploy, undeploy or test, and where. Required. `encoded`, `one_plan` and `refuse_ciphertext` are always set. Two options
-	// have other defaults than in a Plan call: `history_max` is 10, and with a `request_id`, `on_disconnect` is ON_DISCONNECT_CONTINUE.
+	// What to deploy, undeploy or test, and where. Required. `encoded` is always set.
 	Plan *PlanRequest `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
 	// Access to some of the plan's clusters. Empty: each is a context of the executor's own kubeconfig, or `in-cluster`. At most one entry
 	// for each cluster.
@@ -629,7 +628,7 @@ type DeployRequest struct {
 	// `RunSummary.digest` of a dry run or comparison. The run then does exactly what that has shown, or nothing (`STATE_CHANGED`). A rollout
 	// takes no digest, since its stages have approvals of their own. Empty: the run is not held to a preview. At most 2 KiB.
 	Digest string `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Whether a `history_max` of 0 means that the clusters store no revision. False: it means 10.
+	// Sets `plan.without_revisions`. False: that field decides.
 	WithoutRevisions bool `protobuf:"varint,6,opt,name=without_revisions,json=withoutRevisions,proto3" json:"without_revisions,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1691,8 +1690,8 @@ type RenderedChart struct {
 	Notes string `protobuf:"bytes,4,opt,name=notes,proto3" json:"notes,omitempty"`
 	// `.Release.Revision`. A new revision gets at least this number. 0: it is not known. At most 1,000,000,000.
 	Revision uint32 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The `values` of an earlier revision, if the user has since given none and has not said that this is intended. Empty: there are
-	// none. No separate limit.
+	// The `values` of an earlier revision, which releases up to 8315666e have stored if the user gave none. Empty: there are none. No
+	// separate limit.
 	OmittedValues string `protobuf:"bytes,6,opt,name=omitted_values,json=omittedValues,proto3" json:"omitted_values,omitempty"`
 	// Digest of the values and all else that the caller has rendered with. The executor only keeps it. Empty: it is not known. At
 	// most 64 bytes.
@@ -1704,7 +1703,12 @@ type RenderedChart struct {
 	Fingerprint []byte `protobuf:"bytes,9,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// The rendered files, in a form that the caller chooses. The executor only keeps them, and GetRevision returns them only with
 	// `show_secrets`. Empty: they are not kept. No separate limit.
-	Rendering     []byte `protobuf:"bytes,10,opt,name=rendering,proto3" json:"rendering,omitempty"`
+	Rendering []byte `protobuf:"bytes,10,opt,name=rendering,proto3" json:"rendering,omitempty"`
+	// The keys in `values`, written as for `--set`, whose numbers helm has read as integers. It reads the numbers of a file as floats.
+	// Empty: there are none. No separate limit.
+	IntegerKeys []string `protobuf:"bytes,11,rep,name=integer_keys,json=integerKeys,proto3" json:"integer_keys,omitempty"`
+	// Whether `values` has more than the overrides of a fleet. Absent: it is not known.
+	HasOwnValues  *bool `protobuf:"varint,12,opt,name=has_own_values,json=hasOwnValues,proto3,oneof" json:"has_own_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1807,6 +1811,20 @@ func (x *RenderedChart) GetRendering() []byte {
 		return x.Rendering
 	}
 	return nil
+}
+
+func (x *RenderedChart) GetIntegerKeys() []string {
+	if x != nil {
+		return x.IntegerKeys
+	}
+	return nil
+}
+
+func (x *RenderedChart) GetHasOwnValues() bool {
+	if x != nil && x.HasOwnValues != nil {
+		return *x.HasOwnValues
+	}
+	return false
 }
 
 // A release of Helm on one cluster.
@@ -1927,10 +1945,10 @@ type StoredPlan struct {
 	DeleteData bool `protobuf:"varint,21,opt,name=delete_data,json=deleteData,proto3" json:"delete_data,omitempty"`
 	// Replaces `RunOptions.delete_data_of`, whose limits apply. It is never inherited. Empty: none. No separate limit.
 	DeleteDataOf []string `protobuf:"bytes,22,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
-	// Replaces `RunOptions.prune_without_waiting`, which is never inherited. False: the prune waits.
-	PruneWithoutWaiting bool `protobuf:"varint,23,opt,name=prune_without_waiting,json=pruneWithoutWaiting,proto3" json:"prune_without_waiting,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Replaces `RunOptions.without_waiting`, which is never inherited. False: the run waits.
+	WithoutWaiting bool `protobuf:"varint,23,opt,name=without_waiting,json=withoutWaiting,proto3" json:"without_waiting,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StoredPlan) Reset() {
@@ -2117,9 +2135,9 @@ func (x *StoredPlan) GetDeleteDataOf() []string {
 	return nil
 }
 
-func (x *StoredPlan) GetPruneWithoutWaiting() bool {
+func (x *StoredPlan) GetWithoutWaiting() bool {
 	if x != nil {
-		return x.PruneWithoutWaiting
+		return x.WithoutWaiting
 	}
 	return false
 }
@@ -6117,7 +6135,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\bmanifest\x18\x03 \x01(\tB\x03\x80\x01\x01R\bmanifest\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x04 \x01(\tR\n" +
-	"deployment\"\xca\x02\n" +
+	"deployment\"\xab\x03\n" +
 	"\rRenderedChart\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1b\n" +
@@ -6129,11 +6147,14 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\routput_digest\x18\b \x01(\fR\foutputDigest\x12 \n" +
 	"\vfingerprint\x18\t \x01(\fR\vfingerprint\x12!\n" +
 	"\trendering\x18\n" +
-	" \x01(\fB\x03\x80\x01\x01R\trendering\"\xa1\x01\n" +
+	" \x01(\fB\x03\x80\x01\x01R\trendering\x12!\n" +
+	"\finteger_keys\x18\v \x03(\tR\vintegerKeys\x12)\n" +
+	"\x0ehas_own_values\x18\f \x01(\bH\x00R\fhasOwnValues\x88\x01\x01B\x11\n" +
+	"\x0f_has_own_values\"\xa1\x01\n" +
 	"\vHelmRelease\x12.\n" +
 	"\x04plan\x18\x01 \x03(\v2\x1a.switchyard.v1.EncodedPartR\x04plan\x122\n" +
 	"\x05chart\x18\x02 \x01(\v2\x1c.switchyard.v1.RenderedChartR\x05chart\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x83\t\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xf8\b\n" +
 	"\n" +
 	"StoredPlan\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
@@ -6163,8 +6184,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\tis_repair\x18\x14 \x01(\bR\bisRepair\x12\x1f\n" +
 	"\vdelete_data\x18\x15 \x01(\bR\n" +
 	"deleteData\x12$\n" +
-	"\x0edelete_data_of\x18\x16 \x03(\tR\fdeleteDataOf\x122\n" +
-	"\x15prune_without_waiting\x18\x17 \x01(\bR\x13pruneWithoutWaitingB\x12\n" +
+	"\x0edelete_data_of\x18\x16 \x03(\tR\fdeleteDataOf\x12'\n" +
+	"\x0fwithout_waiting\x18\x17 \x01(\bR\x0ewithoutWaitingB\x12\n" +
 	"\x10_force_conflictsB\x15\n" +
 	"\x13_recreate_immutableB\a\n" +
 	"\x05_waitB\x10\n" +
@@ -6877,6 +6898,7 @@ func file_switchyard_v1_executor_service_proto_init() {
 	}
 	file_switchyard_v1_executor_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_switchyard_v1_executor_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_switchyard_v1_executor_service_proto_msgTypes[11].OneofWrappers = []any{}
 	file_switchyard_v1_executor_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_switchyard_v1_executor_service_proto_msgTypes[17].OneofWrappers = []any{
 		(*ClusterAccess_Kubeconfig)(nil),

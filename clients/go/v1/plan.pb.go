@@ -456,7 +456,7 @@ func (AdapterProtocol) EnumDescriptor() ([]byte, []int) {
 type OnDisconnect int32
 
 const (
-	// Same as STOP.
+	// CONTINUE if the run has a request id, and otherwise STOP.
 	OnDisconnect_ON_DISCONNECT_UNSPECIFIED OnDisconnect = 0
 	// No new step starts; writes in flight end and are recorded; all other steps are cancelled.
 	OnDisconnect_ON_DISCONNECT_STOP OnDisconnect = 1
@@ -1726,9 +1726,10 @@ type RunOptions struct {
 	CreateNamespaces bool `protobuf:"varint,5,opt,name=create_namespaces,json=createNamespaces,proto3" json:"create_namespaces,omitempty"`
 	// Deploy: whether to wait until objects are ready, within the step's time limit. Dependent components start after the wait. The
 	// readiness is reported in addition to the outcome and causes no step to be withheld, except with `require_ready`. False:
-	// readiness is not checked.
+	// see `without_waiting`.
 	WaitUntilReady bool `protobuf:"varint,6,opt,name=wait_until_ready,json=waitUntilReady,proto3" json:"wait_until_ready,omitempty"`
-	// What to do when the client disconnects. Unspecified: the planner sets ON_DISCONNECT_STOP.
+	// What to do when the client disconnects. Unspecified: ON_DISCONNECT_CONTINUE if the run has a request id, and otherwise
+	// ON_DISCONNECT_STOP.
 	OnDisconnect OnDisconnect `protobuf:"varint,7,opt,name=on_disconnect,json=onDisconnect,proto3,enum=switchyard.v1.OnDisconnect" json:"on_disconnect,omitempty"`
 	// Undeploy: whether to delete CustomResourceDefinitions and namespaces even if they contain objects outside the design. False:
 	// they stay (FOREIGN_CONTENTS). Contents with a keep annotation keep them in either case.
@@ -1755,7 +1756,7 @@ type RunOptions struct {
 	// Treatment of the other components once one has failed. Unspecified: filled with ON_FAILURE_CONTINUE.
 	OnFailure OnFailure `protobuf:"varint,16,opt,name=on_failure,json=onFailure,proto3,enum=switchyard.v1.OnFailure" json:"on_failure,omitempty"`
 	// Deploy: whether a component that does not become ready within its time withholds what depends on it (NOT_READY), prevents
-	// a prune and makes the verdict PARTIAL. Implies `wait_until_ready`. False: only the write itself counts.
+	// a prune and makes the verdict PARTIAL. Implies `wait_until_ready`. False: see `without_waiting`.
 	RequireReady bool `protobuf:"varint,17,opt,name=require_ready,json=requireReady,proto3" json:"require_ready,omitempty"`
 	// Whether to delete left-overs even if the plan does not look like a version of what the cluster has: it has no steps, or the
 	// design has no id and the plan has no object in common with the deployment that left them. False: they stay (IMPLAUSIBLE_PLAN).
@@ -1782,14 +1783,15 @@ type RunOptions struct {
 	// object that changes, and a read of each Secret that no list has shown. False: only a dry run and a comparison list them.
 	ReportDiff bool `protobuf:"varint,25,opt,name=report_diff,json=reportDiff,proto3" json:"report_diff,omitempty"`
 	// Deploy: number of revisions that each cluster keeps, in Secrets beside the design's Lease. A plan of all components becomes a
-	// revision if it differs from the last one. At most 100. 0: the run stores no revision, and leaves those that exist.
+	// revision if it differs from the last one. At most 100. 0: the planner sets 10, unless the request has `without_revisions`. The run
+	// then stores no revision, and leaves those that exist.
 	HistoryMax uint32 `protobuf:"varint,26,opt,name=history_max,json=historyMax,proto3" json:"history_max,omitempty"`
 	// Deploy: version for the clusters' record of the deployment (DeploymentService). Empty: that of the design. At most 253 bytes.
 	AppVersion string `protobuf:"bytes,27,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`
 	// Which output of hooks and Jobs the run reports (`ContainerOutput`). Unspecified: same as LOGS_AS_ANNOTATED.
 	Logs Logs `protobuf:"varint,28,opt,name=logs,proto3,enum=switchyard.v1.Logs" json:"logs,omitempty"`
-	// Deploy: a name for the fleet whose overrides the plan has. The clusters record it, and warn of a later plan without one, since
-	// that takes the overrides back. It needs an executor with the feature `fleet_name`. Empty: none. At most 253 bytes.
+	// Deploy: a name for the plan's fleet. The clusters record it, and refuse a later plan without one (see `leave_fleet`). Empty: the
+	// planner sets the name of the fleet's file, if the request has a fleet. At most 253 bytes.
 	FleetName string `protobuf:"bytes,29,opt,name=fleet_name,json=fleetName,proto3" json:"fleet_name,omitempty"`
 	// Deploy: whether the run only restores what was deployed before. A Job with `ttlSecondsAfterFinished` then counts as unchanged,
 	// since it is meant to be gone. It needs the feature `repair`. False: such a Job is created if it is absent.
@@ -1810,12 +1812,14 @@ type RunOptions struct {
 	// CustomResourceDefinition, or `pvc`, `pv` or `crd`. A change of a CRD that drops stored fields or versions needs its name here,
 	// even with `delete_data`. Empty: none. At most 1,000 names.
 	DeleteDataOf []string `protobuf:"bytes,34,rep,name=delete_data_of,json=deleteDataOf,proto3" json:"delete_data_of,omitempty"`
-	// Deploy with PRUNE_DELETE: whether a left-over workload is deleted before the plan's workloads are ready. That is needed if they
-	// wait for its volume or port. False: the prune waits for them within the step's time limit, and otherwise deletes nothing. Has
-	// no effect with `require_ready`.
-	PruneWithoutWaiting bool `protobuf:"varint,35,opt,name=prune_without_waiting,json=pruneWithoutWaiting,proto3" json:"prune_without_waiting,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Deploy: whether the run waits for the readiness of no object. Has no effect with `require_ready`. False: it waits for the objects
+	// that manifests depend on or that are in an earlier sync wave, and for the plan's workloads before a prune deletes a workload.
+	WithoutWaiting bool `protobuf:"varint,35,opt,name=without_waiting,json=withoutWaiting,proto3" json:"without_waiting,omitempty"`
+	// Deploy: whether a plan without `fleet_name` may replace a deployment that was made with a fleet. That removes the fleet's overrides.
+	// The planner then sets no `fleet_name`. False: such a run is refused (`CLUSTER_UNUSABLE`).
+	LeaveFleet    bool `protobuf:"varint,36,opt,name=leave_fleet,json=leaveFleet,proto3" json:"leave_fleet,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunOptions) Reset() {
@@ -2086,9 +2090,16 @@ func (x *RunOptions) GetDeleteDataOf() []string {
 	return nil
 }
 
-func (x *RunOptions) GetPruneWithoutWaiting() bool {
+func (x *RunOptions) GetWithoutWaiting() bool {
 	if x != nil {
-		return x.PruneWithoutWaiting
+		return x.WithoutWaiting
+	}
+	return false
+}
+
+func (x *RunOptions) GetLeaveFleet() bool {
+	if x != nil {
+		return x.LeaveFleet
 	}
 	return false
 }
@@ -2323,7 +2334,7 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x04file\x18\x06 \x01(\tR\x04file\"6\n" +
 	"\bPosition\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x16\n" +
-	"\x06column\x18\x02 \x01(\rR\x06column\"\xc5\v\n" +
+	"\x06column\x18\x02 \x01(\rR\x06column\"\xdb\v\n" +
 	"\n" +
 	"RunOptions\x12<\n" +
 	"\fstep_timeout\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\vstepTimeout\x12\"\n" +
@@ -2369,8 +2380,10 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"revertible\x12\x1f\n" +
 	"\vdelete_data\x18! \x01(\bR\n" +
 	"deleteData\x12$\n" +
-	"\x0edelete_data_of\x18\" \x03(\tR\fdeleteDataOf\x122\n" +
-	"\x15prune_without_waiting\x18# \x01(\bR\x13pruneWithoutWaiting\"w\n" +
+	"\x0edelete_data_of\x18\" \x03(\tR\fdeleteDataOf\x12'\n" +
+	"\x0fwithout_waiting\x18# \x01(\bR\x0ewithoutWaiting\x12\x1f\n" +
+	"\vleave_fleet\x18$ \x01(\bR\n" +
+	"leaveFleet\"w\n" +
 	"\x0eObjectIdentity\x12\x1f\n" +
 	"\vapi_version\x18\x01 \x01(\tR\n" +
 	"apiVersion\x12\x12\n" +

@@ -68,19 +68,16 @@ type PlanRequest struct {
 	// To undeploy or test without files, give `Deployment.name` or `Deployment.design_id`, of at most 1 KiB, and its namespace as
 	// `options.default_namespace`. An executor with the feature `by_name` looks it up on the clusters.
 	Name string `protobuf:"bytes,16,opt,name=name,proto3" json:"name,omitempty"`
-	// Whether a key that is most likely misspelled or misplaced (`UNKNOWN_KEY`) is always a problem. False: it is a warning, unless
-	// it would empty an object or the plan.
+	// Whether likely mistakes in a rendered chart, misleading checks and removed API versions are problems. False: they are warnings.
 	Strict bool `protobuf:"varint,17,opt,name=strict,proto3" json:"strict,omitempty"`
-	// Whether objects are checked against their schemas: those of Kubernetes' own kinds, and those of CRDs in the design. Unknown fields
-	// (`UNKNOWN_KEY`), wrong values and removed API versions (`VALUE_SUSPICIOUS`) are warnings, and problems with `strict`. False: that is
-	// left to the clusters.
+	// Whether an object that every cluster would refuse is a problem. Objects are checked against the schemas of Kubernetes' own kinds
+	// and of the CRDs in the design, for unknown fields (`UNKNOWN_KEY`), and for wrong values and removed API versions (`WRONG_TYPE`).
+	// False: that is left to the clusters.
 	CheckSchemas bool `protobuf:"varint,18,opt,name=check_schemas,json=checkSchemas,proto3" json:"check_schemas,omitempty"`
 	// Overrides for the clusters, each of which must be in the fleet. A planner without the feature `fleet` ignores this field. Absent:
 	// no cluster has overrides.
 	Fleet *FleetInput `protobuf:"bytes,19,opt,name=fleet,proto3" json:"fleet,omitempty"`
-	// Whether the response is one plan for all clusters of `fleet`, whose steps have variants where the clusters differ. A planner
-	// without the feature `one_plan` ignores this field. False: the response has one whole plan after the other, one for each group
-	// of clusters that get the same overrides.
+	// Has no effect: the response is always one plan, whose steps have variants where the clusters differ. False: the same.
 	OnePlan bool `protobuf:"varint,20,opt,name=one_plan,json=onePlan,proto3" json:"one_plan,omitempty"`
 	// Files with patches for all clusters, applied in order before `images` and the overrides of `fleet`. Each document is a Patch, a
 	// part of a manifest with its kind and name, or a list of these. A planner without the feature `patches` ignores this field and the
@@ -91,9 +88,10 @@ type PlanRequest struct {
 	// Whether the planner refuses a request with a field that it does not know (`REQUEST_TOO_NEW`), and begins a plan with
 	// `all_fields_known`. A plan that lacks this comes from a planner which is too old to check. False: unknown fields are ignored.
 	RefuseUnknownFields bool `protobuf:"varint,23,opt,name=refuse_unknown_fields,json=refuseUnknownFields,proto3" json:"refuse_unknown_fields,omitempty"`
-	// Whether a value that SOPS has encrypted is a problem (`VALUE_ENCRYPTED`), also within base64. A SopsSecret may have such values, and
-	// so may an object with the annotation `switchyard.dev/allow-ciphertext: "true"`. False: it is a warning (`VALUE_SUSPICIOUS`).
+	// Has no effect: a value that SOPS has encrypted is always a problem (`VALUE_ENCRYPTED`). False: the same.
 	RefuseCiphertext bool `protobuf:"varint,24,opt,name=refuse_ciphertext,json=refuseCiphertext,proto3" json:"refuse_ciphertext,omitempty"`
+	// Whether a `history_max` of 0 means that the clusters store no revision. False: it means 10.
+	WithoutRevisions bool `protobuf:"varint,25,opt,name=without_revisions,json=withoutRevisions,proto3" json:"without_revisions,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -292,6 +290,13 @@ func (x *PlanRequest) GetRefuseUnknownFields() bool {
 func (x *PlanRequest) GetRefuseCiphertext() bool {
 	if x != nil {
 		return x.RefuseCiphertext
+	}
+	return false
+}
+
+func (x *PlanRequest) GetWithoutRevisions() bool {
+	if x != nil {
+		return x.WithoutRevisions
 	}
 	return false
 }
@@ -956,8 +961,7 @@ type Design_Files struct {
 }
 
 type Design_FilesByCluster struct {
-	// Files that differ between clusters, such as those of a chart that was rendered for each. The response is one plan, as with
-	// `one_plan`. A planner without that feature refuses the request.
+	// Files that differ between clusters, such as those of a chart that was rendered for each.
 	FilesByCluster *FilesByCluster `protobuf:"bytes,4,opt,name=files_by_cluster,json=filesByCluster,proto3,oneof"`
 }
 
@@ -1135,7 +1139,10 @@ type File struct {
 	Rendered bool `protobuf:"varint,4,opt,name=rendered,proto3" json:"rendered,omitempty"`
 	// Whether the manifests in the file, other than hooks, get the label and the annotations of a Helm release that has the name of
 	// the design and is in the default namespace. False: they do not.
-	HelmRelease   bool `protobuf:"varint,5,opt,name=helm_release,json=helmRelease,proto3" json:"helm_release,omitempty"`
+	HelmRelease bool `protobuf:"varint,5,opt,name=helm_release,json=helmRelease,proto3" json:"helm_release,omitempty"`
+	// Whether the manifests in the file are in the cluster already, like those of `HelmRelease.plan`. Ciphertext and misspelled
+	// annotations in them are then accepted. False: these are problems.
+	Deployed      bool `protobuf:"varint,6,opt,name=deployed,proto3" json:"deployed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1201,6 +1208,13 @@ func (x *File) GetRendered() bool {
 func (x *File) GetHelmRelease() bool {
 	if x != nil {
 		return x.HelmRelease
+	}
+	return false
+}
+
+func (x *File) GetDeployed() bool {
+	if x != nil {
+		return x.Deployed
 	}
 	return false
 }
@@ -1441,7 +1455,7 @@ var File_switchyard_v1_planner_service_proto protoreflect.FileDescriptor
 
 const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\n" +
-	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xbf\a\n" +
+	"#switchyard/v1/planner_service.proto\x12\rswitchyard.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x19switchyard/v1/fleet.proto\x1a\x18switchyard/v1/plan.proto\"\xec\a\n" +
 	"\vPlanRequest\x12-\n" +
 	"\x06design\x18\x01 \x01(\v2\x15.switchyard.v1.DesignR\x06design\x126\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x18.switchyard.v1.OperationR\toperation\x12\x17\n" +
@@ -1469,7 +1483,8 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\apatches\x18\x15 \x03(\v2\x13.switchyard.v1.FileR\apatches\x12,\n" +
 	"\x06images\x18\x16 \x03(\v2\x14.switchyard.v1.ImageR\x06images\x122\n" +
 	"\x15refuse_unknown_fields\x18\x17 \x01(\bR\x13refuseUnknownFields\x12+\n" +
-	"\x11refuse_ciphertext\x18\x18 \x01(\bR\x10refuseCiphertext\"\xa0\x01\n" +
+	"\x11refuse_ciphertext\x18\x18 \x01(\bR\x10refuseCiphertext\x12+\n" +
+	"\x11without_revisions\x18\x19 \x01(\bR\x10withoutRevisions\"\xa0\x01\n" +
 	"\n" +
 	"FleetInput\x12)\n" +
 	"\x04file\x18\x01 \x01(\v2\x13.switchyard.v1.FileH\x00R\x04file\x126\n" +
@@ -1524,13 +1539,14 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x12)\n" +
 	"\x05files\x18\x02 \x03(\v2\x13.switchyard.v1.FileR\x05files\"2\n" +
 	"\x05Files\x12)\n" +
-	"\x05files\x18\x01 \x03(\v2\x13.switchyard.v1.FileR\x05files\"\x8c\x01\n" +
+	"\x05files\x18\x01 \x03(\v2\x13.switchyard.v1.FileR\x05files\"\xa8\x01\n" +
 	"\x04File\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\acontent\x18\x02 \x01(\fB\x03\x80\x01\x01R\acontent\x12\x12\n" +
 	"\x04keep\x18\x03 \x01(\bR\x04keep\x12\x1a\n" +
 	"\brendered\x18\x04 \x01(\bR\brendered\x12!\n" +
-	"\fhelm_release\x18\x05 \x01(\bR\vhelmRelease\"\xa4\x01\n" +
+	"\fhelm_release\x18\x05 \x01(\bR\vhelmRelease\x12\x1a\n" +
+	"\bdeployed\x18\x06 \x01(\bR\bdeployed\"\xa4\x01\n" +
 	"\bRegistry\x12;\n" +
 	"\vregistrants\x18\x01 \x03(\v2\x19.switchyard.v1.RegistrantR\vregistrants\x12,\n" +
 	"\x06models\x18\x02 \x03(\v2\x14.switchyard.v1.ModelR\x06models\x12-\n" +

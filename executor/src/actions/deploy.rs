@@ -173,7 +173,7 @@ impl Deploy {
                 let altered = altered(task, &applied, &mut outcome.warnings);
                 let (diff, diff_left_out) =
                     diff::written(task, &applied, &mut outcome.warnings).await;
-                if !task.options().wait_until_ready {
+                if !task.is_awaited() {
                     outcome.warnings.extend(wait::stuck_pod(task, &applied).await);
                 }
                 let evidence =

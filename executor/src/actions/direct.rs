@@ -126,7 +126,7 @@ impl DirectActions {
         let Self { cx, inventory, .. } = self;
         let unchanged = inventory
             .seen_before((step, at))
-            .filter(|seen| cx.plan.options.require_ready && seen.is_proven);
+            .filter(|seen| cx.plan.lacks_readiness(step, v1::Readiness::Stalled) && seen.is_proven);
         let others_change =
             || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
         let has_stalled = |live| readiness::has_stalled(cx.cluster(at), &live, others_change);

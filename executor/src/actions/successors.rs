@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use switchyard_proto::{references, v1::KeepReason};
-use switchyard_service::wording::phrases::SET_PRUNE_WITHOUT_WAITING;
+use switchyard_service::wording::phrases::SET_WITHOUT_WAITING;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -16,6 +16,7 @@ use crate::{
     plan::{kind::group, relations::may_have_pods, target::ClusterIx},
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live},
+        readiness::is_assumed_ready_in,
         responses::failure::{Reason, capped},
     },
 };
@@ -30,11 +31,7 @@ pub(super) async fn await_ready(
     let cx = &direct.cx;
     let options = &cx.plan.options;
     // A run that requires readiness gets here only if everything is ready.
-    if cx.plan.dry_run
-        || !cx.plan.deploys()
-        || options.require_ready
-        || options.prune_without_waiting
-    {
+    if cx.plan.dry_run || !cx.plan.deploys() || options.require_ready || options.without_waiting {
         return;
     }
 
@@ -48,7 +45,8 @@ pub(super) async fn await_ready(
 
     let mut successors = BTreeMap::new();
     for (number, step) in cx.plan.steps.iter_enumerated().filter(|(_, step)| !step.is_hook()) {
-        let head = step.object_on(at).map(|object| &object.head);
+        let object = step.object_on(at).filter(|object| !is_assumed_ready_in(&object.manifest));
+        let head = object.map(|object| &object.head);
         if head.is_some_and(|head| may_have_pods(&head.api_version, &head.kind)) {
             successors.insert(number, ReadyObservation::pending(Instant::now()));
         }
@@ -61,7 +59,7 @@ pub(super) async fn await_ready(
         let cause = ready.cause.or(ready.note).unwrap_or_default();
         let text = capped(&format!(
             "the prune would delete a workload while {name} is not ready. If {name} needs a volume \
-             or a port of the old workload, {SET_PRUNE_WITHOUT_WAITING}. The cause is: {cause}"
+             or a port of the old workload, {SET_WITHOUT_WAITING}. The cause is: {cause}"
         ));
         let kept = KeepDecision::new(KeepReason::RunIncomplete, text);
         cx.state.hold(at, KeepDecision { failure: Some(Reason::NotReady), ..kept });

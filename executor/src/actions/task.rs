@@ -86,6 +86,11 @@ impl<'a> ObjectTask<'a> {
         &self.cx.plan.options
     }
 
+    /// Reports whether the run waits until the object is ready.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.cx.plan.waits_for(self.order.step)
+    }
+
     /// Reports whether the object is a Namespace that the design may use but not own, because it
     /// existed before or is a system Namespace such as `default`.
     pub(super) fn is_protected(&self) -> bool {

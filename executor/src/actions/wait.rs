@@ -30,7 +30,7 @@ use crate::{
     plan::target::{ClusterIx, StepIx},
     policy::{
         fields::{self, Policy},
-        readiness::{AwaitedWrite, Stop, is_custom, restarts},
+        readiness::{AwaitedWrite, Stop, is_assumed_ready_in, is_custom, restarts},
         responses::{classify::Verdict, failure::Reason},
     },
 };
@@ -48,7 +48,7 @@ pub(super) async fn conclude(
     evidence: Evidence,
     shared_with: Option<&str>,
 ) -> Result<UnitSuccess, Verdict> {
-    let waits = task.options().wait_until_ready;
+    let waits = task.is_awaited();
     if waits {
         let changed = (applied.change != Change::Unchanged).then(Instant::now);
         task.cx
@@ -196,11 +196,15 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
         last_repair: &|| {
             keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten()
         },
-        is_required: task.options().require_ready,
+        is_required: cx.plan.lacks_readiness(order.step, Readiness::Unknown),
         is_hook: false,
         is_stop_intended: Some(&|stop| is_intended(cx, task.unit(), stop)),
         extension: cx.plan.extension(),
     };
+    if is_assumed_ready_in(&task.object.manifest) {
+        return masked(ReadinessReport::READY);
+    }
+
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
     let AwaitedWrite { object, listed, .. } = &awaited.written;
     let job =
@@ -268,7 +272,7 @@ pub(super) async fn not_ready(
     task: &ObjectTask<'_>,
     object: impl FnOnce() -> Option<Value>,
 ) -> Option<String> {
-    let object = task.options().wait_until_ready.then(object)??;
+    let object = task.is_awaited().then(object)??;
     let now = readiness::of_status(
         task.cluster,
         (&task.subject, &task.resource),

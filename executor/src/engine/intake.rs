@@ -133,10 +133,13 @@ impl Accepted {
         self.follows.is_some()
     }
 
+    fn plan_mut(&mut self) -> &mut Plan {
+        Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts")
+    }
+
     /// Makes the run a comparison, which is a dry run whatever the plan's header states.
     pub(crate) fn compare_only(&mut self) {
-        let plan =
-            Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
+        let plan = self.plan_mut();
         plan.compares = true;
         plan.dry_run = true;
         plan.options.revertible = false;
@@ -621,7 +624,7 @@ impl Intake {
             .map(|name| self.access.remove(name).unwrap_or(AccessSource::Name))
             .collect();
         let operation = header.operation();
-        let mut options = options(header.options.unwrap_or_default())?;
+        let mut options = options(header.options.unwrap_or_default(), &self.start)?;
         options.is_repair &= operation == v1::Operation::Deploy;
         options.keep_objects &= operation == v1::Operation::Undeploy;
         options.revertible &= operation == v1::Operation::Deploy && !header.dry_run;
@@ -677,10 +680,12 @@ impl Intake {
             adapters: std::mem::take(&mut self.adapters.addresses),
             options,
             steps: std::mem::take(&mut self.steps),
+            prerequisites: Default::default(),
             traceparent: header.traceparent,
             wording: Wording::new(Wording::current().client, input),
         };
         plan.link_references();
+        plan.find_prerequisites();
         let expected = self.expected(&plan)?;
         let start = std::mem::take(&mut self.start);
         let parts = self.encoder.take().map(stored::PartsEncoder::finish);
@@ -912,7 +917,7 @@ fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn options(options: v1::RunOptions) -> Result<Options, Error> {
+fn options(options: v1::RunOptions, start: &v1::Start) -> Result<Options, Error> {
     let on_disconnect: v1::OnDisconnect =
         known(options.on_disconnect, "header.options.on_disconnect")?;
     let step_timeout = match options.step_timeout {
@@ -970,9 +975,10 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         delete_data,
         history_max: options.history_max as usize,
         fleet_name: options.fleet_name,
+        leave_fleet: options.leave_fleet,
         on_failure,
         require_ready: options.require_ready,
-        prune_without_waiting: options.prune_without_waiting,
+        without_waiting: options.without_waiting,
         recreate_immutable: options.recreate_immutable,
         adopts_from_helm: existing == v1::Existing::TakeOver
             || options.take_over_managers.iter().any(|manager| helm::is_manager(manager)),
@@ -1005,7 +1011,11 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         delete_foreign: options.delete_foreign,
         upgrade_dependencies: options.upgrade_dependencies,
         remove_dependencies: options.remove_dependencies,
-        continues_without_client: on_disconnect == v1::OnDisconnect::Continue,
+        continues_without_client: match on_disconnect {
+            // A caller who can find the run again must not lose it with the connection.
+            v1::OnDisconnect::Unspecified => !start.request_id.is_empty(),
+            chosen => chosen == v1::OnDisconnect::Continue,
+        },
     })
 }
 

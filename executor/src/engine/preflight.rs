@@ -278,7 +278,7 @@ impl Preflight {
         // A rollout is checked in its dry runs, and must be able to finish after those.
         let is_under_way = self.may_give_up || (self.child.is_some() && !plan.dry_run);
         match &self.engine.locking {
-            Some(locking) if plan.is_revision() && !is_under_way => {
+            Some(locking) if plan.is_revision() && !plan.compares && !is_under_way => {
                 let clusters = clusters.iter_enumerated().map(|(at, cluster)| (at, &**cluster));
                 let deadline = Instant::now() + CHECK_TIMEOUT;
                 revision_place::check(plan, Vec::from_iter(clusters), &locking.namespace, deadline)
@@ -406,29 +406,26 @@ async fn sites(
     if unusable.is_empty() { Ok(sites) } else { Err(Error::Unusable(unusable)) }
 }
 
-/// Returns the warnings about the kubeconfig of a cluster.
-pub(super) fn warnings(
+/// Returns a warning if objects do not go to the namespace of the cluster's context.
+pub(super) fn warning_of_namespace(
     access: &Access,
     plan: &Plan,
     at: ClusterIx,
     cluster: &Cluster,
-) -> Vec<String> {
+) -> Option<String> {
     let uses_default = || {
         let mut objects = plan.objects_of(at);
         plan.options.default_namespace == "default"
             && objects.any(|object| object.head.metadata.namespace.is_none())
     };
-    let mut warnings = cluster.cluster_config().warnings.clone();
-    if let Some(namespace) = access.ignored_namespace(cluster.cluster_config())
-        && uses_default()
-    {
-        warnings.push(format!(
-            "its context has the namespace `{}`, but objects without a namespace go to `default`; \
-             {SET_DEFAULT_NAMESPACE} to change that",
-            capped(namespace, 256)
-        ));
-    }
-    warnings.iter().map(|warning| format!("cluster {}: {warning}", cluster.name)).collect()
+    let namespace =
+        access.ignored_namespace(cluster.cluster_config()).filter(|_| uses_default())?;
+    Some(format!(
+        "cluster {}: its context has the namespace `{}`, but objects without a namespace go to \
+         `default`; {SET_DEFAULT_NAMESPACE} to change that",
+        cluster.name,
+        capped(namespace, 256)
+    ))
 }
 
 /// Returns a cluster as `RunStarted` names it.

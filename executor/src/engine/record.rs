@@ -12,7 +12,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState;
-use switchyard_service::wording::phrases::HISTORY_MAX;
+use switchyard_service::wording::phrases::SET_WITHOUT_REVISIONS;
 use tokio::time::{Instant, timeout_at};
 
 use self::{
@@ -21,7 +21,6 @@ use self::{
 };
 use super::{child::FOLLOWED_BY, intake::Accepted};
 use crate::{
-    actions::ClusterHandle,
     kubernetes::{
         locks::{Locks, record::ClusterDeploymentRecord},
         objects::lease,
@@ -90,28 +89,6 @@ pub(super) fn deployments(
             ..Deployment::of(plan, at)
         }
     })
-}
-
-/// Returns a warning if a plan without a fleet would take back the overrides that clusters have.
-pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<ClusterHandle>) -> Option<String> {
-    if !plan.deploys() || plan.options.is_rollback || !plan.options.fleet_name.is_empty() {
-        return None;
-    }
-    // A plan without objects only searches the cluster.
-    let written = sites.iter_enumerated().filter(|(at, _)| !plan.is_empty_for(*at));
-    let recorded = written
-        .filter_map(|(_, site)| Some((&site.cluster.name, &site.cluster.record.get()?.fleet_name)));
-    let mut with_fleet = recorded.filter(|(_, fleet_name)| !fleet_name.is_empty());
-    let (cluster, fleet_name) = with_fleet.next()?;
-    let others = match with_fleet.count() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    Some(capped(&format!(
-        "the last deployment to cluster {cluster}{others} had the fleet {fleet_name}, and this \
-         one names no fleet with overrides; unless you deploy with that fleet, its overrides are \
-         taken back"
-    )))
 }
 
 impl Recording {
@@ -238,7 +215,7 @@ impl Recording {
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
                 "the plan was not stored as a revision on cluster {}, so a rollback cannot return \
-                 to it from there: {message}; {HISTORY_MAX} 0 turns revisions off",
+                 to it from there: {message}. To deploy without revisions, {SET_WITHOUT_REVISIONS}",
                 cluster.name
             )));
         }

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use switchyard_service::wording::phrases::HISTORY_MAX;
+use switchyard_service::wording::phrases::SET_WITHOUT_REVISIONS;
 use tokio::time::Instant;
 
 use super::error::Error;
@@ -33,8 +33,8 @@ pub(super) async fn check(
         let why = format!(
             "the credentials may not store a revision in the lock namespace {lock_namespace}. In \
              namespace {}, the revision would reveal Secret {}/{} to everybody who may read \
-             Secrets there. Give --lock-namespace a namespace with suitable readers, or set \
-             {HISTORY_MAX} 0 to store no revisions",
+             Secrets there. Give --lock-namespace a namespace with suitable readers, or \
+             {SET_WITHOUT_REVISIONS} to store no revisions",
             plan.options.default_namespace,
             plan.namespace_of(secret),
             secret.head.metadata.name,

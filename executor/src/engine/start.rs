@@ -19,10 +19,10 @@ use super::{
     callers::{self, StoredCaller},
     claims::{self, HeldClaim},
     error::Error,
-    helm_release,
+    fleet, helm_release,
     history::History,
     intake::{self, Accepted, stored::Parts},
-    locks, log,
+    locks, log, owners,
     permissions::Origin,
     preflight::{self, CHECK_TIMEOUT, Preflight, PreflightResult},
     record::{self, Recording},
@@ -151,6 +151,9 @@ impl StartingRun {
         let checked = self.check_with_rollouts(history.as_deref()).await?;
         let context = self.begin_context(&checked);
         self.lock(&checked, if history.is_some() { 1 } else { 0 }).await?;
+        if self.preflight.child.is_none() {
+            fleet::refuse_forgotten(&self.accepted.plan, &checked.sites)?;
+        }
         let (checkpoints, earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
         if is_gone() && !self.accepted.plan.options.continues_without_client {
             return Err(Error::CallerGone);
@@ -239,6 +242,8 @@ impl StartingRun {
             || self.preflight.child.as_ref().is_some_and(|child| !child.inherited.is_empty());
         if !goes_on {
             let refusing = helm_release::refuse(&self.engine, &plan, &checked.sites);
+            Box::pin(refusing).instrument(self.span.clone()).await?;
+            let refusing = owners::refuse_missing(&plan, &checked.sites);
             Box::pin(refusing).instrument(self.span.clone()).await?;
         }
 
@@ -362,14 +367,13 @@ impl StartingRun {
         );
         self.locks = locking.instrument(self.span.clone()).await?;
         for (at, site) in sites.iter_enumerated() {
-            self.locks.warnings.extend(preflight::warnings(
+            self.locks.warnings.extend(preflight::warning_of_namespace(
                 &engine.access,
                 plan,
                 at,
                 &site.cluster,
             ));
         }
-        self.locks.warnings.extend(record::warning_of_fleet(plan, sites));
         Ok(())
     }
 
@@ -474,7 +478,12 @@ impl StartingRun {
             secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }
                 .before(&secrets);
         }
-        let head = intake::stored::with_client(head, self.accepted.plan.wording.client);
+        let plan = &self.accepted.plan;
+        let head = intake::stored::with_client(
+            head,
+            plan.wording.client,
+            plan.options.continues_without_client,
+        );
         let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();

@@ -182,10 +182,18 @@ impl RunTask {
         }
 
         let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();
+        let on_disconnect = if self.plan.options.continues_without_client {
+            v1::OnDisconnect::Continue
+        } else {
+            v1::OnDisconnect::Stop
+        };
         Event::RunStarted(v1::RunStarted {
             clusters,
             warnings,
-            options: self.options.take(),
+            options: self
+                .options
+                .take()
+                .map(|options| v1::RunOptions { on_disconnect: on_disconnect.into(), ..options }),
             plan_warnings: std::mem::take(&mut self.plan_warnings),
             ..runs::started(&self.run.at_start, Some(&self.plan))
         })

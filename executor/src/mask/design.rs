@@ -23,6 +23,8 @@ pub(crate) struct OfDesign {
     /// The names of the design's objects, namespaces and clusters.
     names: Arc<HashSet<String>>,
     planned: Secrets,
+    /// The manifests of the planned Secrets, if a chart has rendered them.
+    of_chart: Option<Vec<Bytes>>,
     former: Mutex<FormerSecrets>,
 }
 
@@ -55,13 +57,14 @@ impl OfDesign {
             chart_values.extend(source.chart.as_ref().map(|chart| chart.values.clone()));
         }
 
+        let of_chart = (!chart_values.is_empty()).then(|| manifests.clone());
         let of_secrets = dictionary(&names, move |values, names| {
-            let secrets: Vec<Value> =
-                manifests.iter().filter_map(|json| serde_json::from_slice(json).ok()).collect();
+            let secrets = parsed(&manifests);
             secrets.iter().for_each(|secret| values.of_secret(secret));
             add_values_in_files(values, &chart_values, &secrets, names);
         });
-        Self { names, planned: of_secrets.and(Secrets::of_encrypted(encrypted)), ..Self::default() }
+        let planned = of_secrets.and(Secrets::of_encrypted(encrypted));
+        Self { names, planned, of_chart, ..Self::default() }
     }
 
     /// Adds values that were encrypted for an earlier revision. Objects may still have them.
@@ -103,8 +106,12 @@ impl OfDesign {
         let FormerSecrets { first, later, encrypted, values } = &mut *self.former();
         let former = values.get_or_insert_with(|| {
             let secrets: Vec<_> = first.values().chain(&*later).cloned().collect();
-            let of_secrets = dictionary(&self.names, move |values, _| {
+            let of_chart = self.of_chart.clone().filter(|_| !secrets.is_empty());
+            let of_secrets = dictionary(&self.names, move |values, names| {
                 secrets.iter().for_each(|secret| values.of_secret(secret));
+                if let Some(planned) = &of_chart {
+                    add_removed_words(values, &secrets, &parsed(planned), names);
+                }
             });
             of_secrets.and(Secrets::of_encrypted(&*encrypted))
         });
@@ -135,6 +142,41 @@ fn dictionary(
         });
     });
     Secrets { plain: vec![dictionary], ..Secrets::default() }
+}
+
+fn parsed(manifests: &[Bytes]) -> Vec<Value> {
+    manifests.iter().filter_map(|json| serde_json::from_slice(json).ok()).collect()
+}
+
+/// Adds what the files in former Secrets contained and the planned ones do not. The former values
+/// of the chart are not known, so any of these words may have been one.
+fn add_removed_words(
+    values: &mut SecretValues,
+    former: &[Arc<Value>],
+    planned: &[Value],
+    names: &HashSet<String>,
+) {
+    let staying: HashSet<_> = planned.iter().flat_map(words_in_files).collect();
+    let words = former.iter().flat_map(|secret| words_in_files(secret));
+    for word in words.filter(|word| !staying.contains(word) && !names.contains(word)) {
+        values.value(&word);
+    }
+}
+
+/// Returns the long words and the values of settings in a Secret's entries, apart from whole
+/// entries.
+fn words_in_files(secret: &Value) -> Vec<String> {
+    let mut found = Vec::new();
+    for (_, content) in values::entries(secret) {
+        let file = String::from_utf8_lossy(&content);
+        let settings = file.lines().filter_map(|line| Some(line.split_once(['=', ':'])?.1));
+        let words = file.split(|c: char| c.is_whitespace() || "\"'=:,;<>()[]{}@/".contains(c));
+
+        let parts = settings.map(|value| value.trim().trim_matches(['"', '\'', ','])).chain(words);
+        found
+            .extend(parts.filter(|part| part.len() >= ANYWHERE && *part != file).map(String::from));
+    }
+    found
 }
 
 /// Adds the values of a chart that its templates have written into a file in a Secret.

@@ -3,7 +3,6 @@
 use std::{collections::HashSet, ops::RangeInclusive};
 
 use switchyard_proto::hooks::{self, SYNC_WAVE};
-use switchyard_service::wording::phrases::SET_REQUIRE_READY;
 
 use super::{
     Plan, Step, Work,
@@ -82,7 +81,7 @@ impl Plan {
     /// Reports whether `step` waits for the end of a step that it runs after, and not only for the
     /// write.
     fn waits_for_end(&self, step: &Step, earlier: StepIx) -> bool {
-        self.undeploys() || !self.options.wait_until_ready || self.steps[earlier].serves(step)
+        self.undeploys() || !self.waits_for(earlier) || self.steps[earlier].serves(step)
     }
 
     /// Returns the steps of a chart's CRDs. If one of them fails, the new version of an operator
@@ -146,24 +145,6 @@ impl Plan {
             follows.push(self.deploys() && (has_dependency || is_later));
         }
         follows
-    }
-
-    /// Returns a warning if a wave starts while a workload of an earlier one may not be ready. Argo
-    /// CD would wait for that.
-    pub(crate) fn warning_about_waves(&self) -> Option<String> {
-        if !self.deploys() || self.compares || self.options.wait_until_ready {
-            return None;
-        }
-
-        let workloads = self.steps.iter().filter(|step| step.may_run_an_operator());
-        let first = workloads.map(|step| *step.waves().start()).min()?;
-
-        self.steps.iter().any(|step| step.is_after_wave(first)).then(|| {
-            format!(
-                "each sync wave starts when the one before is written; {SET_REQUIRE_READY} to \
-                 wait until that is ready, as Argo CD does"
-            )
-        })
     }
 
     /// Returns the nodes whose inverse order rolls a deployment back. The objects of steps for
@@ -256,7 +237,7 @@ impl Step {
     }
 
     /// Returns the waves of the step's variants, from the first to the last.
-    fn waves(&self) -> RangeInclusive<i32> {
+    pub(super) fn waves(&self) -> RangeInclusive<i32> {
         let waves = self.works().iter().map(|work| self.wave(work));
         let bounds = waves
             .map(|wave| wave..=wave)

@@ -25,7 +25,7 @@ mod tests;
 mod words;
 
 use serde_json::Value;
-use switchyard_proto::references;
+use switchyard_proto::{ASSUME_READY, references};
 
 use self::rules::Rule;
 pub(crate) use self::{
@@ -61,6 +61,18 @@ impl ReadinessState {
     fn is_good(&self) -> bool {
         matches!(self, Self::Ready | Self::Partial)
     }
+}
+
+/// Reports whether the user has declared an object ready, whatever its status says.
+fn is_assumed_ready(object: &Value) -> bool {
+    let annotation = object["metadata"]["annotations"][ASSUME_READY].as_str();
+    annotation.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// The same for a manifest. Few have the annotation, and the others are not parsed.
+pub(crate) fn is_assumed_ready_in(manifest: &[u8]) -> bool {
+    memchr::memmem::find(manifest, ASSUME_READY.as_bytes()).is_some()
+        && serde_json::from_slice(manifest).is_ok_and(|object| is_assumed_ready(&object))
 }
 
 /// Judges the objects of one kind.
@@ -163,7 +175,7 @@ impl<'a> ReadinessJudge<'a> {
     /// Judges an object by the parts of its status that are not about a generation before
     /// `generation`.
     fn state_at(&self, object: &Value, generation: i64) -> ReadinessState {
-        if self.is_configuration() {
+        if self.is_configuration() || (is_assumed_ready(object) && !self.must_complete) {
             return ReadinessState::Ready;
         }
         if object["metadata"]["deletionTimestamp"].is_string() && !has_ended(object) {

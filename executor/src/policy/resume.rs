@@ -141,8 +141,10 @@ impl FinishedUnit {
         unit.outcome = match unit.own().outcome() {
             _ if !unit.was_attempted() => UnitOutcome::Cancelled,
             v1::Outcome::Succeeded
-                if plan.options.require_ready
-                    && unit.results.iter().any(|(_, result)| is_not_ready(result)) =>
+                if unit
+                    .results
+                    .iter()
+                    .any(|(_, result)| plan.lacks_readiness(at.0, result.readiness())) =>
             {
                 UnitOutcome::NotReady
             }
@@ -165,10 +167,6 @@ impl FinishedUnit {
 }
 
 /// Reports whether a result has a readiness, and it is other than ready.
-fn is_not_ready(result: &v1::TargetResult) -> bool {
-    !matches!(result.readiness(), v1::Readiness::Unspecified | v1::Readiness::Ready)
-}
-
 /// Resolves the names and positions in a record.
 struct NameResolver<'a> {
     plan: &'a Plan,

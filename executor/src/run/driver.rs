@@ -729,8 +729,8 @@ impl<F: Actions> Driver<F> {
         }
 
         // If a stop has ended the wait, the object might still have become ready in time.
-        let holds_back =
-            self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
+        let holds_back = !self.stop.is_cancelled()
+            && attempt.readiness().any(|readiness| self.plan.lacks_readiness(step, readiness));
 
         let unit =
             self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");

@@ -1,5 +1,5 @@
-//! Resolves references `$(#ref.<path>)`. A string that contains one is replaced, as a whole, by the
-//! string at that path.
+//! Resolves references `$(#ref.<path>)`. A string that consists of one is replaced by the string at
+//! that path.
 //!
 //! Paths refer to positions in the whole document as it was written, so every reference is looked
 //! up before anything is read, moved or set aside. In legacy files a path may start at the
@@ -53,8 +53,8 @@ pub(super) enum Unresolved<'a> {
     Import,
     /// Its path contains an invalid character.
     Broken,
-    /// The string contains two references.
-    Several,
+    /// The string contains other text or a second reference, which Meshery would drop.
+    Surrounded,
     /// Its path does not point to a string.
     Dead(&'a str, Dead),
     /// References would add more bytes than allowed.
@@ -64,7 +64,7 @@ pub(super) enum Unresolved<'a> {
 impl Unresolved<'_> {
     pub(super) fn kind(&self) -> Kind {
         match self {
-            Self::Import | Self::Broken | Self::Several | Self::Dead(..) => {
+            Self::Import | Self::Broken | Self::Surrounded | Self::Dead(..) => {
                 Kind::UnresolvedReference
             }
             Self::TooMuch(_) => Kind::LimitExceeded,
@@ -82,9 +82,9 @@ impl Unresolved<'_> {
                              that contain anything but letters, digits, `_`, `-` and `/` in \
                              brackets, such as $(#ref.vars.[my key])"
                 .into(),
-            Self::Several => {
-                "a string can contain only one reference, which replaces the whole string".into()
-            }
+            Self::Surrounded => "a reference replaces the whole string, so the text around it \
+                                 would be lost; remove that text, or write the value out"
+                .into(),
             Self::TooMuch(limit) => {
                 format!(
                     "references add more than {limit} bytes to the document; write the values out \
@@ -189,10 +189,12 @@ impl References {
 
 /// Returns the path of the reference in a string, or `None` if there is no closing bracket.
 fn path(text: &str) -> Option<Result<&str, Unresolved<'_>>> {
-    let rest = &text[text.find(REF)? + REF.len()..];
+    let (before, rest) = text.split_once(REF)?;
     let path = &rest[..path_length(rest)];
     Some(match rest[path.len()..].strip_prefix(')') {
-        Some(after) if after.contains(REF) => Err(Unresolved::Several),
+        Some(after) if !before.trim().is_empty() || !after.trim().is_empty() => {
+            Err(Unresolved::Surrounded)
+        }
         Some(_) => Ok(path),
         None if rest.contains(')') => Err(Unresolved::Broken),
         None => return None,
@@ -344,8 +346,12 @@ mod tests {
     #[test]
     fn a_reference_replaces_the_whole_string() {
         let document = r#"{"components": [{"displayName": "db"}]}"#;
-        let found = resolve(document, "x$(#ref.components.0.displayName)y", false);
-        assert_eq!(found, Some(Ok("db".into())));
+        let reference = "$(#ref.components.0.displayName)";
+        assert_eq!(resolve(document, &format!("{reference}\n"), false), Some(Ok("db".into())));
+        for text in [format!("x{reference}"), format!("{reference}y"), reference.repeat(2)] {
+            let found = resolve(document, &text, false).expect("a reference");
+            assert!(found.is_err_and(|why| why.contains("would be lost")), "{text}");
+        }
         assert_eq!(resolve(document, "$(HOME) and $(#x", false), None);
     }
 
@@ -392,11 +398,9 @@ mod tests {
             let why = refused(text);
             assert!(!why.contains("canary-7"), "{why}");
         }
-        assert!(
-            refused("https://$(#ref.vars.host)/?password=canary-7&x=(y)").contains("\"vars.host\"")
-        );
+        assert!(refused("$(#ref.vars.host)").contains("\"vars.host\""));
         let resolved = |text| resolve(document, text, false).expect("a reference").expect("text");
-        assert_eq!(resolved("https://$(#ref.vars.name)/?x=(y)"), "db");
+        assert_eq!(resolved("$(#ref.vars.name)"), "db");
         assert_eq!(resolved("$(#ref.vars.[my key])"), "x");
         assert_eq!(resolve(document, "$(#ref.vars.name", false), None);
     }

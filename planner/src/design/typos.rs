@@ -4,6 +4,8 @@
 //! itself. It is reported only if it resembles a key that is read, or is one that is read
 //! elsewhere, and if it has a value that would be lost.
 
+use switchyard_proto::hooks::{ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
+
 use super::Keys;
 use super::fields::find;
 use super::manifests::DEPENDS_ON;
@@ -25,8 +27,6 @@ pub(crate) enum TypoImpact {
     Empties,
     /// A setting is lost.
     Loses,
-    /// A setting is lost, and another check warns of that.
-    Reported,
 }
 
 /// The rules for one map in a component.
@@ -214,7 +214,20 @@ const MANIFEST: &[Rules] = &[
         usual: &[],
         belongs: &[(&["dependsOn", DEPENDS_ON], &["metadata", "annotations", DEPENDS_ON])],
     },
-    Rules { within: &["metadata", "annotations"], read: &[DEPENDS_ON], usual: &[], belongs: &[] },
+    Rules {
+        within: &["metadata", "annotations"],
+        read: &[
+            DEPENDS_ON,
+            HELM,
+            WEIGHT,
+            "helm.sh/resource-policy",
+            ARGO_CD,
+            SYNC_WAVE,
+            "argocd.argoproj.io/sync-options",
+        ],
+        usual: &[],
+        belongs: &[],
+    },
 ];
 
 /// Keys whose loss empties an object.
@@ -280,12 +293,13 @@ impl Rules {
             return None;
         }
         let folded = fold(key);
-        let place = match self.read.iter().find(|right| resembles(&folded, right)) {
+        let place = match self.read.iter().find(|right| folded_resembles(&folded, right)) {
             Some(right) => [self.within, &[*right]].concat(),
             None => {
                 // Content is matched exactly, because its short names resemble many words.
-                let is_meant =
-                    |name: &&str| key == *name || (name.len() > 8 && resembles(&folded, name));
+                let is_meant = |name: &&str| {
+                    key == *name || (name.len() > 8 && folded_resembles(&folded, name))
+                };
                 let known = self.belongs.iter().find(|(names, _)| names.iter().any(is_meant));
                 let holds_content = || {
                     self.within.is_empty() && CONTENT.iter().any(|key| node.get(&[*key]).is_some())
@@ -317,9 +331,8 @@ impl Rules {
         let impact = match *right {
             _ if WHOLE.contains(right) && !there.is_some_and(has_content) => TypoImpact::Empties,
             _ if CONTENT.contains(right) && is_empty(there) => TypoImpact::Empties,
-            "namespace" if key == "namespace" && self.within == ["configuration"] => {
-                TypoImpact::Reported
-            }
+            // Adapters read the namespace of a chart there. `clean` checks it for other components.
+            "namespace" if key == "namespace" && self.within == ["configuration"] => return None,
             _ => TypoImpact::Loses,
         };
         let advice = match parent == self.within {
@@ -351,14 +364,14 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
         let (right, impact) = match &node.value {
             Value::List(_)
                 if is_without_components
-                    && (are_components || resembles(&folded, "components")) =>
+                    && (are_components || folded_resembles(&folded, "components")) =>
             {
                 ("components", TypoImpact::Empties)
             }
-            Value::List(_) if are_components && resembles(&folded, "components") => {
+            Value::List(_) if are_components && folded_resembles(&folded, "components") => {
                 ("components", TypoImpact::Loses)
             }
-            Value::Map(_) if is_without_components && resembles(&folded, "services") => {
+            Value::Map(_) if is_without_components && folded_resembles(&folded, "services") => {
                 ("services", TypoImpact::Empties)
             }
             Value::List(_) | Value::Map(_) => return None,
@@ -366,7 +379,7 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
                 ("id", TypoImpact::Loses)
             }
             _ => (
-                absent.into_iter().flatten().find(|right| resembles(&folded, right))?,
+                absent.into_iter().flatten().find(|right| folded_resembles(&folded, right))?,
                 TypoImpact::Loses,
             ),
         };
@@ -425,9 +438,14 @@ fn letters(key: &str) -> impl Iterator<Item = char> {
     key.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase())
 }
 
+/// Reports whether a name is most likely a misspelling of `right`.
+pub(crate) fn resembles(name: &str, right: &str) -> bool {
+    folded_resembles(&fold(name), right)
+}
+
 /// Reports whether a folded key is within a slip of the hand of `right`; within two if that is
 /// long.
-fn resembles(folded: &str, right: &str) -> bool {
+fn folded_resembles(folded: &str, right: &str) -> bool {
     let length = letters(right).count();
     let reach = match length {
         0..4 => 0,

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use switchyard_proto::v1;
 
 use super::image::{self, Reference};
-use super::merge::{MergeWarning, PatchError};
+use super::merge::{MergeSlip, PatchError};
 use super::patch::{Patch, PatchObject};
 use super::{MAX_PROBLEMS, problem};
 use crate::budget::{Budget, Spent};
@@ -50,17 +50,12 @@ pub(crate) struct Changes<'f> {
     all: Vec<Tried<'f>>,
     /// Positions in `all`, by the name of their target; `None` for those that may hit any name.
     by_name: HashMap<Option<&'f str>, Vec<usize>>,
-    warnings: Vec<Problem>,
     reported: HashSet<(At, String)>,
 }
 
 impl<'f> Changes<'f> {
-    /// `warnings` are those about the files that have the changes.
-    pub(super) fn new(
-        changes: impl Iterator<Item = &'f OverrideChange>,
-        warnings: Vec<Problem>,
-    ) -> Self {
-        let mut new = Self { warnings, ..Self::default() };
+    pub(super) fn new(changes: impl Iterator<Item = &'f OverrideChange>) -> Self {
+        let mut new = Self::default();
         for change in changes {
             let name = match &change.what {
                 What::Patch(patch) => patch.target.name.as_deref(),
@@ -114,26 +109,18 @@ impl<'f> Changes<'f> {
         &mut self,
         change: &OverrideChange,
         patch: &Patch,
-        result: Result<Vec<MergeWarning>, PatchError>,
+        result: Result<Vec<MergeSlip>, PatchError>,
         problems: &mut Problems,
     ) {
-        let warnings = match result {
-            Ok(warnings) => warnings,
-            Err(mistake) => {
-                return self
-                    .once(change, mistake)
-                    .into_iter()
-                    .for_each(|problem| problems.push(problem));
-            }
+        let mistakes = match result {
+            Ok(slips) => slips
+                .into_iter()
+                .filter_map(|slip| slip.mistake(patch.target.name.is_none()))
+                .collect(),
+            Err(mistake) => vec![mistake],
         };
-        for warning in warnings.into_iter().take(MAX_PROBLEMS.saturating_sub(self.warnings.len())) {
-            let mistake = match warning {
-                // Only some of many objects may have the item.
-                MergeWarning::NothingDeleted(_) if patch.target.name.is_none() => continue,
-                MergeWarning::NothingDeleted(mistake) | MergeWarning::Container(mistake) => mistake,
-            };
-            let problem = self.once(change, mistake);
-            self.warnings.extend(problem);
+        for mistake in mistakes.into_iter().take(MAX_PROBLEMS) {
+            self.once(change, mistake).into_iter().for_each(|problem| problems.push(problem));
         }
     }
 
@@ -150,12 +137,11 @@ impl<'f> Changes<'f> {
         }
     }
 
-    /// Reports the changes that have hit nothing, and returns what is most likely a mistake in the
-    /// others.
-    pub(crate) fn finish(self, problems: &mut Problems) -> Vec<Problem> {
+    /// Reports the changes that have hit nothing.
+    pub(crate) fn finish(self, problems: &mut Problems) {
         // A file that cannot be read may have their objects.
         if !problems.is_empty() {
-            return self.warnings;
+            return;
         }
         for Tried { change, advice, .. } in self.all.into_iter().filter(|tried| !tried.has_hit) {
             problems.push(match &change.what {
@@ -187,7 +173,6 @@ impl<'f> Changes<'f> {
                 }
             });
         }
-        self.warnings
     }
 }
 

@@ -25,10 +25,21 @@ pub(super) struct PatchError {
 }
 
 /// What kubectl accepts, and is most likely not meant.
-pub(super) enum MergeWarning {
+pub(super) enum MergeSlip {
     NothingDeleted(PatchError),
     /// A container is added where another one was to be changed.
     Container(PatchError),
+}
+
+impl MergeSlip {
+    /// Returns the mistake, unless the patch is for many objects, of which only some may have the
+    /// item to delete.
+    pub(super) fn mistake(self, is_for_many: bool) -> Option<PatchError> {
+        match self {
+            Self::NothingDeleted(_) if is_for_many => None,
+            Self::NothingDeleted(mistake) | Self::Container(mistake) => Some(mistake),
+        }
+    }
 }
 
 /// Where a value lies in its object.
@@ -43,14 +54,14 @@ struct SchemaPosition<'p> {
 
 #[derive(Default)]
 struct Merging {
-    warnings: Vec<MergeWarning>,
+    warnings: Vec<MergeSlip>,
 }
 
 pub(super) fn merge(
     object: &mut Map<'_>,
     patch: &Map<'static>,
     schema: Option<BuiltIn>,
-) -> Result<Vec<MergeWarning>, PatchError> {
+) -> Result<Vec<MergeSlip>, PatchError> {
     let mut merging = Merging::default();
     merging.map(object, patch, SchemaPosition { schema, name: "", parent: "" })?;
     Ok(merging.warnings)

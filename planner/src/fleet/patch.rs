@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use switchyard_proto::hooks;
 
-use super::merge::{self, DIRECTIVE, MergeWarning, PatchError, RETAIN_KEYS};
+use super::merge::{self, DIRECTIVE, MergeSlip, PatchError, RETAIN_KEYS};
 use super::selector::Selector;
 use crate::design::{Component, manifests};
 use crate::document::{At, Map, Node, Value};
@@ -156,7 +156,7 @@ impl Patch {
     pub(super) fn apply(
         &self,
         object: &mut PatchObject<'_, '_>,
-    ) -> Result<Vec<MergeWarning>, PatchError> {
+    ) -> Result<Vec<MergeSlip>, PatchError> {
         let Component { api_version, kind, configuration, .. } = &mut *object.component;
         let own = [&**api_version, &**kind, object.name, object.namespace];
         for ((keys, repeated), own) in HEAD.iter().zip(&self.head).zip(own) {

@@ -55,6 +55,19 @@ pub struct Suspicion {
     pub at: At,
     /// What is wrong, and what to do.
     pub message: String,
+    /// What happens if the object is deployed like this.
+    pub effect: Effect,
+}
+
+/// The consequence of a likely mistake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// The object is deployed as the rest of its component describes it.
+    Harmless,
+    /// The API server refuses the object.
+    Refused,
+    /// The object is deployed, but not as it was meant.
+    Wrong,
 }
 
 impl Cleaned {
@@ -62,10 +75,16 @@ impl Cleaned {
     /// keys.
     const MOST: usize = 1_000;
 
-    fn suspect(&mut self, at: At, path: impl FnOnce() -> Path, message: impl FnOnce() -> String) {
+    fn suspect(
+        &mut self,
+        effect: Effect,
+        at: At,
+        path: impl FnOnce() -> Path,
+        message: impl FnOnce() -> String,
+    ) {
         match self.suspicious.len() {
             Self::MOST => self.more += 1,
-            _ => self.suspicious.push(Suspicion { path: path(), at, message: message() }),
+            _ => self.suspicious.push(Suspicion { path: path(), at, message: message(), effect }),
         }
     }
 }
@@ -93,7 +112,7 @@ pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Clea
                 "`{key}`{given} in the configuration is ignored; the component has {}",
                 quoted(expected)
             );
-            cleaned.suspect(node.at, || Path::root().key(key), || message);
+            cleaned.suspect(Effect::Harmless, node.at, || Path::root().key(key), || message);
         }
     }
 
@@ -106,9 +125,14 @@ pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Clea
     if let Some(node) = configuration.remove("namespace")
         && !same
     {
-        let message = "`namespace` at the top of the configuration is ignored; set \
-                       `metadata.namespace` instead";
-        cleaned.suspect(node.at, || Path::root().key("namespace"), || message.into());
+        let message = "`namespace` at the top of the configuration has no effect; move it to \
+                       `metadata.namespace`";
+        cleaned.suspect(
+            Effect::Wrong,
+            node.at,
+            || Path::root().key("namespace"),
+            || message.into(),
+        );
     }
 
     content(configuration, api_version, kind, &mut cleaned);
@@ -123,18 +147,6 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
     let metadata = object.get("metadata");
     let uid = metadata.and_then(|metadata| metadata.get(&["uid"]));
     let is_exported = uid.and_then(Node::as_str).is_some_and(|uid| !uid.is_empty());
-    let owners = metadata
-        .and_then(|metadata| metadata.get(&["ownerReferences"]))
-        .filter(|owners| owners.as_list().is_some_and(|list| !list.is_empty()));
-    if is_exported && let Some(owners) = owners {
-        let message = "the object was exported with its owners; a cluster that does not have them \
-                       deletes it at once. Remove `ownerReferences`, or deploy the owner instead";
-        cleaned.suspect(
-            owners.at,
-            || Path::root().keys(&["metadata", "ownerReferences"]),
-            || message.into(),
-        );
-    }
 
     object.remove("status");
     for (within, ownership_key) in
@@ -157,7 +169,7 @@ fn content(configuration: &mut Map<'_>, api_version: &str, kind: &str, cleaned: 
         data(configuration, kind, cleaned);
     }
     for values::Wrong { path, at, message } in values::wrong(configuration, api_version, kind) {
-        cleaned.suspect(at, || path, || message);
+        cleaned.suspect(Effect::Refused, at, || path, || message);
     }
 }
 
@@ -187,7 +199,7 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
                 matches!(entry.key.as_ref(), DESIGN_ID | DESIGN_VERSION | COMPONENT_ID);
             if !is_ownership_key && !matches!(entry.node.value, Value::String(_) | Value::Null) {
                 let type_name = entry.node.value.type_name();
-                cleaned.suspect(entry.node.at, path, || {
+                cleaned.suspect(Effect::Refused, entry.node.at, path, || {
                     format!(
                         "{} is {type_name} and must be a string; put it in quotes",
                         quoted(&entry.key)
@@ -195,7 +207,8 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
                 });
             }
             if entry.key.contains(' ') {
-                cleaned.suspect(entry.node.at, path, || describe_space(&entry.key));
+                cleaned
+                    .suspect(Effect::Refused, entry.node.at, path, || describe_space(&entry.key));
             }
         }
     }
@@ -230,7 +243,7 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
             let path = || Path::root().keys(&[field, &entry.key]);
             if !matches!(entry.node.value, Value::String(_) | Value::Null) {
                 let type_name = entry.node.value.type_name();
-                cleaned.suspect(entry.node.at, path, || {
+                cleaned.suspect(Effect::Refused, entry.node.at, path, || {
                     let key = quoted(&entry.key);
                     format!("the entry {key} is {type_name} and must be a string; put it in quotes")
                 });
@@ -238,12 +251,13 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
             if is_base64_wanted(kind, field)
                 && entry.node.as_str().is_some_and(|text| !values::is_base64(text))
             {
-                cleaned.suspect(entry.node.at, path, || {
+                cleaned.suspect(Effect::Refused, entry.node.at, path, || {
                     format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind))
                 });
             }
             if entry.key.contains(' ') {
-                cleaned.suspect(entry.node.at, path, || describe_space(&entry.key));
+                cleaned
+                    .suspect(Effect::Refused, entry.node.at, path, || describe_space(&entry.key));
             }
         }
     }

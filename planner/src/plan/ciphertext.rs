@@ -5,35 +5,22 @@ use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 
 use super::draft::Draft;
 use super::search::{self, TextPlace};
-use super::{Code, Warning, Warnings};
 use crate::design::Component;
 use crate::document::Node;
+use crate::files::Origins;
 use crate::problem::{Kind, Problem, Problems, Subcode};
 
 /// Reports the first ciphertext of each object as a problem.
-pub(super) fn refuse(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
+pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut Problems) {
     for Draft { component, .. } in drafts {
+        if origins.handling(component.at).is_deployed {
+            continue;
+        }
         let Some(place) = in_object(component) else { continue };
 
         problems.add(|| {
             Problem::new(Kind::WrongType, place.field(component), place.at(component), message())
                 .of(component.subject())
-        });
-    }
-}
-
-/// Reports the first ciphertext of each object as a warning.
-pub(super) fn warn(drafts: &[Draft<'_, '_>], warnings: &mut Warnings) {
-    for Draft { component, .. } in drafts {
-        let Some(place) = in_object(component) else { continue };
-
-        warnings.add(|| Warning {
-            at: place.at(component),
-            place: None,
-            component: component.id.to_string(),
-            field: place.field(component).to_string(),
-            code: Code::ValueSuspicious,
-            message: message(),
         });
     }
 }

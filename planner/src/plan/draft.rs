@@ -6,9 +6,9 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use super::findings::{Rules, Severity};
 use super::models::Told;
-use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
-use switchyard_proto::hooks::SYNC_WAVE;
+use super::{BadAddress, Code, SetAside, Warning, Warnings, hook_annotations, is_map_or_nothing};
 
 use crate::budget::{Budget, Spent};
 use crate::design::{
@@ -19,7 +19,7 @@ use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
 use crate::fleet::patch::PatchObject;
-use crate::manifest::{self, Chosen, Identity, Rule};
+use crate::manifest::{self, Chosen, Effect, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
 use crate::route::{self, Route, Unusable};
@@ -72,8 +72,6 @@ pub(super) struct Drafts<'t, 'r> {
     /// The keys of identical copies in a legacy file, each with the id of the component that
     /// remains. Dependencies can still refer to these keys.
     pub(super) keys_of_copies: Vec<(String, String)>,
-    /// Whether every typo is a problem.
-    pub(super) strict: bool,
     pub(super) installs_charts: bool,
     pub(super) variant: Option<Variant>,
 }
@@ -100,7 +98,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         &mut self,
         mut components: Components<'t>,
         registries: Layers<'r>,
-        default_namespace: &'t str,
+        (default_namespace, rules): (&'t str, Rules<'_>),
         problems: &mut Problems,
         warnings: &mut Warnings,
         budget: &Budget,
@@ -116,7 +114,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let mut twins: Vec<(usize, Problem)> = Vec::new();
         let variant = self.variant.take();
         let mut changes = variant.as_ref().map(Variant::changes).unwrap_or_default();
-        self.report(components.typos(), None, problems, warnings);
+        report_typos(components.typos(), None, rules, problems, warnings);
 
         while let Some(mut component) = components.next(problems) {
             let mut twin = None;
@@ -166,7 +164,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 continue;
             }
 
-            self.report(components.typos(), Some(&component), problems, warnings);
+            report_typos(components.typos(), Some(&component), rules, problems, warnings);
             component.read_yaml_text(problems, budget)?;
             if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped
             {
@@ -181,7 +179,9 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 continue;
             }
 
-            self.check_wave(&component, problems, warnings);
+            for (severity, mistake) in hook_annotations::mistakes(&component) {
+                rules.report(severity, mistake, problems, warnings);
+            }
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
             if let Some(model_warning) = model_warning {
@@ -205,6 +205,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
             let mut check = ComponentChecker {
                 component: &mut component,
                 near: &mut near,
+                rules,
                 problems: &mut *problems,
                 warnings: &mut *warnings,
             };
@@ -229,16 +230,9 @@ impl<'t, 'r> Drafts<'t, 'r> {
             });
         }
 
-        for problem in changes.finish(problems) {
-            if self.strict {
-                problems.push(problem);
-            } else {
-                let Problem { at, field, message, .. } = problem;
-                warnings.add(|| Warning {
-                    at,
-                    ..Warning::of_design(&field, Code::ValueSuspicious, message)
-                });
-            }
+        changes.finish(problems);
+        for doubt in variant.iter().flat_map(Variant::doubts) {
+            rules.report(Severity::Doubt, doubt.clone(), problems, warnings);
         }
 
         drop(ids);
@@ -247,67 +241,6 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let duplicates = twins.into_iter().filter(|(index, _)| !copies.contains(index));
         duplicates.for_each(|(_, problem)| problems.push(problem));
         budget.check()
-    }
-
-    /// Reports the typos of a component, or of the design.
-    fn report(
-        &self,
-        typos: Vec<Typo>,
-        owner: Option<&Component<'_>>,
-        problems: &mut Problems,
-        warnings: &mut Warnings,
-    ) {
-        for Typo { field, at, message, impact } in typos {
-            let field = String::from(
-                owner.map_or(Path::root(), |owner| owner.position.path()).join(&field.to_string()),
-            );
-            if self.strict || impact == TypoImpact::Empties {
-                let component = owner.map(Component::subject);
-                problems.push(Problem {
-                    component,
-                    ..Problem::new(Kind::NotADesign, field, at, message)
-                });
-            } else if impact == TypoImpact::Loses {
-                let component = owner.map(|owner| owner.id.to_string()).unwrap_or_default();
-                warnings.add(|| Warning {
-                    at,
-                    place: None,
-                    component,
-                    field,
-                    code: Code::ValueSuspicious,
-                    message,
-                });
-            }
-        }
-    }
-
-    /// Reports a sync wave that is not a whole number. Argo CD takes such a wave for 0, so the
-    /// object may be applied much earlier than meant.
-    fn check_wave(
-        &self,
-        component: &Component<'_>,
-        problems: &mut Problems,
-        warnings: &mut Warnings,
-    ) {
-        let Some(wave) = manifests::annotation(component, SYNC_WAVE) else { return };
-        if !component.is_manifest() || wave.parse::<i32>().is_ok() {
-            return;
-        }
-
-        let position = &component.position;
-        let path = position.field(position.layout().annotations).key(SYNC_WAVE);
-        let why = format!(
-            "`{SYNC_WAVE}` is {}, which is no whole number, so the object is in wave 0",
-            quoted(wave)
-        );
-        if self.strict {
-            let message = Subcode::InvalidAnnotation.message(format_args!("{why}"));
-            problems.push(
-                Problem::new(Kind::WrongType, path, component.at, message).of(component.subject()),
-            );
-        } else {
-            warnings.add(|| component.warning_at(path, Code::ValueSuspicious, why));
-        }
     }
 
     /// Removes the namespace from objects whose kind the design itself defines as cluster-scoped.
@@ -458,6 +391,28 @@ impl<'t, 'r> Drafts<'t, 'r> {
             }
             wanted.insert(namespace, &draft.component.name);
         }
+    }
+}
+
+/// Reports the typos of a component, or of the design.
+fn report_typos(
+    typos: Vec<Typo>,
+    owner: Option<&Component<'_>>,
+    rules: Rules<'_>,
+    problems: &mut Problems,
+    warnings: &mut Warnings,
+) {
+    for Typo { field, at, message, impact } in typos {
+        let within = owner.map_or(Path::root(), |owner| owner.position.path());
+        let finding = Problem {
+            component: owner.map(Component::subject),
+            ..Problem::new(Kind::NotADesign, within.join(&field.to_string()), at, message)
+        };
+        let severity = match impact {
+            TypoImpact::Empties => Severity::Mistake,
+            TypoImpact::Loses => Severity::MistakeUnlessRendered,
+        };
+        rules.report(severity, finding, problems, warnings);
     }
 }
 
@@ -641,6 +596,7 @@ impl<'t> Component<'t> {
 struct ComponentChecker<'t, 'p, 'r> {
     component: &'p mut Component<'t>,
     near: &'p mut NearMisses<'r>,
+    rules: Rules<'p>,
     problems: &'p mut Problems,
     warnings: &'p mut Warnings,
 }
@@ -700,6 +656,12 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 
     fn warn(&mut self, field: impl Into<Location>, code: Code, message: String) {
         self.warnings.add(|| self.component.warning(field, code, message));
+    }
+
+    /// Reports a value that every cluster refuses.
+    fn rejected(&mut self, field: impl Into<Location>, code: Code, message: String) {
+        let finding = self.component.problem(Kind::WrongType, field.into(), message);
+        self.rules.report(Severity::Rejected(code), finding, self.problems, self.warnings);
     }
 
     /// Warns of keys whose spaces were removed, which is wrong if the user chose them.
@@ -786,7 +748,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 quoted(version),
                 shortened(&self.component.kind)
             );
-            self.warn(version.location, Code::ValueSuspicious, message);
+            self.rejected(version.location, Code::ValueSuspicious, message);
             return;
         }
 
@@ -810,7 +772,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 quoted(version),
                 versions.join(", ")
             );
-            self.warn(version.location, Code::ValueSuspicious, message);
+            self.rejected(version.location, Code::ValueSuspicious, message);
         }
     }
 
@@ -833,12 +795,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     fn annotations(&mut self) {
         let position = &self.component.position;
         for (key, at, why) in manifest::annotations::wrong(&self.component.configuration) {
-            let path = position.field(position.layout().annotations).key(key);
+            let path = position.field(position.layout().annotations).key(&key);
             let at = if at == At::START { self.component.at } else { at };
+            let key = shortened(&key);
             let message = Subcode::InvalidAnnotation.message(format_args!("`{key}`: {why}"));
-            self.problems.push(
-                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()),
-            );
+            let finding =
+                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject());
+            self.rules.report(Severity::Mistake, finding, self.problems, self.warnings);
         }
     }
 
@@ -867,7 +830,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             );
         }
 
-        for manifest::Suspicion { path, at, message } in suspicious {
+        for manifest::Suspicion { path, at, message, effect } in suspicious {
             let path = match (&self.component.position, path.to_string().strip_prefix("metadata."))
             {
                 // Legacy files have labels and annotations next to the settings.
@@ -882,10 +845,14 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             };
             // Values that were added while reading have no position.
             let at = if at == At::START { self.component.at } else { at };
-            self.warnings.add(|| Warning {
-                at,
-                ..self.component.warning_at(path, Code::ValueSuspicious, message)
-            });
+            let severity = match effect {
+                Effect::Harmless => Severity::Harmless,
+                Effect::Refused => Severity::Rejected(Code::ValueSuspicious),
+                Effect::Wrong => Severity::Mistake,
+            };
+            let finding =
+                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject());
+            self.rules.report(severity, finding, self.problems, self.warnings);
         }
         self.warnings.leave_out(more);
 
@@ -993,8 +960,11 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         } else {
             configured.clone()
         };
-        if direct && let Some((code, message)) = warning {
-            self.warn(self.component.name.location, code, message);
+        let location = self.component.name.location;
+        match warning.filter(|_| direct) {
+            Some((code @ Code::NameNotValid, message)) => self.rejected(location, code, message),
+            Some((code, message)) => self.warn(location, code, message),
+            None => {}
         }
         if self.component.name.is_empty() {
             self.component.name.set(name.clone());
@@ -1016,7 +986,11 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",
                 quoted(namespace)
             );
-            self.warn(self.component.position.layout().namespace, Code::ValueSuspicious, message);
+            self.rejected(
+                self.component.position.layout().namespace,
+                Code::ValueSuspicious,
+                message,
+            );
         }
         Some(given.unwrap_or(Cow::Borrowed(default)))
     }

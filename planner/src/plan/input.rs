@@ -4,7 +4,8 @@ use switchyard_proto::MAX_STEPS;
 use switchyard_proto::hooks::{Phase, Role};
 use switchyard_service::wording::phrases::SET_NAME;
 
-use super::{Code, Operation, PlanOptions, Warning, Warnings};
+use super::findings::Rules;
+use super::{Code, Operation, PlanOptions, Warning, Warnings, hook_annotations};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
@@ -272,7 +273,16 @@ pub(super) fn of_manifests<'t>(
         });
     }
 
+    let rules = Rules::new(options, reader.origins);
     for hook in hooks {
+        let mistakes = hook_annotations::mistakes(&hook);
+        if !mistakes.is_empty() {
+            for (severity, mistake) in mistakes {
+                rules.report(severity, mistake, reader.problems, warnings);
+            }
+            continue;
+        }
+
         warnings.add(|| -> Warning {
             let [of_helm, of_argo_cd] = manifests::HOOKS;
             let keys = if manifests::role(&hook) == Role::LeftOut(of_helm[2]) {

@@ -2,21 +2,24 @@
 
 use std::collections::HashSet;
 
+use switchyard_service::removed_apis;
+
 use super::draft::Draft;
-use super::{Code, Warning, Warnings};
+use super::findings::{Rules, Severity};
+use super::{Code, Warnings};
 use crate::budget::{Budget, Spent};
+use crate::design::Component;
 use crate::document::{At, Text, form};
 use crate::manifest::schema::{SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
 
 /// Checks the objects that the executor applies itself. Components of adapters are not checked,
-/// because only the adapter knows what it makes of them. The findings are warnings, or problems if
-/// the request is `strict`.
+/// because only the adapter knows what it makes of them.
 pub(super) fn check(
     drafts: &[Draft<'_, '_>],
     text: Option<Text<'_>>,
-    strict: bool,
+    rules: Rules<'_>,
     problems: &mut Problems,
     warnings: &mut Warnings,
     budget: &Budget,
@@ -34,17 +37,17 @@ pub(super) fn check(
     let of_problems = problems.kept().iter().filter_map(|problem| {
         Some((problem.component.as_ref()?.id.clone(), problem.field.clone()))
     });
-    let of_warnings =
-        warnings.kept().iter().filter(|warning| !strict && warning.code == Code::ValueSuspicious);
-    let reported: HashSet<_> = of_problems
-        .chain(of_warnings.map(|warning| (warning.component.clone(), warning.field.clone())))
-        .collect();
+    let reported: HashSet<_> = of_problems.collect();
 
-    for Draft { component, .. } in drafts.iter().filter(|draft| draft.route == Route::Direct) {
+    let has_schema =
+        |draft: &&Draft<'_, '_>| draft.route == Route::Direct && !draft.component.kind.is_empty();
+    for draft in drafts.iter().filter(has_schema) {
+        let component = &draft.component;
         budget.check()?;
         for SchemaFinding { path, at, message } in
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
+            let severity = severity(draft, path.is_none());
             let position = &component.position;
             let id = component.id.to_string();
             let (field, at) = match path {
@@ -59,7 +62,7 @@ pub(super) fn check(
             let field = String::from(field);
             // Values that were added while reading have no position.
             let at = if at == At::START { component.at } else { at };
-            if reported.contains(&(id.clone(), field.clone())) {
+            if reported.contains(&(id, field.clone())) {
                 continue;
             }
 
@@ -72,22 +75,25 @@ pub(super) fn check(
                 Some(text) if kind == Kind::NotADesign => start_of_key(text, &field, at),
                 _ => at,
             };
-            if strict {
-                problems.add(|| Problem::new(kind, field, at, message).of(component.subject()));
-            } else {
-                warnings.add(|| Warning {
-                    at,
-                    place: None,
-                    component: id,
-                    field,
-                    code: Code::ValueSuspicious,
-                    message,
-                });
-            }
+            let finding = Problem::new(kind, field, at, message).of(component.subject());
+            rules.report(severity, finding, problems, warnings);
         }
     }
 
     Ok(())
+}
+
+fn severity(draft: &Draft<'_, '_>, is_of_api_version: bool) -> Severity {
+    let Component { api_version, kind, .. } = &draft.component;
+    if is_of_api_version && removed_apis::is_in_a_supported_release(api_version, kind) {
+        Severity::Doubt
+    } else if is_of_api_version || draft.is_hook() {
+        // A chart may choose another version when it sees a cluster, and the executor leaves the
+        // unknown fields out of its hooks.
+        Severity::MistakeUnlessRendered
+    } else {
+        Severity::Rejected(Code::ValueSuspicious)
+    }
 }
 
 /// Returns the position of the last key of `field`, whose value is at `value`.

@@ -28,10 +28,6 @@ impl Warnings {
         self.kept.push(warning);
     }
 
-    pub(super) fn kept(&self) -> &[Warning] {
-        &self.kept
-    }
-
     /// Counts further warnings that are not stored.
     pub(super) fn leave_out(&mut self, more: usize) {
         self.left_out += more;

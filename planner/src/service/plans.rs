@@ -1,10 +1,11 @@
 //! Plans a request once for each group of clusters that get the same files and overrides, and makes
-//! one plan of these if it asks for that.
+//! one plan of these.
 
 use std::sync::Arc;
 
 use prost::Message as _;
 use switchyard_proto::{
+    MAX_FLEET_NAME,
     merge::{Conflict, Merge},
     v1::{self, PlanRequest, design::Source},
 };
@@ -51,17 +52,17 @@ impl From<Refusal> for Refused {
 }
 
 impl Planning<'_> {
-    /// Returns the stages of the request's fleet, and its plans.
-    pub(super) fn plans(
+    /// Returns the stages of the request's fleet, and its plan.
+    pub(super) fn plan_for_all(
         &self,
         mut request: PlanRequest,
-    ) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
+    ) -> Result<(Option<v1::Strategy>, Parts), Refused> {
         let common = self.common(&mut request)?;
         let source = request.design.as_ref().and_then(|design| design.source.as_ref());
         if request.fleet.is_none() && !matches!(source, Some(Source::FilesByCluster(_))) {
             let mut intake = self.intake(request)?;
             intake.variant = Some(Variant { common, fleet: None });
-            return Ok((None, vec![self.sendable(self.plan(intake)?)?]));
+            return Ok((None, self.sendable(self.plan(intake)?)?));
         }
         convert::check_clusters(&request.clusters).map_err(unfit)?;
         let by_cluster =
@@ -72,6 +73,7 @@ impl Planning<'_> {
             }
             _ => None,
         };
+        name_fleet(&mut request);
         let fleet =
             request.fleet.take().map(|input| self.fleet(input, &request.clusters)).transpose()?;
         // For the copy of the request that each plan takes.
@@ -97,14 +99,8 @@ impl Planning<'_> {
         // A dry run writes nothing, so an executor that knows no `has_stages` may still do it.
         let has_stages = strategy.is_some() && !request.dry_run;
 
-        let plans = if request.one_plan || files.is_some() {
-            let plan = self.one_plan(request, files.as_ref(), groups.collect())?;
-            vec![self.sendable(plan.with_stages(has_stages))?]
-        } else {
-            let plans = groups.map(|group| self.separate_plan(&request, group, has_stages));
-            plans.collect::<Result<_, _>>()?
-        };
-        Ok((strategy, plans))
+        let plan = self.one_plan(request, files.as_ref(), groups.collect())?;
+        Ok((strategy, self.sendable(plan.with_stages(has_stages))?))
     }
 
     /// Takes the patches and images out of a request.
@@ -132,28 +128,6 @@ impl Planning<'_> {
         let fleet = fleet.map_err(invalid)?;
         let groups = fleet.groups(clusters, input.values_applied).map_err(invalid)?;
         Ok((Arc::new(fleet), groups))
-    }
-
-    fn separate_plan(
-        &self,
-        request: &PlanRequest,
-        PlanGroup { clusters, variant }: PlanGroup,
-        has_stages: bool,
-    ) -> Result<Parts, Refused> {
-        let before = self.budget.checkpoint();
-        let mut intake = self.intake(convert::on_clusters(request, clusters))?;
-        intake.variant = Some(variant);
-        let parts = self.sendable(self.plan(intake)?.with_stages(has_stages))?;
-        self.budget.rewind(before);
-        let of_step = |step: &v1::PlanStep| {
-            let texts = parts.header.clusters.len() + step.depends_on.len() + step.runs_after.len();
-            step.encoded_len() + size_of_val(step) + texts * size_of::<String>()
-        };
-        spend(
-            self.of_response,
-            parts.header.encoded_len() + parts.steps.iter().map(of_step).sum::<usize>(),
-        )?;
-        Ok(parts)
     }
 
     fn one_plan(
@@ -230,6 +204,23 @@ impl Planning<'_> {
             status: refuse::refusal(&why, &origins, self.budget).into_status(),
             why: Some((why, origins)),
         }
+    }
+}
+
+/// Has the clusters record that the deployment has a fleet. The file's folder is left out, so that
+/// the plan is the same in every CI job, and a repeated request still joins its rollout.
+fn name_fleet(request: &mut PlanRequest) {
+    let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
+    let Some(fleet) = request.fleet.as_ref().filter(|_| deploys) else { return };
+    let file_name = match &fleet.source {
+        Some(v1::fleet_input::Source::File(file)) => file.name.rsplit('/').next(),
+        _ => None,
+    };
+    let name = file_name.filter(|name| !name.is_empty()).unwrap_or("of the request");
+
+    let options = request.options.get_or_insert_default();
+    if options.fleet_name.is_empty() && !options.leave_fleet {
+        options.fleet_name = name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned();
     }
 }
 

@@ -89,7 +89,14 @@ fn expansion() -> Vec<Case> {
         case(
             "242: 20,000 different references to 1 MB",
             Refused(DESIGN, "references add more"),
-            move || with(many(20_000, |number| format!("\"k{number}\":\"{number}$(#ref.big)\""))),
+            move || {
+                // The texts differ only in the spaces around the reference.
+                with(many(20_000, |number| {
+                    let [before, after] =
+                        [number / 150, number % 150].map(|count| " ".repeat(count));
+                    format!("\"k{number}\":\"{before}$(#ref.big){after}\"")
+                }))
+            },
         ),
         case("30,000 different references into a map of as many keys", Planned, || {
             let keys = many(30_000, |number| format!("\"k{number}\":\"v\""));

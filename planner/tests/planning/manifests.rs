@@ -368,7 +368,7 @@ async fn hooks_follow_each_other_around_the_other_objects() {
     let crd = |name: &str| object("apiextensions.k8s.io/v1", "CustomResourceDefinition", name, "");
     let text = [
         hook("Pod", "a", "pre-upgrade,post-upgrade,post-delete", "0"),
-        hook("ServiceAccount", "a", "pre-install,pre-delete", "x"),
+        hook("ServiceAccount", "a", "pre-install,pre-delete", "0"),
         hook("Pod", "z", "pre-install,pre-delete", "-1"),
         hook("Pod", "z", "test", "0"),
         config_map("a"),
@@ -411,9 +411,9 @@ async fn problems_and_warnings_name_their_files() {
     };
     let copy =
         "metadata: {namespace: default, name: a}\nkind: ConfigMap\napiVersion: v1\n".to_owned();
-    let hooks = hook("t", "tset")
+    let hooks = hook("t", "test-failure")
         + &hook("i", "pre-install, pre-delete")
-        + &hook("d", "post-delete,pre-rollbak");
+        + &hook("d", "post-delete,test-failure");
     let (header, steps) =
         server.planned(of_files(&[("a", config_map("a")), ("b", copy), ("c", hooks)])).await;
     assert_eq!(ids(&steps), ["pre-install:Pod/default/i", "ConfigMap/default/a"]);
@@ -555,7 +555,7 @@ async fn manifests_are_ordered_by_phase_and_annotation() {
 }
 
 #[tokio::test]
-async fn typos_are_warnings_unless_they_empty_something_or_the_request_is_strict() {
+async fn typos_are_problems() {
     let mut server = Server::start(&[]).await;
     let current = |line: &str| {
         format!(
@@ -583,13 +583,7 @@ async fn typos_are_warnings_unless_they_empty_something_or_the_request_is_strict
         ),
     ] {
         let request = if text.starts_with("id") { of_text(text.as_str()) } else { named(&text) };
-        let (header, _) = server.planned(request.clone()).await;
-        assert_eq!(warned(&header), ["UNKNOWN_KEY :6"], "{text}");
-        assert!(header.warnings[0].message.contains(advice), "{:?}", header.warnings);
-        assert_are(
-            &problems(&mut server, PlanRequest { strict: true, ..request }).await,
-            &[("UNKNOWN_KEY :6", advice)],
-        );
+        assert_are(&problems(&mut server, request).await, &[("UNKNOWN_KEY :6", advice)]);
     }
     let stated = "schemaVersion: designs.meshery.io/v1beta3\n";
     for (text, start, advice) in [
@@ -751,10 +745,9 @@ async fn mask_in_place_of_a_value_cannot_be_deployed() {
 }
 
 #[tokio::test]
-async fn ciphertext_is_refused_on_request_and_else_a_warning() {
+async fn ciphertext_is_refused_unless_it_is_meant_or_deployed_already() {
     const ENCRYPTED: &str = "ENC[AES256_GCM,data:YQ==,iv:Yg==,tag:Yw==,type:str]";
     let mut server = Server::start(&[]).await;
-    let refusing = |text: &str| PlanRequest { refuse_ciphertext: true, ..named(text) };
 
     let mut values = vec![ENCRYPTED.to_owned()];
     values
@@ -762,18 +755,12 @@ async fn ciphertext_is_refused_on_request_and_else_a_warning() {
     for value in values {
         let secret = object("v1", "Secret", "a", "") + &format!("data: {{login: '{value}'}}");
 
-        let request = PlanRequest { problems_as_parts: true, ..refusing(&secret) };
+        let request = PlanRequest { problems_as_parts: true, ..named(&secret) };
         let mut responses = server.client.plan(request).await.unwrap().into_inner();
         let part = responses.message().await.unwrap().unwrap().part;
         let Some(Part::Problem(problem)) = part else { panic!("{value} is planned") };
         assert_eq!((problem.code.as_str(), problem.at[0].line), ("VALUE_ENCRYPTED", 5));
         assert_eq!(problem.field, "data.login");
-
-        let (header, _) = server.planned(named(&secret)).await;
-        let mut warnings = header.warnings.iter();
-        let warning = warnings.find(|warning| warning.message.starts_with(&problem.message));
-        let warning = warning.unwrap_or_else(|| panic!("{:?}", header.warnings));
-        assert_eq!((warning.code.as_str(), &warning.at), ("VALUE_SUSPICIOUS", &problem.at));
     }
 
     let data = format!("data: {{login: '{ENCRYPTED}'}}\n");
@@ -781,10 +768,11 @@ async fn ciphertext_is_refused_on_request_and_else_a_warning() {
     let annotation = "annotations: {switchyard.dev/allow-ciphertext: 'true'}";
     let with_other = config_map.clone() + &object("v1", "ConfigMap", "b", "");
     for harmless in [
-        refusing(&(object("v1", "ConfigMap", "a", annotation) + &data)),
-        refusing(&(object("isindir.github.com/v1alpha3", "SopsSecret", "a", "") + &data)),
-        PlanRequest { operation: v1::Operation::Undeploy.into(), ..refusing(&config_map) },
-        PlanRequest { only: vec!["b".into()], ..refusing(&with_other) },
+        named(&(object("v1", "ConfigMap", "a", annotation) + &data)),
+        named(&(object("isindir.github.com/v1alpha3", "SopsSecret", "a", "") + &data)),
+        PlanRequest { operation: v1::Operation::Undeploy.into(), ..named(&config_map) },
+        PlanRequest { only: vec!["b".into()], ..named(&with_other) },
+        of_file(v1::File { deployed: true, ..file(&config_map) }),
     ] {
         let (header, _) = server.planned(harmless).await;
         assert_eq!(header.warnings, []);
@@ -879,14 +867,6 @@ async fn edges_between_many_policies_and_many_workloads_are_linear() {
 }
 
 /// Returns the warnings of a request that checks schemas, as `CODE file:line: message`.
-async fn schema_warnings(server: &mut Server, text: &str) -> Vec<String> {
-    let (header, _) = server.planned(PlanRequest { check_schemas: true, ..named(text) }).await;
-    warned(&header)
-        .iter()
-        .zip(&header.warnings)
-        .map(|(at, warning)| format!("{at}: {}", warning.message))
-        .collect()
-}
 
 #[tokio::test]
 async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
@@ -899,13 +879,13 @@ async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
         + &object("apps/v1", "Deploymnet", "typo", "")
         + &object("example.org/v1", "Unknown", "free", "")
         + "spec: {anything: goes}\n";
-    let found = schema_warnings(&mut server, &text).await;
+    let found = problems(&mut server, PlanRequest { check_schemas: true, ..named(&text) }).await;
     for (start, part) in [
-        ("VALUE_SUSPICIOUS :6", "must be a whole number; remove the quotes"),
+        ("WRONG_TYPE :6", "must be a whole number; remove the quotes"),
         ("UNKNOWN_KEY :11", "did you mean \"imagePullPolicy\"?"),
-        ("VALUE_SUSPICIOUS :13", "must be a list"),
-        ("VALUE_SUSPICIOUS :15", "removed in Kubernetes 1.25; use policy/v1"),
-        ("VALUE_SUSPICIOUS :19", "did you mean `Deployment`?"),
+        ("WRONG_TYPE :13", "must be a list"),
+        ("WRONG_TYPE :15", "removed in Kubernetes 1.25; use policy/v1"),
+        ("WRONG_TYPE :19", "did you mean `Deployment`?"),
     ] {
         assert!(
             found.iter().any(|line| line.starts_with(start) && line.contains(part)),
@@ -917,10 +897,7 @@ async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
         "{found:#?}"
     );
 
-    let strict =
-        problems(&mut server, PlanRequest { check_schemas: true, strict: true, ..named(&text) })
-            .await;
-    assert_eq!(strict.len(), 5, "{strict:#?}");
+    assert_eq!(found.len(), 5, "{found:#?}");
     let (unchecked, _) = server.planned(named(&text)).await;
     assert!(
         unchecked.warnings.iter().all(|warning| !warning.message.contains("imagePul")),
@@ -966,9 +943,65 @@ async fn custom_resources_are_checked_against_the_crd_in_the_input() {
     ] {
         let widget = object(&format!("example.org/{version}"), "Widget", "w", "")
             + &format!("spec: {spec}\n");
-        let found = schema_warnings(&mut server, &(widget + &crd)).await;
-        assert_are(&found, &Vec::from_iter(wanted.map(|part| ("", part))));
+        let request = PlanRequest { check_schemas: true, ..named(&(widget + &crd)) };
+        let Some(part) = wanted else {
+            assert_eq!(server.planned(request).await.0.warnings, []);
+            continue;
+        };
+        let found = problems(&mut server, request).await;
+        assert_are(&found, &[("", part)]);
         assert!(!found.concat().contains("canary"));
+    }
+    server.stop().await;
+}
+
+fn file(text: &str) -> v1::File {
+    v1::File { name: "a".into(), content: text.to_owned().into(), ..Default::default() }
+}
+
+fn of_file(file: v1::File) -> PlanRequest {
+    let source = v1::design::Source::Files(v1::Files { files: vec![file] });
+    PlanRequest { design: Some(v1::Design { source: Some(source) }), ..named("") }
+}
+
+#[tokio::test]
+async fn chart_is_refused_only_for_mistakes_that_no_published_chart_relies_on() {
+    let mut server = Server::start(&[]).await;
+    for (metadata, is_refused) in [
+        ("nameSpace: prod", false),
+        ("annotations: {helm.sh/hook: none}", false),
+        ("annotations: {helm.sh/hook: pre-install, helm.sh/hook-weight: ''}", false),
+        ("annotations: {helm.sh/hook: pre-instal}", true),
+        ("annotations: {switchyard.dev/kepp: 'true'}", true),
+    ] {
+        let text = object("v1", "ConfigMap", "a", metadata) + &config_map("b");
+        let rendered = of_file(v1::File { rendered: true, ..file(&text) });
+
+        assert_eq!(problems(&mut server, of_file(file(&text))).await.len(), 1, "{metadata}");
+        let strict = PlanRequest { strict: true, ..rendered.clone() };
+        assert_eq!(problems(&mut server, strict).await.len(), 1, "{metadata}");
+        if is_refused {
+            assert_eq!(problems(&mut server, rendered).await.len(), 1, "{metadata}");
+        } else {
+            assert_eq!(server.planned(rendered).await.0.warnings.len(), 1, "{metadata}");
+        }
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn value_that_every_cluster_refuses_is_a_problem_only_in_a_validation() {
+    let mut server = Server::start(&[]).await;
+    for text in [
+        config_map("Not_A_Name"),
+        object("v1", "ConfigMap", "a", "namespace: Shop"),
+        object("v1", "ConfigMap", "a", "labels: {version: 1}"),
+        object("v1", "Secret", "a", "") + "data: {password: plain text}",
+    ] {
+        assert_eq!(server.planned(named(&text)).await.0.warnings.len(), 1, "{text}");
+        let found =
+            problems(&mut server, PlanRequest { check_schemas: true, ..named(&text) }).await;
+        assert_eq!(found.len(), 1, "{found:?}");
     }
     server.stop().await;
 }

@@ -691,7 +691,7 @@ fn references_are_resolved_by_position_before_drawings_are_set_aside() {
         configured(
             component("c"),
             json!({
-                "metadata": {"namespace": "x $(#ref.components.0.displayName) y"},
+                "metadata": {"namespace": "$(#ref.components.0.displayName)"},
                 "a": [["$(#ref.name)"]],
             }),
         ),

@@ -25,8 +25,9 @@ async fn a_plan_is_a_header_steps_and_a_trailer() {
     let options = header.options.unwrap();
     assert_eq!(
         (options.default_namespace.as_str(), options.on_disconnect()),
-        ("default", v1::OnDisconnect::Stop)
+        ("default", v1::OnDisconnect::Unspecified)
     );
+    assert_eq!(options.history_max, 10);
     assert_eq!(options.existing(), v1::Existing::Refuse);
     assert_eq!((options.on_failure(), options.wait_until_ready), (v1::OnFailure::Continue, false));
     assert_eq!(options.step_timeout, None);

@@ -125,6 +125,19 @@ mod tests {
     }
 
     #[test]
+    fn token_goes_to_an_api_server_only_over_tls() {
+        for (url, is_sent) in [("https://127.0.0.1:1", true), ("http://127.0.0.1:1", false)] {
+            let mut config = kube::Config::new(url.parse().unwrap());
+            config.auth_info.token = Some("canary".to_owned().into());
+
+            let (bearer, other) = for_api_server(&config).unwrap();
+            let request = bearer.add_to(Request::new(()));
+            assert_eq!(request.headers().contains_key(AUTHORIZATION), is_sent, "{url}");
+            assert!(other.is_none());
+        }
+    }
+
+    #[test]
     fn token_that_no_header_can_carry_is_an_error() {
         let user = AuthInfo { token: Some("a\nb".to_owned().into()), ..AuthInfo::default() };
         assert!(matches!(source(&user), Err(AuthError::InvalidBearerToken(_))));

@@ -57,7 +57,6 @@ options! {
     CLUSTERS = "`clusters`", "--context";
     DEFAULT_NAMESPACE = "`default_namespace`", "--namespace";
     DELETE_DATA = "`delete_data`", "--delete-data";
-    HISTORY_MAX = "history_max", "--history-max";
     PRUNE_AT_MOST = "`prune_at_most`", "--prune-at-most";
     PRUNE_DELETE = "PRUNE_DELETE", "--prune";
     RECREATE_IMMUTABLE = "recreate_immutable", "--recreate-immutable";
@@ -73,18 +72,20 @@ options! {
     SET_DELETE_FOREIGN = "set delete_foreign", "add --delete-foreign";
     SET_EXISTING_ADOPT = "set `existing` to EXISTING_ADOPT", "add --existing adopt";
     SET_EXISTING_TAKE_OVER = "set `existing` to EXISTING_TAKE_OVER", "add --take-ownership";
+    SET_FLEET = "send the fleet in `fleet`", "add --fleet, or deploy the project";
     SET_FORCE_CONFLICTS = "set force_conflicts", "add --force-conflicts";
     SET_HOOKS_NEVER = "set `hooks` to HOOKS_NEVER", "add --no-hooks";
     SET_INSTANCE = "set `instance`", "add --instance";
-    SET_PRUNE_WITHOUT_WAITING = "set `prune_without_waiting`", "add --wait=false";
+    SET_LEAVE_FLEET = "set `leave_fleet`", "add --leave-fleet";
     SET_NAME = "set `name` in the request (`--name` on the command line)",
         "put one after the subcommand, as in `switchyard deploy shop --filename web.yaml`";
     SET_NAMESPACE_OF_FILTER = "name the deployment's namespace",
         "name the deployment's namespace with --namespace";
     SET_PRUNE_DELETE = "set `prune` to PRUNE_DELETE", "add --prune";
     SET_REMOVE_DEPENDENCIES = "set remove_dependencies", "add --remove-dependencies";
-    SET_REQUIRE_READY = "set require_ready", "add --wait";
     SET_UPGRADE_DEPENDENCIES = "set upgrade_dependencies", "add --upgrade-dependencies";
+    SET_WITHOUT_REVISIONS = "set `without_revisions`", "add --history-max 0";
+    SET_WITHOUT_WAITING = "set `without_waiting`", "add --wait=false";
 
     USE_A_CHART = "run `helm template` on its folder and use the output instead",
         "use --chart FOLDER instead";

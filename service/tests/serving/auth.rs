@@ -10,7 +10,10 @@ use std::{
 };
 
 use crate::support;
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use bytes::Bytes;
 use clap::Parser as _;
 use futures::future::{Ready, join_all, ready};
@@ -23,6 +26,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
     SanType,
 };
+use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
 use switchyard_service::{
     Shutdown, attributes,
@@ -33,6 +37,7 @@ use switchyard_service::{
 };
 use tempfile::TempDir;
 use tokio::{net::TcpListener, sync::watch};
+use tokio_rustls::TlsAcceptor;
 use tonic::{
     Code, Status,
     body::Body,
@@ -213,6 +218,20 @@ struct Setup {
     folder: TempDir,
 }
 
+/// Returns a certificate for 127.0.0.1 as PEM, and the server side of TLS with it.
+fn tls_of_loopback() -> (String, TlsAcceptor) {
+    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.der().clone()], key.into())
+        .unwrap();
+    (certified.cert.pem(), TlsAcceptor::from(Arc::new(config)))
+}
+
 async fn start(more: &[&str]) -> Setup {
     static LOGGING: Once = Once::new();
     LOGGING.call_once(|| {
@@ -221,11 +240,15 @@ async fn start(more: &[&str]) -> Setup {
 
     let reviews = Arc::new(Reviews::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (authority, tls) = tls_of_loopback();
     let kubeconfig = json!({
         "contexts": [{"name": "home", "context": {"cluster": "home", "user": "home"}}],
         "clusters": [{
             "name": "home",
-            "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())},
+            "cluster": {
+                "server": format!("https://{}", listener.local_addr().unwrap()),
+                "certificate-authority-data": STANDARD.encode(authority),
+            },
         }],
         "users": [{"name": "home", "user": {"token": "own-canary"}}],
     });
@@ -234,7 +257,11 @@ async fn start(more: &[&str]) -> Setup {
         while let Ok((stream, _)) = listener.accept().await {
             let mock = Arc::clone(&mock);
             let service = service_fn(move |request| Arc::clone(&mock).respond(request));
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            let handshake = tls.accept(stream);
+            tokio::spawn(async move {
+                let stream = TokioIo::new(handshake.await.ok()?);
+                http1::Builder::new().serve_connection(stream, service).await.ok()
+            });
         }
     });
     let folder = tempfile::tempdir().unwrap();

@@ -258,7 +258,7 @@ async fn wrong_flags_are_one_line() {
     for (name, value, flag) in [
         ("SWITCHYARD_LISTEN", "localhost:7001", "--listen"),
         ("SWITCHYARD_GRACE_PERIOD", "soon", "--grace-period"),
-        ("SWITCHYARD_METRICS_LISTEN", "0.0.0.0:1", "--metrics-listen"),
+        ("SWITCHYARD_METRICS_LISTEN", "nowhere", "--metrics-listen"),
     ] {
         let output = run(vec![(name, value.to_owned())]).await;
         let log = log(&output);

@@ -421,7 +421,7 @@ async fn first_run_of_a_stream_with_two_plans_is_reported_and_so_are_its_warning
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(!plan.header.warnings.is_empty());
     assert_eq!(outcome.started().unwrap().plan_warnings, plan.header.warnings);
-    for wanted in ["onePlan", "on east, west", &outcome.summary.run_id] {
+    for wanted in ["a call of its own", "on east, west", &outcome.summary.run_id] {
         assert!(status.message().contains(wanted), "{status:?}");
     }
 }

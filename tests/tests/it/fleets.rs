@@ -49,13 +49,13 @@ spec:
 const TWO: &str =
     "clusters:\n- {name: east, labels: {region: eu}}\n- {name: 'we*', labels: {region: us}}\n";
 
-/// Plans `WEB` with one override for clusters with these labels. Returns the header and the object
-/// of each plan.
+/// Plans `WEB` with one override for clusters with these labels. Returns the clusters and the
+/// object of each variant.
 async fn planned(
     labels: &[Value],
     select: &str,
     merge: &str,
-) -> Result<Vec<(v1::PlanHeader, Value)>, tonic::Status> {
+) -> Result<Vec<(Vec<String>, Value)>, tonic::Status> {
     let cluster = |(ix, labels): (usize, &Value)| v1::FleetCluster {
         name: format!("c{ix}"),
         labels: serde_json::from_value(labels.clone()).unwrap(),
@@ -77,20 +77,13 @@ async fn planned(
     let request = PlanRequest { name: "shop".into(), clusters, fleet, ..client::deploy(WEB, &[]) };
     let parts: Vec<_> =
         Embedded::new(Settings::default()).unwrap().plan(request).await?.try_collect().await?;
-    let plans = parts.chunks(3).map(|plan| {
-        let [Some(Part::Header(header)), Some(Part::Step(step)), Some(Part::Trailer(_))] =
-            [0, 1, 2].map(|ix| &plan[ix].part)
-        else {
-            panic!("{plan:?}")
-        };
-        assert_eq!(
-            header.plan_id,
-            switchyard_proto::digest::plan_id(header, std::slice::from_ref(step))
-        );
-        let Some(Route::Direct(route)) = &step.route else { panic!("{step:?}") };
-        (header.clone(), serde_json::from_str(&route.manifest).unwrap())
+    let variants = parts.into_iter().filter_map(|response| match response.part? {
+        Part::Step(v1::PlanStep { route: Some(Route::Direct(route)), .. }) => {
+            Some((route.clusters, serde_json::from_str(&route.manifest).unwrap()))
+        }
+        _ => None,
     });
-    Ok(plans.collect())
+    Ok(variants.collect())
 }
 
 #[tokio::test]
@@ -124,7 +117,7 @@ async fn selectors_choose_what_the_api_server_does() {
         let ours = plans
             .iter()
             .find(|(_, object)| object["spec"]["replicas"] == 6)
-            .map(|(header, _)| header.clusters.join(" "));
+            .map(|(clusters, _)| clusters.join(" "));
         assert_eq!(ours.unwrap_or_default(), theirs, "{select}");
     }
 }

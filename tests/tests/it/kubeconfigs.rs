@@ -481,7 +481,10 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
         .to_string()
         .replace("  context:\n", "  context:\n    namespace: mine\n");
     folder.write("config", &format!("{text}- name: east\n  user: {{}}\n")).unwrap();
+    let refusal = format!("{:?}", run(draft(&["east"])).await.unwrap_err());
+    assert!(refusal.contains("more than one user `east`"), "{refusal}");
 
+    folder.write("config", &text).unwrap();
     for (namespace, warns) in [("", true), ("default", true), ("kube-public", false)] {
         let outcome =
             run(draft(&["east"]).options(|options| options.default_namespace = namespace.into()))
@@ -489,7 +492,6 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
                 .unwrap();
         let warnings = outcome.started().unwrap().warnings.concat();
         assert_eq!(warnings.contains("namespace `mine`"), warns, "{warnings}");
-        assert!(warnings.contains("more than one user `east`"), "{warnings}");
     }
 }
 

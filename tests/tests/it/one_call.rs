@@ -32,6 +32,7 @@ const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary
 fn request() -> DeployRequest {
     let design = Design::new().config_map("settings", SHOP, &[]);
     let plan = client::deploy(design.text(), &["east", "west"]);
+    let plan = PlanRequest { without_revisions: false, ..plan };
     DeployRequest { plan: Some(plan), ..Default::default() }
 }
 

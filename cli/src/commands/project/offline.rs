@@ -184,7 +184,7 @@ impl<'a> OfflineCommand<'a> {
         };
         let mut files = ProjectFiles::new(flags.file(), without_key, screen);
         let project = Project::read(flags.choice(), Extent::All, &mut files).await?;
-        project.check_selectors(input.is_strict(), &files)?;
+        project.report_doubts(input.is_strict(), &mut files)?;
         let clusters = self.clusters(&project).await?;
 
         let reading = Tasks { input, screen, is_json };
@@ -205,7 +205,7 @@ impl<'a> OfflineCommand<'a> {
         );
 
         let tasks = tasks.await?;
-        project.check_vars(input.is_strict(), &mut files)?;
+        project.check_vars(&mut files)?;
         Ok(LoadedProject { project, clusters, tasks })
     }
 

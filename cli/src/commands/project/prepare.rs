@@ -258,7 +258,6 @@ impl<'a> Preparer<'a> {
             chart.provided_apis = assumed.provided_apis;
         }
         inputs.request.fleet = task.changes.clone().without_environment().fleet(map);
-        inputs.request.one_plan = inputs.request.fleet.is_some();
 
         let planner = self.planner;
         let mut origin = match self.target {

@@ -67,7 +67,7 @@ pub(super) async fn run(
 
     let mut files = ProjectFiles::new(flags.file(), without_key, screen);
     let project = interruptible(stop, Project::read(flags.choice(), extent, &mut files)).await?;
-    project.check_selectors(input.is_strict(), &files)?;
+    project.report_doubts(input.is_strict(), &mut files)?;
     let mode = subcommand.mode()?;
     let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
 
@@ -173,12 +173,7 @@ impl ProjectCommand<'_> {
             )));
         }
 
-        let keeps_revisions = self.subcommand.deploys() && executor.knows("history_max").await;
-        let fleet_name = if !self.undeploys() && executor.knows("fleet_name").await {
-            project.fleet_name()
-        } else {
-            None
-        };
+        let fleet_name = project.fleet_name().filter(|_| !self.undeploys());
         let tasks = self
             .tasks()
             .read(
@@ -189,18 +184,20 @@ impl ProjectCommand<'_> {
                     self.configure(declared, described, request);
                     let options = request.options.get_or_insert_default();
                     options.fleet_name = fleet_name.clone().unwrap_or_default();
-                    if keeps_revisions {
+                    options.leave_fleet = fleet_name.is_none();
+                    if !self.undeploys() {
                         let history_max =
                             self.subcommand.apply.history_max.or(described.options.history_max);
                         options.history_max =
                             history_max.unwrap_or(switchyard_proto::DEFAULT_HISTORY);
+                        request.without_revisions = history_max == Some(0);
                     }
                 },
             )
             .await?;
 
         if !self.undeploys() {
-            project.check_vars(input.is_strict(), files)?;
+            project.check_vars(files)?;
         }
         if self.subcommand.apply.is_atomic()
             && self.subcommand.deploys()
@@ -499,7 +496,7 @@ impl ProjectCommand<'_> {
 }
 
 fn keeps_no_former_revision(task: &DeploymentTask) -> bool {
-    task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2)
+    task.options().history_max < 2
 }
 
 fn is_cut_short(row: &DeploymentRow) -> bool {

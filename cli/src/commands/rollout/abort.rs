@@ -49,8 +49,7 @@ pub(super) async fn run(
     Ok(if view.info.state() == RolloutState::Aborted && is_as_asked { Exit::Done } else { exit })
 }
 
-/// Shows what will be reverted and deleted, and asks if there is a terminal. Scripts of earlier
-/// releases abort without `--yes`.
+/// Shows what will be reverted and deleted, and asks for approval.
 async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<(), Error> {
     let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
@@ -62,9 +61,8 @@ async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<
         Err(error) => screen
             .note(&render::caution(&format!("what will be reverted cannot be shown: {error}"))),
     }
-    if !flags.yes
-        && let Ok(terminal) = Terminal::open(Stdin::Free)
-    {
+    if !flags.yes {
+        let terminal = Terminal::open(Stdin::Free)?;
         let question = render::rollout::question(&format!(
             "Abort the rollout of {} and go back?",
             subject(&view.info)

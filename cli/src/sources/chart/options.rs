@@ -10,6 +10,8 @@ pub(crate) struct ChartOptions {
     pub(crate) values: ValueOptions,
     pub(crate) reuse_values: bool,
     pub(crate) reset_values: bool,
+    /// Whether a project describes the chart. Its file alone decides the values.
+    pub(crate) is_of_project: bool,
     pub(crate) skip_crds: bool,
     pub(crate) post_renderer: Option<PathBuf>,
     pub(crate) post_renderer_args: Vec<String>,

@@ -1,6 +1,8 @@
 //! Passes values to helm. Every user of a machine can read the arguments of a process, so texts go
 //! through pipes.
 
+mod reused;
+
 use std::{io, path::Path};
 
 use bytes::Bytes;
@@ -8,6 +10,7 @@ use serde_json::{Map, Value};
 use switchyard_executor::embedded::{Masker, read_as_helm};
 use switchyard_proto::{presentable, v1::File};
 
+pub(crate) use self::reused::ReusedValues;
 use super::options::ValueOptions;
 use crate::{
     digest::{self, Digest},

@@ -11,9 +11,9 @@ use switchyard_proto::{presentable, v1::File};
 use super::{
     Declared, Project, ProjectFiles,
     changes::{self, DeploymentOverrides, OverrideEntry},
-    doubts,
     environment::Override,
     files::beside,
+    misuse,
     options::Options,
     reader::{MappingField, ProjectReader, field},
     references::has_variable,
@@ -87,7 +87,7 @@ impl Project {
             };
         let mut trace = declared.place_trace.clone();
         trace.add(&reader.scope.trace);
-        files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
+        files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
         let source = reader.finish(source)?;
         // The clusters record the version in plain text, and show it to later commands.
         options.app_version = options.app_version.map(|text| files.listener().masked(&text));
@@ -131,7 +131,7 @@ impl Project {
 
             let ClusterInputReader { mut reader, files, mut group, changes, .. } = input;
             trace.add(&reader.scope.trace);
-            files.doubt_all(std::mem::take(&mut reader.scope.misspellings));
+            files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
             let of_variables = Vec::from_iter(std::mem::take(&mut reader.scope.secret_values));
             files.listener().hide(&of_variables);
             group.secret_values.extend(of_variables);
@@ -292,7 +292,7 @@ impl ClusterInputReader<'_, '_> {
 
         let is_built = is_kustomization || kustomize::is_kustomization(&path);
         for file in &read.content {
-            self.look_for_doubts(file, is_built, substitution);
+            self.look_for_misuse(file, is_built, substitution);
             let file = if substitution == Substitution::On {
                 self.substituted(file, FileRole::Manifests)?
             } else {
@@ -314,7 +314,7 @@ impl ClusterInputReader<'_, '_> {
     ) -> Result<(), ReadError> {
         self.reader.scope.odd_values.clear();
         let items = self.reader.items(values);
-        self.files.doubt_all(std::mem::take(&mut self.reader.scope.odd_values));
+        self.files.refuse_all(std::mem::take(&mut self.reader.scope.odd_values));
 
         for node in items {
             let argument = match &node.value {
@@ -397,7 +397,7 @@ impl ClusterInputReader<'_, '_> {
 
             let is_secret = document.get(&["kind"]).and_then(Node::as_str) == Some("Secret");
             if role == FileRole::Values || is_secret {
-                self.files.doubt_all(std::mem::take(&mut self.reader.scope.odd_values));
+                self.files.refuse_all(std::mem::take(&mut self.reader.scope.odd_values));
             }
         }
 
@@ -407,7 +407,7 @@ impl ClusterInputReader<'_, '_> {
     }
 
     /// Notes the variables of a manifest that do not do what its user most likely expects.
-    fn look_for_doubts(&mut self, file: &File, is_built: bool, substitution: Substitution) {
+    fn look_for_misuse(&mut self, file: &File, is_built: bool, substitution: Substitution) {
         let text = String::from_utf8_lossy(&file.content);
         let may_have_variable = self.variables.first_in(&text).is_some()
             || (is_built && text.contains("\nkind: Secret\n"));
@@ -417,15 +417,15 @@ impl ClusterInputReader<'_, '_> {
         }
 
         for document in self.files.parsed_if_valid(file).iter() {
-            let mut doubt = None;
+            let mut mistake = None;
             if substitution == Substitution::OffByDefault {
-                doubt = doubts::unreplaced(document, self.variables);
+                mistake = misuse::unreplaced(document, self.variables);
             }
-            if is_built && doubt.is_none() {
-                doubt = doubts::in_generated(document, self.variables);
+            if is_built && mistake.is_none() {
+                mistake = misuse::in_generated(document, self.variables);
             }
-            if let Some((at, why)) = doubt {
-                self.files.doubt(at, why);
+            if let Some((at, why)) = mistake {
+                self.files.refuse(at, why);
             }
         }
     }

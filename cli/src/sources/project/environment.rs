@@ -173,7 +173,7 @@ impl Environment {
                 if entry.key == "clusters" {
                     trace.add(&of_key.scope.trace);
                 }
-                files.doubt_all(of_key.scope.misspellings);
+                files.refuse_all(of_key.scope.misspellings);
                 reader.problems.extend(of_key.problems);
             }
         }

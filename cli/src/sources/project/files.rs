@@ -23,7 +23,14 @@ use crate::sources::{
     yaml,
 };
 
-const MOST_DOUBTS: usize = 20;
+const MOST_FINDINGS: usize = 20;
+
+/// Notes a finding, unless it is known already or there are many.
+fn add_once(findings: &mut Vec<Problem>, finding: Problem) {
+    if findings.len() < MOST_FINDINGS && !findings.contains(&finding) {
+        findings.push(finding);
+    }
+}
 
 pub(crate) struct ProjectFiles<'a> {
     project: PathBuf,
@@ -35,7 +42,9 @@ pub(crate) struct ProjectFiles<'a> {
     values: HashMap<PathBuf, Rc<DecryptedInput<Argument>>>,
     parsed: HashMap<File, Rc<[Node<'static>]>>,
     pub(super) indexes: Arc<Indexes>,
-    /// What is valid in the files, but most likely not meant.
+    /// What is valid in the files, but would deploy a wrong value.
+    mistakes: Vec<Problem>,
+    /// What is valid in the files, and may be meant.
     doubts: Vec<Problem>,
     listener: &'a dyn Listener,
 }
@@ -63,6 +72,7 @@ impl<'a> ProjectFiles<'a> {
             values: HashMap::new(),
             parsed: HashMap::new(),
             indexes: Arc::default(),
+            mistakes: Vec::new(),
             doubts: Vec::new(),
             listener,
         }
@@ -76,18 +86,24 @@ impl<'a> ProjectFiles<'a> {
         self.listener
     }
 
-    /// Notes a warning, unless it is known already or there are many.
     pub(super) fn doubt(&mut self, at: At, why: String) {
         let problem = self.map().problem("PROJECT_INVALID", at, why);
-        if self.doubts.len() < MOST_DOUBTS && !self.doubts.contains(&problem) {
-            self.doubts.push(problem);
+        add_once(&mut self.doubts, problem);
+    }
+
+    pub(super) fn refuse(&mut self, at: At, why: String) {
+        let problem = self.map().problem("PROJECT_INVALID", at, why);
+        add_once(&mut self.mistakes, problem);
+    }
+
+    pub(super) fn refuse_all(&mut self, mistakes: Vec<Mistake>) {
+        for Mistake { at, written, message } in mistakes {
+            self.refuse(self.map().find(&written, at), message);
         }
     }
 
-    pub(super) fn doubt_all(&mut self, doubts: Vec<Mistake>) {
-        for Mistake { at, written, message } in doubts {
-            self.doubt(self.map().find(&written, at), message);
-        }
+    pub(super) fn take_mistakes(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.mistakes)
     }
 
     pub(super) fn take_doubts(&mut self) -> Vec<Problem> {

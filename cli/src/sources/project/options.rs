@@ -100,8 +100,7 @@ impl Options {
         }
 
         options.create_namespaces |= self.create_namespace;
-        options.require_ready |=
-            self.wait && !options.wait_until_ready && !options.prune_without_waiting;
+        options.require_ready |= self.wait && !options.wait_until_ready && !options.without_waiting;
         options.force_conflicts |= self.force_conflicts;
         options.take_over_managers.extend_from_slice(&self.take_over_managers);
         options.recreate_immutable |= self.recreate_immutable;

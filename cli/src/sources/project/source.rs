@@ -114,7 +114,8 @@ pub(super) fn read(
         verify: is_on(reader, fields, "verify"),
         pass_credentials: is_on(reader, fields, "passCredentials"),
         plain_http: is_on(reader, fields, "plainHttp"),
-        // `values` replaces the values of the last deployment, even if it is an empty list.
+        is_of_project: true,
+        // `values` replaces the values of a Helm release, even if it is an empty list.
         reset_values: resets_values || fields.get("values").is_some(),
         ..ChartOptions::default()
     };

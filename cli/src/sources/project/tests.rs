@@ -27,7 +27,7 @@ async fn read(text: &str, name: Option<&str>, vars: &[(&str, &str)]) -> Result<P
     let mut files = ProjectFiles::new(&path, WithoutKey::Fail, &listener);
     let project = Project::read(EnvironmentChoice { name, vars: &vars }, Extent::All, &mut files);
     let project = project.await?;
-    project.check_vars(false, &mut files)?;
+    project.check_vars(&mut files)?;
     Ok(project)
 }
 

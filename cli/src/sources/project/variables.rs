@@ -236,7 +236,7 @@ impl<'a> Scope<'a> {
     fn scalar(&mut self, text: &str, at: At) -> Option<Value<'static>> {
         if let Some(written) = self.variables.misspelling_in(text) {
             let message = format!(
-                "{written} is no variable, and stays this text; the forms are ${{{{ vars.NAME \
+                "{written} is no variable, and would stay this text; the forms are ${{{{ vars.NAME \
                  }}}}, ${{{{ env.NAME }}}}, ${{{{ environment }}}}, ${{{{ cluster.name }}}} and \
                  ${{{{ cluster.labels.KEY }}}}, without functions or operators"
             );
@@ -322,8 +322,8 @@ impl<'a> Scope<'a> {
         at: At,
     ) -> Value<'static> {
         if matches!(&value, Value::String(text) if text.is_empty()) {
-            let why = "is empty, as a secret is that a CI job lacks; set it, or declare it in \
-                       `inputs` with `default: \"\"` if it may be empty";
+            let why = "is empty. In CI, this usually means that the secret is not set for this \
+                       job. If it may be empty, declare it in `inputs` with `default: \"\"`";
             self.note_if_untyped(reference, written, at, why);
         }
 

@@ -298,7 +298,7 @@ class ProvidedCrd(_message.Message):
     def __init__(self, group: _Optional[str] = ..., kind: _Optional[str] = ..., manifest: _Optional[str] = ..., deployment: _Optional[str] = ...) -> None: ...
 
 class RenderedChart(_message.Message):
-    __slots__ = ("name", "version", "values", "notes", "revision", "omitted_values", "input_digest", "output_digest", "fingerprint", "rendering")
+    __slots__ = ("name", "version", "values", "notes", "revision", "omitted_values", "input_digest", "output_digest", "fingerprint", "rendering", "integer_keys", "has_own_values")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -309,6 +309,8 @@ class RenderedChart(_message.Message):
     OUTPUT_DIGEST_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     RENDERING_FIELD_NUMBER: _ClassVar[int]
+    INTEGER_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HAS_OWN_VALUES_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     values: str
@@ -319,7 +321,9 @@ class RenderedChart(_message.Message):
     output_digest: bytes
     fingerprint: bytes
     rendering: bytes
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., values: _Optional[str] = ..., notes: _Optional[str] = ..., revision: _Optional[int] = ..., omitted_values: _Optional[str] = ..., input_digest: _Optional[bytes] = ..., output_digest: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ..., rendering: _Optional[bytes] = ...) -> None: ...
+    integer_keys: _containers.RepeatedScalarFieldContainer[str]
+    has_own_values: bool
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., values: _Optional[str] = ..., notes: _Optional[str] = ..., revision: _Optional[int] = ..., omitted_values: _Optional[str] = ..., input_digest: _Optional[bytes] = ..., output_digest: _Optional[bytes] = ..., fingerprint: _Optional[bytes] = ..., rendering: _Optional[bytes] = ..., integer_keys: _Optional[_Iterable[str]] = ..., has_own_values: _Optional[bool] = ...) -> None: ...
 
 class HelmRelease(_message.Message):
     __slots__ = ("plan", "chart", "time")
@@ -332,7 +336,7 @@ class HelmRelease(_message.Message):
     def __init__(self, plan: _Optional[_Iterable[_Union[_plan_pb2.EncodedPart, _Mapping]]] = ..., chart: _Optional[_Union[RenderedChart, _Mapping]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class StoredPlan(_message.Message):
-    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of", "prune_without_waiting")
+    __slots__ = ("run_id", "dry_run", "force_conflicts", "recreate_immutable", "take_over_managers", "prune", "wait", "on_failure", "on_disconnect", "prune_at_most", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "revision", "history_max", "step_timeout", "logs", "revisions", "is_repair", "delete_data", "delete_data_of", "without_waiting")
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     FORCE_CONFLICTS_FIELD_NUMBER: _ClassVar[int]
@@ -355,7 +359,7 @@ class StoredPlan(_message.Message):
     IS_REPAIR_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_OF_FIELD_NUMBER: _ClassVar[int]
-    PRUNE_WITHOUT_WAITING_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_WAITING_FIELD_NUMBER: _ClassVar[int]
     run_id: str
     dry_run: bool
     force_conflicts: bool
@@ -378,8 +382,8 @@ class StoredPlan(_message.Message):
     is_repair: bool
     delete_data: bool
     delete_data_of: _containers.RepeatedScalarFieldContainer[str]
-    prune_without_waiting: bool
-    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ..., prune_without_waiting: _Optional[bool] = ...) -> None: ...
+    without_waiting: bool
+    def __init__(self, run_id: _Optional[str] = ..., dry_run: _Optional[bool] = ..., force_conflicts: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., prune: _Optional[_Union[_plan_pb2.Prune, str]] = ..., wait: _Optional[bool] = ..., on_failure: _Optional[_Union[_plan_pb2.OnFailure, str]] = ..., on_disconnect: _Optional[_Union[_plan_pb2.OnDisconnect, str]] = ..., prune_at_most: _Optional[int] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[_plan_pb2.Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., revision: _Optional[_Union[StoredRevision, _Mapping]] = ..., history_max: _Optional[int] = ..., step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., logs: _Optional[_Union[_plan_pb2.Logs, str]] = ..., revisions: _Optional[_Iterable[_Union[StoredRevision, _Mapping]]] = ..., is_repair: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ..., without_waiting: _Optional[bool] = ...) -> None: ...
 
 class StoredRevision(_message.Message):
     __slots__ = ("design_id", "namespace", "number", "clusters")

@@ -296,7 +296,7 @@ class Position(_message.Message):
     def __init__(self, line: _Optional[int] = ..., column: _Optional[int] = ...) -> None: ...
 
 class RunOptions(_message.Message):
-    __slots__ = ("step_timeout", "max_in_flight", "force_conflicts", "default_namespace", "create_namespaces", "wait_until_ready", "on_disconnect", "delete_foreign", "upgrade_dependencies", "remove_dependencies", "existing", "report_altered", "write_always", "prune", "prune_at_most", "on_failure", "require_ready", "allow_prune_all", "recreate_immutable", "take_over_managers", "roll_back_on_cancel", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "history_max", "app_version", "logs", "fleet_name", "is_repair", "keep_objects", "revertible", "delete_data", "delete_data_of", "prune_without_waiting")
+    __slots__ = ("step_timeout", "max_in_flight", "force_conflicts", "default_namespace", "create_namespaces", "wait_until_ready", "on_disconnect", "delete_foreign", "upgrade_dependencies", "remove_dependencies", "existing", "report_altered", "write_always", "prune", "prune_at_most", "on_failure", "require_ready", "allow_prune_all", "recreate_immutable", "take_over_managers", "roll_back_on_cancel", "keep_crds_in_use", "hooks", "is_rollback", "report_diff", "history_max", "app_version", "logs", "fleet_name", "is_repair", "keep_objects", "revertible", "delete_data", "delete_data_of", "without_waiting", "leave_fleet")
     STEP_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     FORCE_CONFLICTS_FIELD_NUMBER: _ClassVar[int]
@@ -331,7 +331,8 @@ class RunOptions(_message.Message):
     REVERTIBLE_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_FIELD_NUMBER: _ClassVar[int]
     DELETE_DATA_OF_FIELD_NUMBER: _ClassVar[int]
-    PRUNE_WITHOUT_WAITING_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_WAITING_FIELD_NUMBER: _ClassVar[int]
+    LEAVE_FLEET_FIELD_NUMBER: _ClassVar[int]
     step_timeout: _duration_pb2.Duration
     max_in_flight: int
     force_conflicts: bool
@@ -366,8 +367,9 @@ class RunOptions(_message.Message):
     revertible: bool
     delete_data: bool
     delete_data_of: _containers.RepeatedScalarFieldContainer[str]
-    prune_without_waiting: bool
-    def __init__(self, step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_in_flight: _Optional[int] = ..., force_conflicts: _Optional[bool] = ..., default_namespace: _Optional[str] = ..., create_namespaces: _Optional[bool] = ..., wait_until_ready: _Optional[bool] = ..., on_disconnect: _Optional[_Union[OnDisconnect, str]] = ..., delete_foreign: _Optional[bool] = ..., upgrade_dependencies: _Optional[bool] = ..., remove_dependencies: _Optional[bool] = ..., existing: _Optional[_Union[Existing, str]] = ..., report_altered: _Optional[bool] = ..., write_always: _Optional[bool] = ..., prune: _Optional[_Union[Prune, str]] = ..., prune_at_most: _Optional[int] = ..., on_failure: _Optional[_Union[OnFailure, str]] = ..., require_ready: _Optional[bool] = ..., allow_prune_all: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., roll_back_on_cancel: _Optional[bool] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., history_max: _Optional[int] = ..., app_version: _Optional[str] = ..., logs: _Optional[_Union[Logs, str]] = ..., fleet_name: _Optional[str] = ..., is_repair: _Optional[bool] = ..., keep_objects: _Optional[bool] = ..., revertible: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ..., prune_without_waiting: _Optional[bool] = ...) -> None: ...
+    without_waiting: bool
+    leave_fleet: bool
+    def __init__(self, step_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_in_flight: _Optional[int] = ..., force_conflicts: _Optional[bool] = ..., default_namespace: _Optional[str] = ..., create_namespaces: _Optional[bool] = ..., wait_until_ready: _Optional[bool] = ..., on_disconnect: _Optional[_Union[OnDisconnect, str]] = ..., delete_foreign: _Optional[bool] = ..., upgrade_dependencies: _Optional[bool] = ..., remove_dependencies: _Optional[bool] = ..., existing: _Optional[_Union[Existing, str]] = ..., report_altered: _Optional[bool] = ..., write_always: _Optional[bool] = ..., prune: _Optional[_Union[Prune, str]] = ..., prune_at_most: _Optional[int] = ..., on_failure: _Optional[_Union[OnFailure, str]] = ..., require_ready: _Optional[bool] = ..., allow_prune_all: _Optional[bool] = ..., recreate_immutable: _Optional[bool] = ..., take_over_managers: _Optional[_Iterable[str]] = ..., roll_back_on_cancel: _Optional[bool] = ..., keep_crds_in_use: _Optional[bool] = ..., hooks: _Optional[_Union[Hooks, str]] = ..., is_rollback: _Optional[bool] = ..., report_diff: _Optional[bool] = ..., history_max: _Optional[int] = ..., app_version: _Optional[str] = ..., logs: _Optional[_Union[Logs, str]] = ..., fleet_name: _Optional[str] = ..., is_repair: _Optional[bool] = ..., keep_objects: _Optional[bool] = ..., revertible: _Optional[bool] = ..., delete_data: _Optional[bool] = ..., delete_data_of: _Optional[_Iterable[str]] = ..., without_waiting: _Optional[bool] = ..., leave_fleet: _Optional[bool] = ...) -> None: ...
 
 class ObjectIdentity(_message.Message):
     __slots__ = ("api_version", "kind", "namespace", "name")

@@ -13,7 +13,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class PlanRequest(_message.Message):
-    __slots__ = ("design", "operation", "dry_run", "clusters", "include_dependencies", "registry", "options", "encoded", "problems_as_parts", "only", "with_dependencies", "with_dependents", "placements", "instance", "name", "strict", "check_schemas", "fleet", "one_plan", "patches", "images", "refuse_unknown_fields", "refuse_ciphertext")
+    __slots__ = ("design", "operation", "dry_run", "clusters", "include_dependencies", "registry", "options", "encoded", "problems_as_parts", "only", "with_dependencies", "with_dependents", "placements", "instance", "name", "strict", "check_schemas", "fleet", "one_plan", "patches", "images", "refuse_unknown_fields", "refuse_ciphertext", "without_revisions")
     DESIGN_FIELD_NUMBER: _ClassVar[int]
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
@@ -38,6 +38,7 @@ class PlanRequest(_message.Message):
     IMAGES_FIELD_NUMBER: _ClassVar[int]
     REFUSE_UNKNOWN_FIELDS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_CIPHERTEXT_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_REVISIONS_FIELD_NUMBER: _ClassVar[int]
     design: Design
     operation: _plan_pb2.Operation
     dry_run: bool
@@ -61,7 +62,8 @@ class PlanRequest(_message.Message):
     images: _containers.RepeatedCompositeFieldContainer[_fleet_pb2.Image]
     refuse_unknown_fields: bool
     refuse_ciphertext: bool
-    def __init__(self, design: _Optional[_Union[Design, _Mapping]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., registry: _Optional[_Union[Registry, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., encoded: _Optional[bool] = ..., problems_as_parts: _Optional[bool] = ..., only: _Optional[_Iterable[str]] = ..., with_dependencies: _Optional[bool] = ..., with_dependents: _Optional[bool] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., instance: _Optional[str] = ..., name: _Optional[str] = ..., strict: _Optional[bool] = ..., check_schemas: _Optional[bool] = ..., fleet: _Optional[_Union[FleetInput, _Mapping]] = ..., one_plan: _Optional[bool] = ..., patches: _Optional[_Iterable[_Union[File, _Mapping]]] = ..., images: _Optional[_Iterable[_Union[_fleet_pb2.Image, _Mapping]]] = ..., refuse_unknown_fields: _Optional[bool] = ..., refuse_ciphertext: _Optional[bool] = ..., **kwargs) -> None: ...
+    without_revisions: bool
+    def __init__(self, design: _Optional[_Union[Design, _Mapping]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., clusters: _Optional[_Iterable[str]] = ..., include_dependencies: _Optional[bool] = ..., registry: _Optional[_Union[Registry, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., encoded: _Optional[bool] = ..., problems_as_parts: _Optional[bool] = ..., only: _Optional[_Iterable[str]] = ..., with_dependencies: _Optional[bool] = ..., with_dependents: _Optional[bool] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., instance: _Optional[str] = ..., name: _Optional[str] = ..., strict: _Optional[bool] = ..., check_schemas: _Optional[bool] = ..., fleet: _Optional[_Union[FleetInput, _Mapping]] = ..., one_plan: _Optional[bool] = ..., patches: _Optional[_Iterable[_Union[File, _Mapping]]] = ..., images: _Optional[_Iterable[_Union[_fleet_pb2.Image, _Mapping]]] = ..., refuse_unknown_fields: _Optional[bool] = ..., refuse_ciphertext: _Optional[bool] = ..., without_revisions: _Optional[bool] = ..., **kwargs) -> None: ...
 
 class FleetInput(_message.Message):
     __slots__ = ("file", "structured", "values_applied")
@@ -172,18 +174,20 @@ class Files(_message.Message):
     def __init__(self, files: _Optional[_Iterable[_Union[File, _Mapping]]] = ...) -> None: ...
 
 class File(_message.Message):
-    __slots__ = ("name", "content", "keep", "rendered", "helm_release")
+    __slots__ = ("name", "content", "keep", "rendered", "helm_release", "deployed")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     KEEP_FIELD_NUMBER: _ClassVar[int]
     RENDERED_FIELD_NUMBER: _ClassVar[int]
     HELM_RELEASE_FIELD_NUMBER: _ClassVar[int]
+    DEPLOYED_FIELD_NUMBER: _ClassVar[int]
     name: str
     content: bytes
     keep: bool
     rendered: bool
     helm_release: bool
-    def __init__(self, name: _Optional[str] = ..., content: _Optional[bytes] = ..., keep: _Optional[bool] = ..., rendered: _Optional[bool] = ..., helm_release: _Optional[bool] = ...) -> None: ...
+    deployed: bool
+    def __init__(self, name: _Optional[str] = ..., content: _Optional[bytes] = ..., keep: _Optional[bool] = ..., rendered: _Optional[bool] = ..., helm_release: _Optional[bool] = ..., deployed: _Optional[bool] = ...) -> None: ...
 
 class Registry(_message.Message):
     __slots__ = ("registrants", "models", "default_registrant")

@@ -281,9 +281,12 @@ impl HookRun<'_> {
         let mut outcome = apply::apply(self.cluster(), patch, deadline).await;
         // Helm creates hooks without strict validation, and nobody can correct a hook that was
         // recorded for the undeploy.
+        let is_lenient =
+            self.order.is_none() || plan.options.is_rollback || plan.sources.chart_on(at).is_some();
         let mut manifest = None;
-        while let Err(Verdict::Refused(Failure { reason: Reason::Invalid, causes, .. })) =
-            &outcome.result
+        while is_lenient
+            && let Err(Verdict::Refused(Failure { reason: Reason::Invalid, causes, .. })) =
+                &outcome.result
         {
             let manifest = manifest
                 .get_or_insert_with(|| serde_json::from_slice(&patch.manifest).unwrap_or_default());

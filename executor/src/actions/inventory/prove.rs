@@ -153,7 +153,7 @@ impl Prover<'_> {
             crd: is_crd.then(|| crd::WrittenCrd::deserialize(&listed).ok()).flatten().map(Box::new),
             ..seen
         };
-        let is_awaited = cx.plan.options.wait_until_ready
+        let is_awaited = (cx.plan.options.wait_until_ready || !cx.plan.prerequisites.is_empty())
             && (resource.has_status || readiness::is_custom(api_version));
         // Of what is proven, neither the differences nor the former state will be needed.
         let is_needed = is_awaited

@@ -62,6 +62,9 @@ pub(super) struct StoredPlanHead {
     /// Whether the run's messages name the command's flags.
     #[prost(bool, tag = "6")]
     names_flags: bool,
+    /// Whether the run continues without its client, which may follow from its request id.
+    #[prost(bool, tag = "7")]
+    outlasts_client: bool,
 }
 
 #[derive(Message)]
@@ -152,9 +155,9 @@ impl PartsEncoder {
 
 /// Adds the client of a run to its head, so that a successor goes on in the same words. A revision
 /// does not have it, since it is the same whoever has deployed it.
-pub(crate) fn with_client(head: Bytes, client: Client) -> Bytes {
+pub(crate) fn with_client(head: Bytes, client: Client, outlasts_client: bool) -> Bytes {
     let names_flags = client == Client::Command;
-    let addition = StoredPlanHead { names_flags, ..StoredPlanHead::default() };
+    let addition = StoredPlanHead { names_flags, outlasts_client, ..StoredPlanHead::default() };
     // Encoded messages that follow each other are merged when they are read.
     [&head[..], &addition.encode_to_vec()].concat().into()
 }
@@ -177,7 +180,12 @@ pub(crate) fn restore(
     }
 
     let client = if head.names_flags { Client::Command } else { Client::Api };
-    Wording::of_client(client).sync_scope(|| intake.rest_of_stored(head, &header, &steps))
+    let outlasts_client = head.outlasts_client;
+    let mut accepted =
+        Wording::of_client(client).sync_scope(|| intake.rest_of_stored(head, &header, &steps))?;
+
+    accepted.plan_mut().options.continues_without_client |= outlasts_client;
+    Ok(accepted)
 }
 
 impl Intake {
@@ -266,7 +274,11 @@ impl Intake {
         }
         header.plan_id = digest.plan_id();
         self.take(encoded(v1::PlanPartKind::Header, header.encode_to_vec()))?;
-        self.rest_of_stored(head, &header, steps)
+
+        let mut accepted = self.rest_of_stored(head, &header, steps)?;
+        // The caller has chosen this plan, with the fleet that it had or lacked.
+        accepted.plan_mut().options.leave_fleet = true;
+        Ok(accepted)
     }
 
     /// Takes what follows the header. An access that has arrived replaces the stored one.
@@ -354,7 +366,7 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     options.revertible = false;
     options.delete_data = stored.delete_data;
     options.delete_data_of.clone_from(&stored.delete_data_of);
-    options.prune_without_waiting = stored.prune_without_waiting;
+    options.without_waiting = stored.without_waiting;
     options.write_always &= !stored.is_repair;
     options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
     options.history_max = stored.history_max.unwrap_or(options.history_max);
@@ -521,8 +533,25 @@ mod tests {
         let parts = keep(plan(|_| {}));
 
         for client in [Client::Api, Client::Command] {
-            let stored = Parts { head: with_client(parts.head.clone(), client), ..parts.clone() };
+            let stored =
+                Parts { head: with_client(parts.head.clone(), client, false), ..parts.clone() };
             assert_eq!(restored(&stored).unwrap().plan.wording.client, client);
+        }
+    }
+
+    #[test]
+    fn run_with_a_request_id_outlasts_its_client_and_its_executor() {
+        for request_id in ["", "repeatable"] {
+            let start =
+                Part::Start(v1::Start { request_id: request_id.into(), ..Default::default() });
+            let first = accept(intake().keeping(), [start].into_iter().chain(plan(|_| {})));
+            let outlasts = first.plan.options.continues_without_client;
+            assert_eq!(outlasts, !request_id.is_empty());
+
+            let parts = first.parts.unwrap();
+            let stored =
+                Parts { head: with_client(parts.head.clone(), Client::Api, outlasts), ..parts };
+            assert_eq!(restored(&stored).unwrap().plan.options.continues_without_client, outlasts);
         }
     }
 

@@ -104,8 +104,6 @@ pub(crate) struct ClusterConfig {
     pub(super) connector: Option<Connector>,
     /// The context with its cluster and its user, without an exec plugin.
     entries: Box<Kubeconfig>,
-    /// Warnings about names of these entries that occur more than once in their kubeconfig.
-    pub(crate) warnings: Vec<String>,
 }
 
 impl ClusterConfig {
@@ -114,7 +112,6 @@ impl ClusterConfig {
         let credentials = [password, token, client_key_data].into_iter().flatten();
         let credentials = Secrets::of_values(credentials.map(|secret| secret.expose_secret()));
         let entries = Box::new(entries);
-        let warnings = Vec::new();
         let known_as = None;
         let caller = None;
         let proxy = None;
@@ -128,7 +125,6 @@ impl ClusterConfig {
             proxy,
             connector: None,
             entries,
-            warnings,
         }
     }
 
@@ -236,7 +232,7 @@ impl Access {
         };
 
         self.refresh();
-        let (mut entries, _) = minify(&kubeconfig.last(), Some(context))?;
+        let mut entries = minify(&kubeconfig.last(), Some(context))?;
         entries.auth_infos.iter_mut().for_each(|user| user.auth_info = Some(AuthInfo::default()));
         Ok(load(entries, Some(context)).await?.cluster_url)
     }
@@ -245,10 +241,9 @@ impl Access {
         match source {
             AccessSource::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),
             AccessSource::Kubeconfig(text) => {
-                let (entries, warnings) = minify(&parse(text)?, None)?;
+                let entries = minify(&parse(text)?, None)?;
                 Ok(ClusterConfig {
                     reach: self.reach,
-                    warnings,
                     ..ClusterConfig::new(load(entries.clone(), None).await?, None, entries)
                 })
             }
@@ -360,7 +355,7 @@ impl Access {
     ) -> Result<ClusterConfig, Error> {
         match &self.own.as_ref().map(ExecutorKubeconfig::last) {
             Some(kubeconfig) if self.has_context(context) => {
-                let (entries, warnings) = minify(kubeconfig, Some(context))?;
+                let entries = minify(kubeconfig, Some(context))?;
                 let cluster_config = self.with_plugin(entries, context).await?;
                 let proxy_url = cluster_config
                     .entries
@@ -369,7 +364,7 @@ impl Access {
                     .find_map(|entry| entry.cluster.as_ref()?.proxy_url.as_deref());
                 let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url)
                     .map_err(Error::Unusable)?;
-                Ok(ClusterConfig { proxy, warnings, ..cluster_config })
+                Ok(ClusterConfig { proxy, ..cluster_config })
             }
             kubeconfig if self.user != plugin::PluginUser::Remote => {
                 let names: Vec<_> = kubeconfig

@@ -102,7 +102,8 @@ fn images_and_names_stay_even_if_a_secret_has_the_same_word() {
             "containers": [{"name": "postgres", "image": format!("postgres:{tag}")}],
         })
     };
-    let (found, _) = diff(Some(&pod("15")), &pod("16"), || Secrets::of_value(&secret));
+    let design = OfDesign::new(vec![secret.to_string().into()], [], []);
+    let (found, _) = diff(Some(&pod("15")), &pod("16"), || Secrets::around(b"{}", &design));
     assert_eq!([&found[0].item, &found[0].after.text], ["name=postgres", "\"postgres:16\""]);
 }
 

@@ -148,11 +148,12 @@ fn plan(text: &str) -> Arc<Plan> {
         wording: Default::default(),
         options: Options {
             allow_prune_all: false,
-            prune_without_waiting: false,
+            without_waiting: false,
             adopts_from_helm: false,
             report_diff: false,
             history_max: 0,
             fleet_name: String::new(),
+            leave_fleet: false,
             step_timeout: Some(Duration::from_secs(60)),
             max_in_flight: None,
             force_conflicts: false,
@@ -183,6 +184,7 @@ fn plan(text: &str) -> Arc<Plan> {
             revertible: false,
         },
         steps: steps.into(),
+        prerequisites: Default::default(),
         traceparent: String::new(),
     })
 }

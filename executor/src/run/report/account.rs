@@ -571,16 +571,14 @@ impl RunReport {
         let failed =
             if self.plan.rolls_back() { self.first_no_longer_ready.or(failed) } else { None };
         let failed = failed.and_then(|step| self.own_failure(step));
-        let is_short = |row: &StepSummary| {
-            row.outcome != v1::Outcome::Succeeded
-                || (self.plan.options.require_ready && is_not_ready(row.readiness))
+        let is_short = |(step, row): &(StepIx, &StepSummary)| {
+            row.outcome != v1::Outcome::Succeeded || self.plan.lacks_readiness(*step, row.readiness)
         };
         let stop =
             self.causes.stop.as_ref().filter(|stop| {
                 self.plan.rolls_back_after(stop.by) || self.earlier.given_up.is_some()
             });
-        let short =
-            || stop.and_then(|_| self.ended.position(|row| row.as_ref().is_some_and(is_short)));
+        let short = || stop.and_then(|_| Some(self.rows().find(is_short)?.0));
         self.earlier.rolling_back.or(failed).or_else(short)
     }
 
@@ -647,16 +645,21 @@ impl RunReport {
         self.recorder.note(|| Checkpoint::Searched(searched()));
     }
 
+    /// Returns the steps that have ended, with their summaries.
+    fn rows(&self) -> impl Iterator<Item = (StepIx, &StepSummary)> {
+        self.ended.iter_enumerated().filter_map(|(step, row)| Some((step, row.as_ref()?)))
+    }
+
     /// Returns what the verdict depends on, as far as the run has got.
     pub(crate) fn facts(&self) -> VerdictFacts {
-        let rows = || self.ended.iter().flatten();
         VerdictFacts {
-            steps: Counts::of(rows().map(|row| row.outcome).chain(self.hooks.outcomes())),
+            steps: Counts::of(self.rows().map(|(_, row)| row.outcome).chain(self.hooks.outcomes())),
             stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
             // A run that only rolls back has neither failed nor deployed its plan.
             cancelled_indeterminate: self.has_indeterminate_unit || self.earlier.reverts.is_some(),
-            lacks_readiness: self.plan.options.require_ready
-                && rows().any(|row| is_not_ready(row.readiness)),
+            lacks_readiness: self
+                .rows()
+                .any(|(step, row)| self.plan.lacks_readiness(step, row.readiness)),
             prune: self.left_overs.prune(&self.plan),
             gives_up: self.earlier.given_up.is_some(),
         }
@@ -745,7 +748,6 @@ impl RunReport {
         warnings.extend(hooks.into_warnings(run.is_rolled_back));
         warnings.extend_from_slice(&search_gaps);
         warnings.extend(more_warnings);
-        warnings.extend(plan.warning_about_waves());
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs =
             !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use prost::Message;
 use switchyard_proto::v1;
 
-use super::is_not_ready;
 use crate::{
     plan::{
         Plan, Step,
@@ -80,7 +79,7 @@ impl ClusterStateCollector {
                 };
                 return WorkResult { is_reached: false, effect };
             };
-            let is_late = plan.options.require_ready && is_not_ready(result.readiness());
+            let is_late = plan.lacks_readiness(ix, result.readiness());
             let work_result =
                 WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
             WorkResult { is_reached: has_succeeded(&result) && !is_late, ..work_result }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{
-    DIRECTIVE, MergeWarning, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake,
+    DIRECTIVE, MergeSlip, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake,
 };
 use crate::document::{Node, Value};
 use crate::fleet::image::Reference;
@@ -160,7 +160,7 @@ impl Merging {
         }
         if ["containers", "initContainers"].contains(&name) {
             self.warnings
-                .extend(container_warning(list, known, &named, place).map(MergeWarning::Container));
+                .extend(container_warning(list, known, &named, place).map(MergeSlip::Container));
         }
         let ordered: Vec<_> =
             order.into_iter().flatten().filter_map(|item| index.find(item, list)).collect();
@@ -190,7 +190,7 @@ impl Merging {
         let Some(first) = index.find(item, list) else {
             let message =
                 format!("{} has no such item to delete; correct or remove this one", quoted(name));
-            self.warnings.push(MergeWarning::NothingDeleted(PatchError { at: item.at, message }));
+            self.warnings.push(MergeSlip::NothingDeleted(PatchError { at: item.at, message }));
             return Ok(());
         };
         let protocol =

@@ -17,9 +17,7 @@ fn merged_as(
     });
     let warnings = merge(&mut object, &patch, schema).map_err(|mistake| mistake.message)?;
     let messages = warnings.into_iter().map(
-        |(MergeWarning::NothingDeleted(warning) | MergeWarning::Container(warning))| {
-            warning.message
-        },
+        |(MergeSlip::NothingDeleted(warning) | MergeSlip::Container(warning))| warning.message,
     );
     Ok((serde_json::from_str(&document::map_to_json(&object)).unwrap(), messages.collect()))
 }

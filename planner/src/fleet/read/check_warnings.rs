@@ -35,7 +35,8 @@ impl WrittenCheck<'_> {
         of_cluster.into_iter().chain(self.warning_of_time(stage)).collect()
     }
 
-    fn warning_of_cluster(&self, stage: &CheckedStage<'_>, fleet: &Fleet) -> Option<&'static str> {
+    /// Returns why the check cannot notice that the new version is unhealthy.
+    pub(super) fn mistake(&self) -> Option<&'static str> {
         if self.selectors.texts().any(has_foreign_variable) {
             return Some(
                 "the query has a variable of another tool, which is sent as it is and matches \
@@ -43,6 +44,13 @@ impl WrittenCheck<'_> {
             );
         }
 
+        self.selectors.window(self.least_soak).is_none().then_some(
+            "the query reaches back further than `after`, so it mostly judges the former version; \
+             shorten its range or its offset",
+        )
+    }
+
+    fn warning_of_cluster(&self, stage: &CheckedStage<'_>, fleet: &Fleet) -> Option<&'static str> {
         let has_url = fleet.prometheus.as_ref().is_some_and(|server| !server.url.is_empty());
         let has_several_clusters = fleet.entries.len() > 1 || !fleet.patterns.is_empty();
         let reads_series = self.selectors.texts().next().is_some();
@@ -69,14 +77,6 @@ impl WrittenCheck<'_> {
     }
 
     fn warning_of_time(&self, stage: &CheckedStage<'_>) -> Option<String> {
-        if self.selectors.window(self.least_soak).is_none() {
-            return Some(
-                "the query reaches back further than `after`, so it mostly judges the former \
-                 version; shorten its range or its offset"
-                    .into(),
-            );
-        }
-
         let expected_soak = stage.soak.unwrap_or(LONGEST_IMPLIED_SOAK);
         if self.least_soak > expected_soak.max(self.after.unwrap_or_default()) {
             let soak = format_duration(self.least_soak);
@@ -116,14 +116,20 @@ mod tests {
     const SERVICE: &str = "{service: 'm/p:9090'}";
     const URL: &str = "{url: 'http://m.test'}";
 
-    /// Returns the soak of the canary in seconds, and the warnings.
+    /// Returns the soak of the canary in seconds, and the warnings or problems.
     fn read(prometheus: &str, stage: &str, check: &str) -> (i64, Vec<String>) {
         let text = format!(
             "{{clusters: [{{name: a, labels: {{ring: canary}}}}, {{name: b}}], prometheus: \
              {prometheus}, stages: [{{name: canary, select: ring=canary, checks: [{{name: c, max: \
              1, {check}}}], {stage}}}, {{name: rest}}]}}"
         );
-        let fleet = Fleet::read("fleet.yaml", text.as_bytes(), &Budget::of_document(0)).unwrap();
+        let fleet = match Fleet::read("fleet.yaml", text.as_bytes(), &Budget::of_document(0)) {
+            Ok(fleet) => fleet,
+            Err(invalid) => {
+                let problems = invalid.into_problems().into_iter();
+                return (0, problems.map(|found| format!("refused: {}", found.message)).collect());
+            }
+        };
         let soak = fleet.strategy(&["a".into()]).unwrap().stages[0].soak.unwrap();
         (soak.seconds, fleet.doubts().into_iter().map(|warning| warning.message).collect())
     }
@@ -141,9 +147,13 @@ mod tests {
             (URL, r#"x{c="b"}"#, "selects none of them"),
             (URL, r#"x{c="a"}"#, ""),
             (URL, r#"x{c="${{ cluster.name }}", d=~"(e|f)$"}"#, ""),
-            (URL, r#"x{c="{{args.cluster}}"}"#, "another tool"),
-            (SERVICE, r#"x{c=~"$cluster"}"#, "another tool"),
-            (SERVICE, r#"x{c="${cluster}"}"#, "another tool"),
+            (
+                URL,
+                r#"x{c="{{args.cluster}}"}"#,
+                "refused: the query has a variable of another tool",
+            ),
+            (SERVICE, r#"x{c=~"$cluster"}"#, "refused: the query has a variable of another tool"),
+            (SERVICE, r#"x{c="${cluster}"}"#, "refused: the query has a variable of another tool"),
             (SERVICE, r#"label_replace(x, "a", "$name", "b", "(?P<name>.*)")"#, ""),
         ] {
             let (_, warnings) = read(prometheus, "soak: 5m", &format!("query: '{query}'"));
@@ -163,7 +173,12 @@ mod tests {
             ("", "query: 'rate(x[7d])'", 604_800, "back for 7days"),
             ("soak: 10m", "query: 'rate(x[1m] offset 1h)'", 3660, "back for 1h 1m"),
             ("soak: 1m", "query: 'rate(x[5m])', after: 10s", 300, "back for 5m"),
-            ("soak: 10m", "query: 'rate(x[7d])', after: 5m", 600, "mostly judges the former"),
+            (
+                "soak: 10m",
+                "query: 'rate(x[7d])', after: 5m",
+                0,
+                "refused: the query reaches back further",
+            ),
             ("soak: 10m", "query: 'rate(x[5m]) / rate(x[7d])', after: 5m", 600, ""),
         ] {
             let (soak, warnings) = read(SERVICE, stage, check);

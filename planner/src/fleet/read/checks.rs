@@ -108,6 +108,9 @@ impl FleetReader<'_> {
             after: written_after,
             least_soak,
         };
+        if let Some(why) = written.mistake() {
+            return self.refuse(&query, why);
+        }
         for warning in written.warnings(stage, &self.fleet) {
             self.warn(&query, warning);
         }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{FleetField, FleetReader, MAX_PROBLEMS, MAX_TEXT};
+use super::{FleetField, FleetReader, MAX_TEXT};
 use crate::document::form::{self, NEEDS_QUOTES};
 use crate::document::{At, Node};
+use crate::fleet::ClusterEntry;
 use crate::fleet::selector::Selector;
-use crate::fleet::{ClusterEntry, problem};
 use crate::problem::quoted;
 
 /// The positions of the entries that have a label, by its key and its value.
@@ -67,36 +67,9 @@ impl FleetReader<'_> {
                 format!("{text} matches no cluster; compare it with the labels in `clusters`"),
             );
         }
-        self.warn_of_unknown_values(field, &selector, labels);
-        Some(selected)
-    }
-
-    /// Notes a value that no cluster has. Misspelled after `!=`, it selects the very clusters that
-    /// it should exclude.
-    fn warn_of_unknown_values(
-        &mut self,
-        (node, path): &FleetField<'_>,
-        selector: &Selector<'_>,
-        labels: &Labels,
-    ) {
-        let Some((key, value)) =
-            selector.values().find(|(key, value)| !labels[*key].contains_key(*value))
-        else {
-            return;
-        };
-        if self.fleet.warnings.len() < MAX_PROBLEMS {
-            let known: BTreeSet<_> = labels[key].keys().collect();
-            let mut some: Vec<_> = known.iter().take(5).map(|known| quoted(known)).collect();
-            if known.len() > some.len() {
-                some.push("…".into());
-            }
-            let why = format!(
-                "no cluster has the value {} for the label {}; correct it to one of {}",
-                quoted(value),
-                quoted(key),
-                some.join(", ")
-            );
-            self.fleet.warnings.push(problem(path.clone(), node.at, why));
+        match unknown_value(&selector, labels) {
+            Some(why) => self.refuse(field, why),
+            None => Some(selected),
         }
     }
 
@@ -134,4 +107,22 @@ impl FleetReader<'_> {
         let file = &self.fleet.file;
         form::is_unquoted_selector(&file.text, at.offset() - file.start.offset())
     }
+}
+
+/// Finds a value that no cluster has. Misspelled after `!=`, it selects the very clusters that it
+/// should exclude.
+fn unknown_value(selector: &Selector<'_>, labels: &Labels) -> Option<String> {
+    let (key, value) = selector.values().find(|(key, value)| !labels[*key].contains_key(*value))?;
+
+    let known: BTreeSet<_> = labels[key].keys().collect();
+    let mut some: Vec<_> = known.iter().take(5).map(|known| quoted(known)).collect();
+    if known.len() > some.len() {
+        some.push("…".into());
+    }
+    Some(format!(
+        "no cluster has the value {} for the label {}; remove it, or correct it to one of {}",
+        quoted(value),
+        quoted(key),
+        some.join(", ")
+    ))
 }

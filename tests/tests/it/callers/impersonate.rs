@@ -183,7 +183,10 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(
     }
     for event in cluster.audit().unwrap().iter().filter(|event| event.user.username == executor) {
         let is_review = event.object.as_ref().is_some_and(|object| {
-            matches!(&*object.resource, "tokenreviews" | "subjectaccessreviews")
+            matches!(
+                &*object.resource,
+                "tokenreviews" | "subjectaccessreviews" | "selfsubjectrulesreviews"
+            )
         });
         let wanted = (!is_review && lease(event).is_none()).then_some(&*team.name);
         assert_eq!(acted_as(event), wanted, "{event:?}");

@@ -358,10 +358,7 @@ async fn release_is_taken_over(helm: Tool) {
     );
     assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
     assert_eq!(case.get("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
-    case.run("deploy -y --chart chart --from-helm")
-        .await
-        .ends(3, &[])
-        .notes(&["has been taken over already"]);
+    case.run("deploy -y --chart chart --from-helm").await.ends(0, &["2 unchanged"]);
     let saved = taken
         .err
         .split_once("the values of the release are in ")

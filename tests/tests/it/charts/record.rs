@@ -12,7 +12,7 @@ const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_defaults() {
+async fn deployment_without_values_keeps_the_last_ones_until_the_user_resets_them() {
     let case = Case::scripted("chart-no-values", Tool::Helm).await;
     case.user.chart(&[
         ("templates/one.yaml", &config_map("one", "{{ .Values.mode }}")),
@@ -20,12 +20,8 @@ async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_de
     ]);
     case.run(&format!("{DEPLOY} --set persist=true,mode=a")).await.ends(0, &["2 created"]);
 
-    // The second time, the last revision has no values either.
     for _ in 0..2 {
-        case.run(&format!("{DEPLOY} --prune"))
-            .await
-            .ends(0, &["left over"])
-            .notes(&["nothing is pruned"]);
+        case.run(&format!("{DEPLOY} --prune")).await.ends(0, &["2 unchanged"]);
     }
     case.run(&format!("{DEPLOY} --prune --reuse-values --set mode=b"))
         .await
@@ -184,4 +180,25 @@ async fn chart_that_renders_nothing_prunes_all_only_if_that_is_allowed() {
     let off = format!("{DEPLOY} --set enabled=false --prune");
     case.run(&off).await.ends(4, &["--allow-prune-all"]);
     case.run(&format!("{off} --allow-prune-all")).await.ends(0, &["1 deleted"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn kept_numbers_have_the_type_that_they_were_given_with() {
+    let case = Case::scripted("chart-numbers", Tool::Helm).await;
+    let template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: sizes}, \
+                    data: {mode: '{{ .Values.set }} {{ .Values.file }}'}}";
+    case.user.chart(&[("templates/sizes.yaml", template)]);
+    case.user.write("values.yaml", "file: 2000000");
+    case.user.write("other.yaml", "set: 3000000");
+
+    for (flags, wanted) in [
+        ("--values values.yaml --set set=1000000", "1000000 2e+06"),
+        ("", "1000000 2e+06"),
+        ("--reuse-values --set unused=a", "1000000 2e+06"),
+        ("--reuse-values --values other.yaml", "3e+06 2e+06"),
+    ] {
+        case.run(&format!("{DEPLOY} {flags}")).await.ends(0, &[]);
+        assert_eq!(case.mode("sizes").await.unwrap(), wanted, "{flags}");
+    }
 }

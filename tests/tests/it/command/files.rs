@@ -91,9 +91,9 @@ fn small_objects(count: usize, rest: &str) -> String {
 async fn limit_of_objects_is_planned_also_with_warnings_and_one_more_is_refused() {
     let user = User::new("");
 
-    user.write("many.yaml", &small_objects(MAX_STEPS, "dta: {}\n"));
-    let validated = user.run("switchyard validate -f many.yaml").await;
-    validated.ends(0, &["valid: 200000 objects, 1001 warnings"]);
+    user.write("many.yaml", &small_objects(MAX_STEPS, "stringData: {a: 1}\n"));
+    let planned = user.run("switchyard plan -f many.yaml").await;
+    planned.ends(0, &["s199999"]).notes(&["199000 more warnings"]);
 
     user.write("many.yaml", &small_objects(MAX_STEPS + 1, ""));
     let refused = user.run("switchyard validate -f many.yaml").await;

@@ -115,7 +115,6 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
             let before: Vec<_> = before.iter().map(String::as_str).collect();
             draft.apply(&name(part), &before, &stage.config_map(&name(part)))
         });
-        let draft = draft.options(|options| options.set_on_disconnect(OnDisconnect::Continue));
         let start = start(&Uuid::new_v4().to_string(), &[("cut", &number.to_string())]);
 
         let mut reported = Vec::new();
@@ -212,7 +211,8 @@ async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
     let [gate, last] = [Gate::shut(), Gate::shut()];
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     stage.east.add(Rule::patch("/map-3", Fault::Hold(last.clone())));
-    let draft = chain(&stage, &["east"], 5);
+    let draft = chain(&stage, &["east"], 5)
+        .options(|options| options.set_on_disconnect(OnDisconnect::Stop));
     let start = start("shared", &[]);
     let (first, mut one) = call(&stage, &start, &draft).await;
     let id = run_id(&mut one).await;
@@ -314,7 +314,9 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
         ids.push(stage.run(&draft).await.summary.run_id);
     }
     stage.west.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let going = chain(&stage, &["west"], 1).design("of-its-own");
+    let going = chain(&stage, &["west"], 1)
+        .design("of-its-own")
+        .options(|options| options.set_on_disconnect(OnDisconnect::Stop));
     let (_client, mut execution) = call(&stage, &start("", &[]), &going).await;
     ids.push(run_id(&mut execution).await);
     ids.reverse();

@@ -1,5 +1,4 @@
-//! The command with the planner of a release that makes one plan for each group of clusters, and
-//! knows no patches.
+//! The command with the planner of a release that knows no patches.
 
 use switchyard_proto::v1::{
     PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
@@ -26,13 +25,7 @@ impl PlannerService for OldPlanner {
         &self,
         request: Request<PlanRequest>,
     ) -> Result<Response<Self::PlanStream>, Status> {
-        let known = PlanRequest {
-            one_plan: false,
-            patches: Vec::new(),
-            images: Vec::new(),
-            refuse_ciphertext: false,
-            ..request.into_inner()
-        };
+        let known = PlanRequest { patches: Vec::new(), images: Vec::new(), ..request.into_inner() };
         Ok(Response::new(self.0.clone().plan(known).await?.into_inner()))
     }
 
@@ -66,17 +59,10 @@ async fn what_it_would_get_wrong_is_refused_and_equal_clusters_are_planned() {
     let validate =
         format!("switchyard validate -f app.yaml --name app -n shop --planner {address}");
 
-    user.run(&format!("{validate} --fleet fleet.yaml"))
-        .await
-        .ends(3, &[])
-        .notes(&["too old to plan them together; upgrade it"]);
     user.run(&format!("{validate} --image web:2"))
         .await
         .ends(2, &[])
         .notes(&["would ignore --patch and --image"]);
     user.run(&format!("{validate} --fleet fleet.yaml --context east")).await.ends(0, &[]);
-
-    user.write("app.yaml", &config_map("one", "ENC[AES256_GCM,data:YQ==,type:str]"));
-    user.run(&validate).await.ends(2, &[]).notes(&["give the encrypted file itself to -f"]);
     serving.abort();
 }

@@ -90,7 +90,7 @@ fn random_pod(dice: &mut Dice, name: &str) -> Value {
     pod
 }
 
-fn random_patch(dice: &mut Dice, name: &str) -> Value {
+fn random_patch(dice: &mut Dice, pod: &Value) -> Value {
     let selectors = [
         json!({"a": null, "c": "new"}),
         json!({"$patch": "replace", "c": "new"}),
@@ -105,7 +105,7 @@ fn random_patch(dice: &mut Dice, name: &str) -> Value {
     let mut patch = json!({
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, of_finalizers: names(dice)},
+        "metadata": {"name": pod["metadata"]["name"], of_finalizers: names(dice)},
         "spec": {
             "nodeSelector": dice.one_of(&selectors),
             "containers": [{"name": "app", "env": list(dice, ("name", "value"), "new")}],
@@ -115,7 +115,11 @@ fn random_patch(dice: &mut Dice, name: &str) -> Value {
         let mut items = list(dice, (key, other), "new");
         match *dice.one_of(&["merge", "delete", "replace", "order"]) {
             _ if field == "tolerations" => {}
-            "delete" => items[0] = json!({key: items[0][key], "$patch": "delete"}),
+            "delete" => {
+                let existing = &pod["spec"][field][0][key];
+                items.retain(|item| item[key] != *existing);
+                items.insert(0, json!({key: existing, "$patch": "delete"}));
+            }
             "replace" => items.push(json!({"$patch": "replace"})),
             "order" => {
                 patch["spec"][format!("$setElementOrder/{field}")] =
@@ -142,7 +146,7 @@ async fn random_patches_merge_as_with_kubectl() {
         let name = format!("p{number:02}");
         pods.push(random_pod(dice, &name));
         user.write(&format!("{name}.json"), &pods[number].to_string());
-        patches.push(random_patch(dice, &name));
+        patches.push(random_patch(dice, &pods[number]));
         user.write(&format!("{name}.patch"), &patches[number].to_string());
         judge +=
             &format!("kubectl patch --local -f {name}.json --patch-file {name}.patch -o json;");
@@ -271,7 +275,7 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
 }
 
 #[tokio::test]
-async fn likely_mistakes_are_warnings_and_problems_if_strict() {
+async fn misspelled_selector_and_container_are_problems() {
     let user = User::new("");
     user.write("web.yaml", WEB);
     user.write(
@@ -288,14 +292,7 @@ async fn likely_mistakes_are_warnings_and_problems_if_strict() {
         ("--fleet fleet.yaml", ["fleet.yaml:5:12", "no cluster has the value \"usa\""]),
         ("--patch fine.yaml --patch typo.yaml", ["typo.yaml:2:47", "did you mean \"app\""]),
     ] {
-        user.run(&format!("switchyard validate -f web.yaml {flags}"))
-            .await
-            .ends(0, &["1 warning"])
-            .notes(&parts);
-        user.run(&format!("switchyard validate -f web.yaml {flags} --strict"))
-            .await
-            .ends(2, &[])
-            .notes(&parts);
+        user.run(&format!("switchyard plan -f web.yaml {flags}")).await.ends(2, &[]).notes(&parts);
     }
 }
 
@@ -352,7 +349,7 @@ async fn password_of_a_patch_wins_in_either_form() {
 }
 
 #[tokio::test]
-async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_named() {
+async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_refused() {
     let (user, clusters) = on_scripted().await;
     let dependent = "{apiVersion: v1, kind: ConfigMap, metadata: {name: two, annotations: \
                      {config.kubernetes.io/depends-on: /ConfigMap/one}}}";
@@ -367,19 +364,18 @@ async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_named() {
     let run = async |line: &str| {
         user.run(&format!("switchyard {line} -f app.yaml --name dropped -n dropped")).await
     };
-    let has_warning = async |line: &str| {
-        let ran = run(line).await;
-        format!("{}{}", ran.out, ran.err).contains("had the fleet fleet.yaml")
-    };
     run("deploy --context east,west --create-namespace -y").await.ends(0, &["4 created"]);
 
     run("deploy --fleet fleet.yaml --prune -y").await.ends(0, &["1 deleted"]);
 
     assert_eq!(modes(&clusters, "dropped", "one"), ["plain", "absent"]);
     run("diff --fleet fleet.yaml --only one").await.ends(0, &[]);
-    assert!(!has_warning("diff --fleet fleet.yaml").await);
-    assert!(has_warning("diff --context west").await);
-    assert!(has_warning("deploy --context west --dry-run").await);
-    assert!(has_warning("deploy --context west -y").await);
-    assert!(!has_warning("diff --context west").await);
+    for line in ["diff", "deploy --dry-run", "deploy -y", "deploy -y --only one"] {
+        let refused = run(&format!("{line} --context west")).await;
+        refused.ends(3, &[]).notes(&["had the fleet fleet.yaml", "--leave-fleet"]);
+    }
+    assert_eq!(modes(&clusters, "dropped", "one"), ["plain", "absent"]);
+
+    run("deploy --context west --leave-fleet -y").await.ends(0, &["1 created"]);
+    run("diff --context west").await.ends(0, &[]);
 }

@@ -23,7 +23,7 @@ environments:
       patches: [{target: ConfigMap/b, merge: {data: {at: '${{ cluster.name }}'}}}]
 deployments:
 - {name: one, manifests: a.yaml, substitute: true}
-- {name: two, manifests: [b.yaml], needs: [one]}
+- {name: two, manifests: [b.yaml], needs: [one], substitute: false}
 ";
 
 /// Returns a user without a cluster, whose project is in the folder `sub`.
@@ -74,10 +74,11 @@ async fn problems_have_their_line_and_column() {
         ("substitute: true", "needs: [two]", "p.yaml:10:41", "one needs two needs one"),
         ("name: two", "name: one", "p.yaml:11:10", "two deployments with the name one"),
         ("name: two", "name: '${{ cluster.name }}'", "p.yaml:11:11", "same for all clusters"),
+        (", substitute: false", "", "b.yaml:7:9", "add `substitute: true`"),
         ("[b.yaml]", "[b.yaml, a.yaml]", "p.yaml:11:10", "one and two both have App default/a"),
         ("[b.yaml]", "[c.yaml]", "p.yaml:11:27", "cannot read sub/c.yaml"),
         ("[b.yaml]", "[]", "p.yaml:11:10", "has no file"),
-        ("needs: [one]", "values: [{}]", "p.yaml:11:36", "is for a `chart`"),
+        ("needs: [one], substitute: false", "values: [{}]", "p.yaml:11:36", "is for a `chart`"),
         ("needs: [one]", "environments: [prd]", "p.yaml:11:51", "did you mean `prod`"),
         ("needs: [one]", "select: regoin=eu", "p.yaml:11:44", "no cluster has the label"),
         ("needs: [one]", "select: ! region", "p.yaml:11:", "put the selector in quotes"),

@@ -78,7 +78,7 @@ async fn inputs_have_their_types_and_a_switch_leaves_a_deployment_out() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn variable_that_misleads_is_a_warning_and_fails_a_strict_command() {
+async fn variable_that_would_deploy_a_wrong_value_is_an_error() {
     let mut user = User::new("");
     user.install(Tool::Helm, "helm").await;
     user.install(Tool::Kubectl, "kubectl").await;
@@ -107,9 +107,8 @@ async fn variable_that_misleads_is_a_warning_and_fails_a_strict_command() {
         let name = if deployment == built { "kustomization" } else { "a" };
         user.write(&format!("app/{name}.yaml"), &file);
         project(&user, "vars: {port: 8080}", "", &deployment.replace("kustomization", "a"));
-        user.run("switchyard validate --strict").await.ends(2, &[]).notes(&[wanted]);
+        user.run("switchyard validate").await.ends(2, &[]).notes(&[wanted]);
     }
-    user.run("switchyard validate").await.ends(0, &[]).notes(&["restarts no pod"]);
 
     user.write("app/kustomization.yaml", "resources: []");
     user.run("switchyard validate").await.ends(0, &["1 deployment"]);

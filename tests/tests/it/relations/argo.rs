@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, ScriptedCase, documents, in_shop, workload};
+use super::{Case, documents, in_shop};
 use crate::{
     command::User,
     deletion::{until, with},
@@ -12,10 +12,6 @@ fn hook(object: &Value, event: &str, policy: &str) -> Value {
     let annotations =
         json!({"argocd.argoproj.io/hook": event, "argocd.argoproj.io/hook-delete-policy": policy});
     with(object, "metadata annotations", annotations)
-}
-
-fn in_wave(object: &Value, wave: &str) -> Value {
-    with(object, "metadata annotations", json!({"argocd.argoproj.io/sync-wave": wave}))
 }
 
 #[tokio::test]
@@ -62,35 +58,6 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
 
     going.end().await.ends(4, &["a post-install hook, has failed"]);
     assert!(!exists("migrate").await && exists("smoke").await);
-}
-
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
-    let case = ScriptedCase::on_loopback().await;
-    let db = in_wave(&workload(&case.object("Deployment", "db"), "v1", &[]), "-1");
-    let config = case.object("ConfigMap", "app");
-    let advice = "add --wait to wait until that is ready";
-
-    case.run("deploy --dry-run", &[&db, &config]).await.ends(0, &[advice]);
-    assert!(
-        !case
-            .run("deploy --dry-run --wait", &[&db, &config])
-            .await
-            .ends(0, &[])
-            .out
-            .contains(advice)
-    );
-
-    case.run("deploy --dry-run", &[&in_wave(&config, "2 ")])
-        .await
-        .ends(0, &[])
-        .notes(&["no whole number"]);
-    case.user
-        .run("switchyard validate -f app.yaml --strict")
-        .await
-        .ends(2, &[])
-        .notes(&["ANNOTATION_INVALID"]);
 }
 
 #[tokio::test]

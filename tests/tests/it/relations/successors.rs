@@ -19,7 +19,7 @@ async fn old_workload_stays_with_its_objects_until_its_successor_is_ready() {
         let new = workload(&in_shop("Deployment", "new"), image, &[]);
         let request = manifests(&[&common, &new]).timeout(10).options(|options| {
             options.set_prune(Prune::Delete);
-            options.prune_without_waiting = is_hasty;
+            options.without_waiting = is_hasty;
         });
         stage.run_design(request.0).await
     };
@@ -28,7 +28,7 @@ async fn old_workload_stays_with_its_objects_until_its_successor_is_ready() {
     assert_ne!(broken.verdict(), Verdict::Succeeded);
     assert!(exists(&stage, &old) && exists(&stage, &secret));
     let kept = left_overs(&broken).find_map(|left_over| left_over.kept.as_ref()).unwrap();
-    assert!(kept.message.contains("prune_without_waiting"), "{}", kept.message);
+    assert!(kept.message.contains("without_waiting"), "{}", kept.message);
 
     for (image, is_hasty) in [("good", false), ("never", true)] {
         stage.run_design(manifests(&[&common, &secret, &old]).0).await;

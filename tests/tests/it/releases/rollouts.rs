@@ -34,7 +34,7 @@ struct Open {
 
 const OPEN: [Open; 8] = [
     Open { case: "paused", order: Some("resume --retry"), ends: RolloutState::Succeeded },
-    Open { case: "awaiting", order: Some("abort"), ends: RolloutState::Aborted },
+    Open { case: "awaiting", order: Some("abort --yes"), ends: RolloutState::Aborted },
     Open { case: "checking", order: None, ends: RolloutState::Succeeded },
     Open { case: "deploying", order: None, ends: RolloutState::Succeeded },
     Open { case: "soaking", order: None, ends: RolloutState::Succeeded },

@@ -215,7 +215,7 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
         .await
         .unwrap()
     );
-    site.rollout(&format!("abort --reason wrong --executor {}", executor.url()))
+    site.rollout(&format!("abort --yes --reason wrong --executor {}", executor.url()))
         .await
         .ends(0, &["aborted: wrong"]);
     let end = rollout.rest().await.unwrap();
@@ -260,7 +260,7 @@ async fn rollout_from_a_backup_waits_for_a_person() {
     site.rollout(&format!("watch --executor {}", executor.url()))
         .await
         .ends(6, &["restored from a backup", "1 deployed a"]);
-    site.rollout(&format!("abort --executor {}", executor.url()))
+    site.rollout(&format!("abort --yes --executor {}", executor.url()))
         .await
         .ends(0, &["1 rolled back a"]);
     assert_eq!(site.contents().await, [""; 3]);

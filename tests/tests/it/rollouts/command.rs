@@ -249,7 +249,7 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
 
     // A version without hooks deletes their record, and going back restores that too.
     site.roll_out(&version("2"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
-    site.rollout("abort").await.ends(0, &["aborted"]);
+    site.rollout("abort --yes").await.ends(0, &["aborted"]);
     site.user.run("switchyard test --name back -n back --context a").await.ends(0, &["old-test"]);
 }
 
@@ -283,7 +283,7 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
         .await
         .ends(3, &[])
         .notes(&[id.as_str().unwrap()]);
-    site.rollout("abort --run-lock process")
+    site.rollout("abort --yes --run-lock process")
         .await
         .ends(3, &[])
         .notes(&["started with --lock-namespace kube-system"]);
@@ -338,7 +338,7 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
             .count(|request| !request.is_write() && request.path.contains("/configmaps/map-"))
     });
     assert!(reads[0] < reads[1], "a list saves reads: {reads:?}");
-    site.rollout("abort").await.ends(0, &[]);
+    site.rollout("abort --yes").await.ends(0, &[]);
     assert_eq!(site.contents().await, ["map-7=mine", "map-7=mine", ""]);
 }
 
@@ -386,7 +386,9 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
     site.roll_out(&config_map("one", "3"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"))
         .await
         .ends(6, &[]);
-    site.deploy(&config_map("one", "fix"), "--context a --store none").await.ends(0, &[]);
+    site.deploy(&config_map("one", "fix"), "--context a --store none --leave-fleet")
+        .await
+        .ends(0, &[]);
     site.rollout("approve --yes")
         .await
         .ends(4, &["cluster a had a run from outside", "second not started"]);

@@ -31,7 +31,7 @@ async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
     )
     .await;
     abandoned.until("1 waiting\n  nothing works on the rollout").await;
-    site.rollout("abort").await.ends(0, &["aborted"]);
+    site.rollout("abort --yes").await.ends(0, &["aborted"]);
     let shown = terminal.end().await.out;
     assert!(
         !shown.contains("in stage first:") && !shown.contains("waits"),

@@ -128,6 +128,7 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
         "keep PersistentVolumeClaim claim-data/data",
     ];
     site.rollout("abort --dry-run").await.ends(0, &shown);
+    site.rollout("abort").await.ends(2, &[]).notes(&["add --yes"]);
     let mut asking = site.user.on_terminal("switchyard rollout abort claim").await;
     asking.until("go back?").await;
     asking.types("n\n").await;
@@ -135,7 +136,7 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
     assert_eq!(site.contents().await, ["one=2 two=2", "", ""]);
 
     site.proxies[0].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
-    site.rollout("abort")
+    site.rollout("abort --yes")
         .await
         .ends(4, &["paused", "could not be fully rolled back"])
         .notes(&shown);
@@ -145,7 +146,7 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
         "Namespace claim-data is kept",
         "1 rolled back a",
     ];
-    site.rollout("abort").await.ends(0, &kept);
+    site.rollout("abort --yes").await.ends(0, &kept);
     assert_eq!(site.contents().await, ["one=1", "", ""]);
     let states = "get -n claim-data pvc/data pv/claim-data namespace/claim-data --no-headers";
     let states = site.kubectl("a", states).await;
@@ -195,7 +196,7 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
     });
     site.user.write("claim.json", &claim.to_string());
     site.kubectl("a", "create -f claim.json").await;
-    site.rollout("abort").await.ends(0, &["Database owners/full is kept", "owners/data"]);
+    site.rollout("abort --yes").await.ends(0, &["Database owners/full is kept", "owners/data"]);
     assert_eq!(
         site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
         "full"
@@ -203,7 +204,9 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
 
     site.roll_out(&first, &stages).await.ends(6, &[]);
     site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(403))));
-    site.rollout("abort").await.ends(0, &["Database owners/empty is kept", "could not be checked"]);
+    site.rollout("abort --yes")
+        .await
+        .ends(0, &["Database owners/empty is kept", "could not be checked"]);
     assert_eq!(
         site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
         "empty full"
@@ -229,7 +232,7 @@ async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_
     site.rollout("resume --retry").await.ends(6, &["because cluster c is tried again"]);
 
     // A later dry run must not hide how the rollout has ended.
-    site.rollout("abort").await.ends(0, &[]);
+    site.rollout("abort --yes").await.ends(0, &[]);
     site.user.run(&format!("{line} --dry-run --context c")).await.ends(0, &[]);
     site.rollout("watch").await.ends(4, &["aborted"]);
     site.user

@@ -120,8 +120,9 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
     );
     site.proxies[2].forget();
 
-    let plain =
-        site.deploy(&config_map("one", "1"), "--context a --dry-run --webhooks own.yaml").await;
+    let plain = site
+        .deploy(&config_map("one", "1"), "--context a --leave-fleet --dry-run --webhooks own.yaml")
+        .await;
     plain.ends(0, &[]).notes(&["--webhooks has no effect"]);
 
     site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
@@ -274,7 +275,10 @@ async fn refused_event_is_given_up_only_once_a_later_one_is_accepted() {
     site.proxies[2].forget();
     site.proxies[2].add(Rule::any("/planted/", refusal()).times(1));
     site.proxies[2].add(Rule::any("/planted/", status(200)));
-    site.rollout("abort").await.ends(0, &[]).notes(&["rollout.awaiting_approval of", "given up"]);
+    site.rollout("abort --yes")
+        .await
+        .ends(0, &[])
+        .notes(&["rollout.awaiting_approval of", "given up"]);
 
     let types = ["awaiting_approval", "paused", "awaiting_approval", "rolling_back", "aborted"];
     assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
@@ -295,7 +299,7 @@ async fn receiver_that_is_gone_or_asks_for_a_pause_gets_no_request_from_any_exec
         site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
 
         site.receive(status(200));
-        site.rollout("abort --webhooks own.yaml").await.ends(0, &[]).notes(&[wanted]);
+        site.rollout("abort --yes --webhooks own.yaml").await.ends(0, &[]).notes(&[wanted]);
         site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
         site.rollout("status").await.ends(0, &["is still to be sent (no attempt)", wanted]);
         assert_eq!(site.requests_to("/chat").len(), 1, "{name}");

@@ -1,8 +1,8 @@
-//! Checks a request of Deploy, and gives its plan request the defaults of that method. Pure.
+//! Checks a request of Deploy, and completes its plan request. Pure.
 
 use bytes::Bytes;
 use prost::Message;
-use switchyard_proto::{DEFAULT_HISTORY, KeptDeployRequest, v1};
+use switchyard_proto::{KeptDeployRequest, v1};
 use switchyard_service::status::request_too_new;
 use tonic::Status;
 
@@ -22,25 +22,12 @@ pub(super) struct CheckedRequest {
     pub(super) approval: Option<v1::Approval>,
 }
 
-/// The fields of a `PlanRequest` that the defaults depend on. Decoding all of it would drop the
-/// fields of a later version, and could take many times the memory of the request.
+/// The field of a `PlanRequest` that Deploy needs. Decoding all of it could take many times the
+/// memory of the request.
 #[derive(Message)]
 struct PlanChoices {
-    #[prost(enumeration = "v1::Operation", tag = "2")]
-    operation: i32,
     #[prost(bool, tag = "3")]
     dry_run: bool,
-    #[prost(message, required, tag = "7")]
-    options: OptionChoices,
-}
-
-/// The same of `RunOptions`.
-#[derive(Message)]
-struct OptionChoices {
-    #[prost(enumeration = "v1::OnDisconnect", tag = "7")]
-    on_disconnect: i32,
-    #[prost(uint32, tag = "26")]
-    history_max: u32,
 }
 
 impl CheckedRequest {
@@ -64,9 +51,14 @@ impl CheckedRequest {
         }
 
         // Protobuf merges a message that follows another into it.
-        let defaults = defaults(&choices, !start.request_id.is_empty(), without_revisions);
+        let addition = v1::PlanRequest {
+            encoded: true,
+            refuse_unknown_fields: true,
+            without_revisions,
+            ..v1::PlanRequest::default()
+        };
         Ok(Self {
-            plan: [&plan[..], &defaults.encode_to_vec()].concat().into(),
+            plan: [&plan[..], &addition.encode_to_vec()].concat().into(),
             dry_run: choices.dry_run,
             start,
             access,
@@ -85,32 +77,6 @@ fn checked_start(start: v1::Start) -> Result<v1::Start, Status> {
     })
 }
 
-/// Returns the fields that Deploy sets in addition to the caller's.
-fn defaults(
-    choices: &PlanChoices,
-    is_repeatable: bool,
-    without_revisions: bool,
-) -> v1::PlanRequest {
-    let mut options = v1::RunOptions::default();
-    let deploys = matches!(choices.operation(), v1::Operation::Unspecified | v1::Operation::Deploy);
-    if deploys && choices.options.history_max == 0 && !without_revisions {
-        options.history_max = DEFAULT_HISTORY;
-    }
-    // A caller who can find the run again must not lose it with the connection.
-    if is_repeatable && choices.options.on_disconnect == 0 {
-        options.set_on_disconnect(v1::OnDisconnect::Continue);
-    }
-
-    v1::PlanRequest {
-        encoded: true,
-        one_plan: true,
-        refuse_unknown_fields: true,
-        refuse_ciphertext: true,
-        options: Some(options),
-        ..v1::PlanRequest::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -123,7 +89,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn defaults_fill_only_what_the_caller_has_left_open(
+        fn plan_request_is_passed_on_with_the_options_of_the_caller(
             operation in 0..4,
             on_disconnect in 0..3,
             history_max in 0_u32..3,
@@ -149,20 +115,12 @@ mod tests {
 
             let request = checked(&request.encode_to_vec()).unwrap();
 
-            let mut expected = v1::PlanRequest {
+            let expected = v1::PlanRequest {
                 encoded: true,
-                one_plan: true,
                 refuse_unknown_fields: true,
-                refuse_ciphertext: true,
+                without_revisions,
                 ..plan
             };
-            let options = expected.options.as_mut().unwrap();
-            if operation <= 1 && history_max == 0 && !without_revisions {
-                options.history_max = 10;
-            }
-            if on_disconnect == 0 && !request_id.is_empty() {
-                options.set_on_disconnect(v1::OnDisconnect::Continue);
-            }
             prop_assert_eq!(v1::PlanRequest::decode(request.plan).unwrap(), expected);
             prop_assert_eq!(request.dry_run, dry_run);
         }
@@ -182,7 +140,7 @@ mod tests {
             assert!(status.message().starts_with(field), "{status:?}");
         }
 
-        // A text whose length reaches beyond the plan request would swallow the defaults.
+        // A text whose length reaches beyond the plan request would swallow the added fields.
         let cut_short = checked(&[1 << 3 | 2, 2, 4 << 3 | 2, 6]).err().unwrap();
         assert!(cut_short.message().starts_with("plan: "), "{cut_short:?}");
     }

@@ -106,12 +106,11 @@ pub(super) async fn follow(
     }
 }
 
-/// Returns the end of a stream that had one plan for each group of a fleet's clusters.
+/// Returns the end of a stream that had a second plan.
 fn second_plan(run_id: &str, clusters: &str) -> Status {
     let what = format!(
         "a stream carries one plan, and this one had a second. Only the first was carried out, on \
-         {clusters}, as run {run_id}. Set `one_plan` (`onePlan` in JSON) in the request to Plan to \
-         get one plan for all clusters of a fleet"
+         {clusters}, as run {run_id}. Send each plan in a call of its own"
     );
     refuse::intake(&intake::Error::Invalid { field: "part".into(), what })
 }

@@ -1,7 +1,5 @@
 //! Selects the entries of one context of a kubeconfig, and turns them into a client configuration.
 
-use std::collections::BTreeSet;
-
 use kube::config::{Config, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
 use switchyard_service::cluster::kubeconfig::{self, LoadError};
 
@@ -53,13 +51,14 @@ pub(super) fn namespace(named: &NamedContext) -> Option<&str> {
     named.context.as_ref()?.namespace.as_deref().filter(|namespace| !namespace.is_empty())
 }
 
-/// Returns a kubeconfig with only the entries of one context, and warnings about them.
-pub(super) fn minify(
-    all: &Kubeconfig,
-    context: Option<&str>,
-) -> Result<(Kubeconfig, Vec<String>), Error> {
+/// Returns a kubeconfig with only the entries of one context.
+pub(super) fn minify(all: &Kubeconfig, context: Option<&str>) -> Result<Kubeconfig, Error> {
     let Selected { context, cluster, user } = select(all, context)?;
-    let minified = Kubeconfig {
+    refuse_twins("context", &all.contexts, context, |entry| &entry.name)?;
+    refuse_twins("cluster", &all.clusters, cluster, |entry| &entry.name)?;
+    refuse_twins("user", &all.auth_infos, user, |entry| &entry.name)?;
+
+    Ok(Kubeconfig {
         api_version: Some("v1".into()),
         kind: Some("Config".into()),
         current_context: Some(context.name.clone()),
@@ -67,35 +66,23 @@ pub(super) fn minify(
         clusters: vec![cluster.clone()],
         auth_infos: vec![user.clone()],
         ..Kubeconfig::default()
-    };
-
-    let used = [("context", &*context.name), ("cluster", &*cluster.name), ("user", &*user.name)];
-    Ok((minified, duplicates(all, |what, name| used.contains(&(what, name)))))
+    })
 }
 
-/// Returns a warning for each name that several entries have, if `matters` accepts it. kubectl
-/// refuses such a file.
-pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool) -> Vec<String> {
-    let contexts = all.contexts.iter().map(|context| ("context", &context.name));
-    let clusters = all.clusters.iter().map(|cluster| ("cluster", &cluster.name));
-    let users = all.auth_infos.iter().map(|user| ("user", &user.name));
+/// Fails if a different entry has the name of the selected one, since either could be meant.
+fn refuse_twins<T: serde::Serialize>(
+    what: &'static str,
+    entries: &[T],
+    selected: &T,
+    name: impl Fn(&T) -> &String,
+) -> Result<(), Error> {
+    let content = |entry: &T| serde_json::to_value(entry).ok();
+    let mut twins = entries.iter().filter(|entry| name(entry) == name(selected)).skip(1);
 
-    let mut seen = BTreeSet::new();
-    let twice: BTreeSet<_> = contexts
-        .chain(clusters)
-        .chain(users)
-        .filter(|entry| matters(entry.0, entry.1) && !seen.insert(*entry))
-        .collect();
-
-    twice.into_iter().map(|(what, name)| describe_duplicate(what, name)).collect()
-}
-
-fn describe_duplicate(what: &str, name: &str) -> String {
-    let name = switchyard_service::status::capped(name, 256);
-    format!(
-        "the kubeconfig has more than one {what} `{name}`, and the first is used; remove or \
-         rename the others"
-    )
+    if twins.any(|twin| content(twin) != content(selected)) {
+        return Err(Error::Ambiguous { what, name: name(selected).clone() });
+    }
+    Ok(())
 }
 
 pub(super) async fn load(kubeconfig: Kubeconfig, context: Option<&str>) -> Result<Config, Error> {

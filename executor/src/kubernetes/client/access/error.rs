@@ -19,6 +19,8 @@ pub(crate) enum Error {
          must hold plain data only"
     )]
     NotData { what: &'static str, name: String, key: &'static str, does: &'static str },
+    #[error("the kubeconfig has more than one {what} `{name}`; remove or rename the others")]
+    Ambiguous { what: &'static str, name: String },
     #[error("the kubeconfig names no current-context")]
     NoContext,
     #[error("context `{0}` of the kubeconfig names no cluster")]

@@ -9,7 +9,7 @@ use kube::config::Kubeconfig;
 use sha2::{Digest, Sha256};
 use switchyard_service::{cluster::kubeconfig, file};
 
-use super::{Error, entries::duplicates};
+use super::Error;
 
 pub(super) struct ExecutorKubeconfig {
     path: PathBuf,
@@ -58,9 +58,6 @@ impl ExecutorKubeconfig {
         let kubeconfig = self.last();
         if kubeconfig.contexts.is_empty() {
             tracing::warn!("the kubeconfig is empty or has no contexts");
-        }
-        for trouble in duplicates(&kubeconfig, |_, _| true) {
-            tracing::warn!(trouble, "the kubeconfig is ambiguous");
         }
     }
 }

@@ -13,7 +13,7 @@ const HASH_LENGTH: usize = 10;
 pub(super) fn unreplaced(node: &Node<'static>, variables: &Variables) -> Option<(At, String)> {
     let (at, written) = first_variable(node, variables)?;
     let why = format!(
-        "{written} is deployed as this text; add `substitute: true` to the deployment to replace \
+        "{written} would be deployed as this text; add `substitute: true` to the deployment to replace \
          it, or `substitute: false` if this is intended"
     );
     Some((at, why))
@@ -28,7 +28,7 @@ pub(super) fn in_generated(object: &Node<'static>, variables: &Variables) -> Opt
             let decoded = STANDARD.decode(entry.node.as_str()?.replace('\n', "")).ok()?;
             let written = variables.first_in(str::from_utf8(&decoded).ok()?)?.to_owned();
             let why = format!(
-                "{written} in the key {} of Secret {name} is deployed as this text, because \
+                "{written} in the key {} of Secret {name} would be deployed as this text, because \
                  kustomize has encoded it; write a Secret with `stringData` in place of the \
                  secretGenerator",
                 entry.key
