@@ -211,9 +211,14 @@ async fn try_dry_run(
     }
 
     let deleted = delete(cluster, what, &checked.permit, Storing::No, deadline, log).await;
+    let state = &what.judge.state;
     // Those who deploy may have more rights than those who compare.
-    if deleted.is_ok() || what.judge.state.only_compares() {
-        log.accept(what, checked);
+    if deleted.is_ok() || state.only_compares() {
+        // A real run tries a deletion out first, and may then never carry it out.
+        if state.only_predicts() {
+            state.deletes_data(what.judge.at, checked.permit.deleted_data());
+        }
+        log.accepted = Some(checked);
     }
     match deleted? {
         Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),

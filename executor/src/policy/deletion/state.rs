@@ -128,6 +128,10 @@ impl DeletionState {
         self.plan.compares
     }
 
+    pub(crate) fn only_predicts(&self) -> bool {
+        self.plan.dry_run
+    }
+
     pub(crate) fn is_rolling_back(&self) -> bool {
         self.is_rolling_back.load(Ordering::Relaxed)
     }

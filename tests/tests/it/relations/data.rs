@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
 use switchyard_tests::{
     client::Outcome,
-    fault::{Canned, Fault, Rule},
+    fault::{Canned, Fault, Proxy, Rule},
 };
 use tokio::time::{Duration, sleep};
 
@@ -491,4 +491,22 @@ async fn claims_get_the_volumes_that_are_reserved_for_them() {
         let annotations = &case.live(claim).await["metadata"]["annotations"];
         assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
     }
+}
+
+#[tokio::test]
+async fn recreation_that_fails_before_the_deletion_reports_no_loss() {
+    let case = Case::new("recreate-no-loss").await;
+    let claim = bound(&case.object(PVC, "data"));
+    case.run("deploy", &[&claim]).await.ends(0, &[]);
+
+    // The first DELETE is a dry run.
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no delete", json!(null)));
+    proxy.add(Rule::delete("/persistentvolumeclaims/data", forbidden).after(1));
+    case.user.write("proxied", &proxy.kubeconfig().to_string());
+
+    let changed = with(&claim, "spec accessModes", json!(["ReadWriteMany"]));
+    let flags = "--recreate-immutable --delete-data --kubeconfig proxied -o json";
+    let ran = case.run(&format!("deploy {flags} -n {}", case.id), &[&changed]).await;
+    assert!(!ran.ends(4, &["no delete"]).out.contains("deletedData"), "{}", ran.out);
 }
