@@ -324,7 +324,7 @@ impl Helm {
         let proxies = if fetches { PROXIES.as_slice() } else { &[] };
         command.envs(fetches.then_some(NO_PLAIN_HTTP));
         command.envs(TRUST.iter().chain(proxies).filter_map(|key| Some((key, env::var_os(key)?))));
-        let mut child = command.spawn()?;
+        let (mut child, _parent) = guard::spawn(command).await?;
         let _guard = guard::started(&mut child, limits)?;
         let end = end(&mut child, bounds).await;
         let out = folder.open(STDOUT).and_then(|file| read(file, MAX_OUTPUT + 1));

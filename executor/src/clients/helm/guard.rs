@@ -10,7 +10,13 @@ mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 mod posix;
 
-use std::process::ExitCode;
+use std::{io, process::ExitCode, sync::mpsc, thread};
+
+use tokio::{
+    process::{Child, Command},
+    runtime::Handle,
+    sync::oneshot,
+};
 
 #[cfg(target_os = "linux")]
 use self::linux as system;
@@ -25,6 +31,26 @@ pub(super) struct ProcessLimits {
     pub(super) memory: u64,
     /// Size of each file that it writes.
     pub(super) file: u64,
+}
+
+/// Keeps the thread alive that has started helm. Keep it until helm has ended.
+pub(super) struct ParentThread {
+    _release: mpsc::Sender<()>,
+}
+
+/// Starts helm from a thread of its own. Linux ends helm together with that thread, and any thread
+/// of the runtime may end once it has done blocking work.
+pub(super) async fn spawn(mut command: Command) -> io::Result<(Child, ParentThread)> {
+    let runtime = Handle::current();
+    let (started, child) = oneshot::channel();
+    let (_release, released) = mpsc::channel();
+
+    thread::Builder::new().name("helm".into()).spawn(move || {
+        let _context = runtime.enter();
+        started.send(command.spawn()).ok();
+        released.recv().ok();
+    })?;
+    Ok((child.await.map_err(io::Error::other)??, ParentThread { _release }))
 }
 
 /// Becomes helm if this process was started for that, and then only returns if that fails. Must be

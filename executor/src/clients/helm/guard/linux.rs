@@ -6,8 +6,8 @@
 //! executor's program is started once more, with a first argument of its own. That process makes
 //! the request, and then becomes helm under the same process id.
 //!
-//! Linux watches the thread that forked, not its process. So helm must be started from a thread
-//! that lives as long as the runtime, such as one of the runtime's own workers.
+//! Linux watches the thread that forked, not its process. So helm is started from a thread of its
+//! own, which lives as long as helm.
 
 use std::{
     env,
