@@ -76,7 +76,8 @@ fn of_socket(_local: SocketAddr, _remote: SocketAddr) -> io::Result<Option<u32>>
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux can"))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

@@ -37,7 +37,10 @@ async fn own_rules(
     name: &str,
     deadline: Instant,
 ) -> Option<SubjectRulesReviewStatus> {
-    let config = access.cluster_config(name, &AccessSource::Name).await.ok()?;
+    let mut config = access.cluster_config(name, &AccessSource::Name).await.ok()?;
+    // In a run, the caller takes the place of the kubeconfig's own `as`.
+    config.config.auth_info.impersonate = None;
+    config.config.auth_info.impersonate_groups = None;
     let cluster = Connection::unproven(name, config, Default::default()).ok()?;
 
     let api_version = "authorization.k8s.io/v1";
