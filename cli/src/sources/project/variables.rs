@@ -246,7 +246,7 @@ impl<'a> Scope<'a> {
         let pieces = pieces(text);
         if let [Piece::Variable { reference, written }] = pieces[..] {
             let value = self.value(reference, written, at)?;
-            if matches!(&value, Value::String(text) if text == "false") {
+            if matches!(&value, Value::String(text) if text.eq_ignore_ascii_case("false")) {
                 let why = "is the text `false`, which counts as true in a template; declare it in \
                            `inputs` with `type: boolean`";
                 self.note_if_untyped(reference, written, at, why);
