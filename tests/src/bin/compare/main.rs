@@ -40,6 +40,7 @@ mod report;
 mod rollouts;
 mod samples;
 mod scaling;
+mod secrets;
 mod soak;
 mod store;
 mod svg;
@@ -105,6 +106,8 @@ pub(crate) enum Named {
     /// An unchanged deployment with and without `--wait`, and its undeploy, beside another build of
     /// the command.
     Waiting(waiting::Args),
+    /// The diff of a changed Secret beside that of a ConfigMap, from 10 KB to 1 MB.
+    Secrets(secrets::Args),
     /// Deploy beside Plan relayed into Execute and beside kubectl, and many callers beside one.
     Deploy(one_call::Args),
     /// Reviews for each repeated call, and refusals beside a caller that is at its limit.
@@ -215,6 +218,10 @@ async fn run(args: Args) -> anyhow::Result<()> {
     }
     if let Some(Named::Projects(projects)) = &args.named {
         println!("{}written to {}", projects::measure(projects, &out).await?, out.display());
+        return Ok(());
+    }
+    if let Some(Named::Secrets(secrets)) = &args.named {
+        println!("{}written to {}", secrets::measure(secrets, &out).await?, out.display());
         return Ok(());
     }
     if let Some(Named::Waiting(waiting)) = &args.named {

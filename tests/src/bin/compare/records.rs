@@ -77,8 +77,9 @@ impl Bench {
         let time = start.elapsed().as_secs_f64() * 1e3;
         // No pod runs here, so workloads are unhealthy.
         let is_judged = arguments.starts_with("status") && output.status.code() == Some(4);
+        let differs = arguments.starts_with("diff --name") && output.status.code() == Some(1);
         ensure!(
-            output.status.success() || is_judged,
+            output.status.success() || is_judged || differs,
             "{process:?} failed: {}",
             String::from_utf8_lossy(&output.stderr)
         );
