@@ -50,9 +50,9 @@ pub struct ServeArgs {
     #[arg(long, env = "SWITCHYARD_TLS_CLIENT_CA", value_name = "PATH", requires = "tls_cert")]
     pub tls_client_ca: Option<PathBuf>,
 
-    /// Serves everybody who can connect, on any address, even without TLS or authentication. Anybody
-    /// who reaches such an executor can deploy with its credentials. It does not turn off TLS or
-    /// --auth-cluster.
+    /// Serves everybody who can connect, on any address, even without TLS or authentication.
+    /// Anybody who reaches such an executor can deploy with its credentials. It does not turn off
+    /// TLS or --auth-cluster.
     #[arg(long, env = "SWITCHYARD_INSECURE_LISTEN")]
     pub insecure_listen: bool,
 
