@@ -848,6 +848,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let severity = match effect {
                 Effect::Harmless => Severity::Harmless,
                 Effect::Refused => Severity::Rejected(Code::ValueSuspicious),
+                // Such a component is meant for an adapter, and has a problem that says more.
+                Effect::Wrong if self.component.api_version.is_empty() => Severity::Harmless,
                 Effect::Wrong => Severity::Mistake,
             };
             let finding =
