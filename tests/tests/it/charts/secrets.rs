@@ -8,7 +8,6 @@ use crate::{
     console::{all_pages, visit},
     dice::Dice,
     seeds::seeds,
-    world::World,
 };
 
 const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData:\n  \
@@ -89,9 +88,8 @@ fn misplaced(secret: &str) -> String {
 
 async fn play(seed: u64) {
     let dice = &mut Dice(seed);
-    let case = Case::new("planted", Tool::Helm).await;
+    let case = Case::scripted("planted", Tool::Helm).await;
     let (id, user) = (&case.id, &case.user);
-    let cluster = World::shared().await.cluster().name();
     user.chart(&[
         ("templates/secret.yaml", SECRET),
         ("templates/settings.yaml", SETTINGS),
@@ -99,7 +97,7 @@ async fn play(seed: u64) {
     ]);
     let project = json!({
         "name": id,
-        "environments": {"prod": {"clusters": [{"name": cluster}]}},
+        "environments": {"prod": {"clusters": [{"name": "east"}]}},
         "deployments": [{"name": id, "namespace": id, "chart": "./chart", "values": ["v.yaml"]}],
     });
     user.write("switchyard.yaml", &project.to_string());
