@@ -212,8 +212,8 @@ impl Role {
     }
 }
 
-/// Returns the events that the tool of a hook annotation defines, also those that never come in a
-/// run.
+/// Returns the valid events of a hook annotation, including the unsupported ones such as
+/// `SyncFail`.
 pub fn known_events(key: &str) -> Vec<&'static str> {
     if key == ARGO_CD {
         return vec!["PreSync", "Sync", "PostSync", "PreDelete", "PostDelete", "SyncFail", "Skip"];

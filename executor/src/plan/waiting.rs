@@ -7,8 +7,8 @@ use switchyard_proto::{hooks::Phase, v1::Readiness};
 use super::{Plan, Step, relations::is_custom, target::StepIx};
 
 impl Plan {
-    /// Finds the manifests that must be ready before another object starts: those that a
-    /// `depends-on` annotation names, and those before the last sync wave. The `dependsOn` of a
+    /// Finds the manifests that must be ready before another object starts: the targets of
+    /// `depends-on` annotations, and all objects before the last sync wave. The `dependsOn` of a
     /// Meshery design only waits for the write, as in Meshery.
     pub(crate) fn find_prerequisites(&mut self) {
         if !self.deploys() || self.options.without_waiting {

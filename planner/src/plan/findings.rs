@@ -14,7 +14,7 @@ pub(super) enum Severity {
     Mistake,
     /// The same, but Helm accepts it, and the user of a chart often cannot correct it.
     MistakeUnlessRendered,
-    /// Every cluster refuses the object. The code is that of the warning.
+    /// Every cluster refuses the object. Holds the warning code for a deploy.
     Rejected(Code),
     /// The result is most likely right.
     Doubt,
