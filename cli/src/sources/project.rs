@@ -234,7 +234,7 @@ impl Project {
     /// would lose neither overrides nor stages.
     pub(crate) fn fleet_name(&self) -> Option<String> {
         let matters = !self.environment.overrides.is_empty() || self.fleet().has_stages();
-        self.fleet().name().filter(|_| matters)
+        if matters { self.fleet().name() } else { None }
     }
 
     /// Warns of checks and maps of variables that may mislead. With `is_strict`, fails instead.

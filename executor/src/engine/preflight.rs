@@ -418,8 +418,11 @@ pub(super) fn warning_of_namespace(
         plan.options.default_namespace == "default"
             && objects.any(|object| object.head.metadata.namespace.is_none())
     };
-    let namespace =
-        access.ignored_namespace(cluster.cluster_config()).filter(|_| uses_default())?;
+    let namespace = access.ignored_namespace(cluster.cluster_config())?;
+    if !uses_default() {
+        return None;
+    }
+
     Some(format!(
         "cluster {}: its context has the namespace `{}`, but objects without a namespace go to \
          `default`; {SET_DEFAULT_NAMESPACE} to change that",

@@ -106,7 +106,7 @@ impl OfDesign {
         let FormerSecrets { first, later, encrypted, values } = &mut *self.former();
         let former = values.get_or_insert_with(|| {
             let secrets: Vec<_> = first.values().chain(&*later).cloned().collect();
-            let of_chart = self.of_chart.clone().filter(|_| !secrets.is_empty());
+            let of_chart = if secrets.is_empty() { None } else { self.of_chart.clone() };
             let of_secrets = dictionary(&self.names, move |values, names| {
                 secrets.iter().for_each(|secret| values.of_secret(secret));
                 if let Some(planned) = &of_chart {

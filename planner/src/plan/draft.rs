@@ -963,10 +963,12 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             configured.clone()
         };
         let location = self.component.name.location;
-        match warning.filter(|_| direct) {
-            Some((code @ Code::NameNotValid, message)) => self.rejected(location, code, message),
-            Some((code, message)) => self.warn(location, code, message),
-            None => {}
+        if direct && let Some((code, message)) = warning {
+            if code == Code::NameNotValid {
+                self.rejected(location, code, message);
+            } else {
+                self.warn(location, code, message);
+            }
         }
         if self.component.name.is_empty() {
             self.component.name.set(name.clone());

@@ -211,7 +211,11 @@ impl Planning<'_> {
 /// the plan is the same in every CI job, and a repeated request still joins its rollout.
 fn name_fleet(request: &mut PlanRequest) {
     let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
-    let Some(fleet) = request.fleet.as_ref().filter(|_| deploys) else { return };
+    if !deploys {
+        return;
+    }
+
+    let Some(fleet) = &request.fleet else { return };
     let file_name = match &fleet.source {
         Some(v1::fleet_input::Source::File(file)) => file.name.rsplit('/').next(),
         _ => None,

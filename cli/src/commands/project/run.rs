@@ -173,7 +173,7 @@ impl ProjectCommand<'_> {
             )));
         }
 
-        let fleet_name = project.fleet_name().filter(|_| !self.undeploys());
+        let fleet_name = if self.undeploys() { None } else { project.fleet_name() };
         let tasks = self
             .tasks()
             .read(

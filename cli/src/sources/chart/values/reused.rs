@@ -43,7 +43,7 @@ impl Values {
             let is_replaced = files.iter().any(|file| file.is_object() && replaces(file, &path))
                 || self.settings.iter().any(|(set, _)| is_within(key, set) || is_within(set, key));
             let number = path.iter().try_fold(&earlier, child).and_then(Value::as_i64);
-            if let Some(number) = number.filter(|_| !is_replaced) {
+            if !is_replaced && let Some(number) = number {
                 reused.add_plain("--set", key.clone(), &number.to_string());
             }
         }
