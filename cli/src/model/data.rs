@@ -12,8 +12,8 @@ const NAMED: usize = 5;
 
 #[derive(Debug, Default)]
 pub(crate) struct DataLoss {
-    /// The clusters, by the label of each object.
-    objects: BTreeMap<String, Vec<String>>,
+    /// The clusters, by the label of each object and by whether its loss is unconfirmed.
+    objects: BTreeMap<(String, bool), Vec<String>>,
     /// Whether a summary has left out some objects.
     has_more: bool,
     is_preview: bool,
@@ -40,8 +40,8 @@ impl DataLoss {
         self.has_more |= summary.deleted_data_count as usize > summary.deleted_data.len();
         for deleted in &summary.deleted_data {
             let clusters = clusters.unwrap_or(std::slice::from_ref(&deleted.cluster));
-            let known = self.objects.entry(object_label(deleted.object.as_ref())).or_default();
-            known.extend_from_slice(clusters);
+            let key = (object_label(deleted.object.as_ref()), deleted.unconfirmed);
+            self.objects.entry(key).or_default().extend_from_slice(clusters);
         }
     }
 
@@ -51,14 +51,21 @@ impl DataLoss {
 
     /// Returns the words before the list of objects.
     pub(crate) fn heading(&self) -> &'static str {
-        if self.is_preview { "This DELETES DATA" } else { "Data was deleted" }
+        if self.is_preview {
+            "This DELETES DATA"
+        } else if self.objects.keys().all(|(_, is_unconfirmed)| *is_unconfirmed) {
+            "Data may have been deleted"
+        } else {
+            "Data was deleted"
+        }
     }
 
     /// Returns the objects with their clusters; `None` if no data is deleted.
     pub(crate) fn list(&self) -> Option<String> {
-        let named = self.objects.iter().take(NAMED);
-        let named =
-            named.map(|(label, clusters)| format!("{label} on {}", some_of(clusters, NAMED)));
+        let named = self.objects.iter().take(NAMED).map(|((label, is_unconfirmed), clusters)| {
+            let doubt = if *is_unconfirmed { " (not confirmed)" } else { "" };
+            format!("{label} on {}{doubt}", some_of(clusters, NAMED))
+        });
         let named = named.reduce(|list, next| format!("{list}; {next}"))?;
 
         Some(match self.objects.len().saturating_sub(NAMED) {

@@ -131,7 +131,13 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 
     let deleted_data = run.summary.into_iter().flat_map(|summary| &summary.deleted_data);
     let deleted_data = deleted_data.map(|deleted| {
-        let state = if run.changes_nothing() { "would be deleted" } else { "deleted" };
+        let state = if run.changes_nothing() {
+            "would be deleted"
+        } else if deleted.unconfirmed {
+            "may be deleted"
+        } else {
+            "deleted"
+        };
         let state = StateLabel::new(state, Tone::Bad);
         let label = deleted.object.as_ref().map(Label::of_object).unwrap_or_default();
         (Note { state, component: None, label, text: String::new() }, deleted.cluster.as_str())

@@ -4828,7 +4828,10 @@ type DeletedData struct {
 	// Name of the cluster.
 	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// The PersistentVolumeClaim, PersistentVolume or CustomResourceDefinition.
-	Object        *ObjectRef `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	Object *ObjectRef `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	// Whether the run has asked for the deletion without learning that it was carried out: the answer was lost, or an adapter or helm
+	// failed. The data may still exist. Never set in a dry run or a comparison.
+	Unconfirmed   bool `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4875,6 +4878,13 @@ func (x *DeletedData) GetObject() *ObjectRef {
 		return x.Object
 	}
 	return nil
+}
+
+func (x *DeletedData) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return false
 }
 
 // State in which a run has left the design on one cluster.
@@ -6433,10 +6443,11 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
 	"\x0eStandingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"Y\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"{\n" +
 	"\vDeletedData\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x120\n" +
-	"\x06object\x18\x02 \x01(\v2\x18.switchyard.v1.ObjectRefR\x06object\"\x97\x01\n" +
+	"\x06object\x18\x02 \x01(\v2\x18.switchyard.v1.ObjectRefR\x06object\x12 \n" +
+	"\vunconfirmed\x18\x03 \x01(\bR\vunconfirmed\"\x97\x01\n" +
 	"\fClusterState\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.switchyard.v1.DeploymentStateR\x05state\x127\n" +

@@ -259,9 +259,14 @@ impl DirectActions {
             Ok(Prepared::LeftAsItIs(attempt)) => *attempt,
             Ok(Prepared::Write { deleted_data }) => {
                 let attempt = act(task).await.unwrap_or_else(AttemptResult::ended);
-                let is_refused = matches!(attempt.result, Err(Verdict::Refused(_)));
-                if !is_refused || attempt.changed.is_some() || plan.compares {
+                let is_lost = matches!(
+                    attempt.result,
+                    Err(Verdict::Unknown(_) | Verdict::Again { lost: true, .. })
+                );
+                if attempt.result.is_ok() || attempt.changed.is_some() || plan.compares {
                     self.cx.state.deletes_data(at, &deleted_data);
+                } else if is_lost {
+                    self.cx.state.may_delete_data(at, &deleted_data, None);
                 }
                 attempt
             }

@@ -14,6 +14,7 @@ pub(crate) mod data;
 pub(crate) mod hook;
 mod judge;
 mod keep;
+mod losses;
 pub(crate) mod owned;
 mod recorded;
 mod state;

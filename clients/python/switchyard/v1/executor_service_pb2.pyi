@@ -848,12 +848,14 @@ class RunSummary(_message.Message):
     def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ..., search_gaps: _Optional[_Iterable[str]] = ..., not_ready_after_rollback: _Optional[str] = ...) -> None: ...
 
 class DeletedData(_message.Message):
-    __slots__ = ("cluster", "object")
+    __slots__ = ("cluster", "object", "unconfirmed")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     OBJECT_FIELD_NUMBER: _ClassVar[int]
+    UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     object: ObjectRef
-    def __init__(self, cluster: _Optional[str] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ...) -> None: ...
+    unconfirmed: bool
+    def __init__(self, cluster: _Optional[str] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ..., unconfirmed: _Optional[bool] = ...) -> None: ...
 
 class ClusterState(_message.Message):
     __slots__ = ("cluster", "state", "not_ready_after_rollback")

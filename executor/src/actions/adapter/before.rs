@@ -17,7 +17,7 @@ use crate::{
             look::{ObjectLocation, Unseen},
             metadata::MetadataPatcher,
             object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
-            remove::{self, Removal, Removed},
+            remove::{self, Removable, Removal, Removed},
         },
     },
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
@@ -315,7 +315,10 @@ impl ByAdapter<'_> {
         };
 
         match remove::examine(cluster, &removal, deadline).await {
-            Ok(Ok(metadata)) => StateBeforeCall::there(metadata, None),
+            Ok(Ok(Removable { metadata, data })) => {
+                self.cx.state.may_delete_data(at, &data, Some(&metadata.uid));
+                StateBeforeCall::there(metadata, None)
+            }
             Ok(Err(Removed { kept: None, .. })) => StateBeforeCall::Absent,
             Ok(Err(Removed { kept: Some(kept), .. })) => {
                 let verdict =

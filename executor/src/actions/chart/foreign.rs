@@ -1,12 +1,12 @@
 //! Checks what would be lost with the objects that helm removes: data, and the objects of others in
-//! CRDs and namespaces.
+//! CRDs and namespaces. Each check returns the volumes whose data helm may delete.
 
 use std::{
     collections::BTreeSet,
     sync::{Mutex, OnceLock},
 };
 
-use switchyard_proto::v1::KeepReason;
+use switchyard_proto::v1::{KeepReason, ObjectRef};
 use switchyard_service::wording::phrases::SET_DELETE_FOREIGN;
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,7 @@ use crate::{
     kubernetes::objects::{
         contents::{self, ContentDeletionRules},
         look::Unseen,
-        remove::{self, Removal, Removed},
+        remove::{self, Removable, Removal, Removed},
     },
     plan::{kind, relations::is_custom},
     policy::{
@@ -32,12 +32,25 @@ use crate::{
 };
 
 impl ChartInstaller {
+    /// Does the `work` of helm, and records the loss of the `data` that it deletes.
+    pub(super) async fn deleting_data<T>(
+        &self,
+        task: &ChartTask<'_>,
+        data: &[ObjectRef],
+        work: impl Future<Output = Result<T, Failed>>,
+    ) -> Result<T, Failed> {
+        self.state.may_delete_data(task.key.cluster, data, None);
+        let done = work.await?;
+        self.state.deletes_data(task.key.cluster, data);
+        Ok(done)
+    }
+
     /// Refuses to remove a release if data or objects of others would be lost.
     pub(super) async fn may_be_removed(
         &self,
         task: &ChartTask<'_>,
         release: &ListedRelease,
-    ) -> Result<(), Failed> {
+    ) -> Result<Vec<ObjectRef>, Failed> {
         let objects = self.objects(task, release).await?;
         let what = format!("{} is kept", task.place(release));
         self.check_removal(task, release, objects.iter().filter(|object| !object.is_kept), &what)
@@ -51,13 +64,13 @@ impl ChartInstaller {
         task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
-    ) -> Result<(), Failed> {
+    ) -> Result<Vec<ObjectRef>, Failed> {
         let objects = self.objects(task, release).await?;
         let holds = |object: &&ReleaseObject| {
             !object.is_kept && (object.is_crd() || object.is_namespace() || object.may_take_data())
         };
         if !objects.iter().any(|object| holds(&object)) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let named = |object: &ReleaseObject| (object.kind.clone(), object.name.clone());
         let stays: BTreeSet<_> =
@@ -80,17 +93,18 @@ impl ChartInstaller {
         release: &ListedRelease,
         objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
         what: &str,
-    ) -> Result<(), Failed> {
-        self.hold_nothing_of_others(task, release, objects.clone(), what).await?;
+    ) -> Result<Vec<ObjectRef>, Failed> {
+        let mut data = self.hold_nothing_of_others(task, release, objects.clone(), what).await?;
 
         let with_data: Vec<_> = objects.filter(|object| object.may_take_data()).collect();
         for object in with_data {
-            self.check_data(task, release, object).await.map_err(|failure| Failure {
+            let checked = self.check_data(task, release, object).await;
+            data.extend(checked.map_err(|failure| Failure {
                 message: failure::capped(&format!("{what}: {}", failure.message)),
                 ..failure
-            })?;
+            })?);
         }
-        Ok(())
+        Ok(data)
     }
 
     async fn check_data(
@@ -98,14 +112,14 @@ impl ChartInstaller {
         task: &ChartTask<'_>,
         release: &ListedRelease,
         ReleaseObject { api_version, kind, namespace, name, .. }: &ReleaseObject,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<ObjectRef>, Failure> {
         let cluster = task.cluster;
         let deadline = task.bounds.deadline;
         let namespace = if namespace.is_empty() { &release.namespace } else { namespace };
         let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
         let place = match cluster.locate(&subject, deadline).await {
             Ok(place) => place,
-            Err(Unseen::NotServed) => return Ok(()),
+            Err(Unseen::NotServed) => return Ok(Vec::new()),
             Err(Unseen::Unreadable(verdict)) => return Err(verdict.failure().clone()),
         };
 
@@ -125,7 +139,8 @@ impl ChartInstaller {
             Ok(Err(Removed { kept: Some(kept), .. })) => {
                 Err(refusal(&kept, kept.about(&classify::name(&place.subject))))
             }
-            Ok(_) => Ok(()),
+            Ok(Err(_)) => Ok(Vec::new()),
+            Ok(Ok(Removable { data, .. })) => Ok(data),
             Err(verdict) => Err(verdict.failure().clone()),
         }
     }
@@ -138,7 +153,7 @@ impl ChartInstaller {
         release: &ListedRelease,
         objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
         what: &str,
-    ) -> Result<(), Failed> {
+    ) -> Result<Vec<ObjectRef>, Failed> {
         let cluster = task.cluster;
         let deadline = task.bounds.deadline;
         let judge = DeletionJudge { state: &self.state, at: task.key.cluster, step: None };
@@ -200,9 +215,7 @@ impl ChartInstaller {
             }
         }
 
-        let deleted = deleted_data.into_inner().expect("nothing panics while it holds the lock");
-        self.state.deletes_data(task.key.cluster, &deleted);
-        Ok(())
+        Ok(deleted_data.into_inner().expect("nothing panics while it holds the lock"))
     }
 }
 

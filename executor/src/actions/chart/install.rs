@@ -192,13 +192,13 @@ impl ChartInstaller {
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
-        self.may_be_upgraded(task, chart, release).await?;
+        let data = self.may_be_upgraded(task, chart, release).await?;
         let put = match order {
             Ordering::Less => Put::Downgrade,
             _ if there == wanted && !has_values => Put::Values,
             _ => Put::Upgrade,
         };
-        self.put(task, chart, put).await
+        self.deleting_data(task, &data, self.put(task, chart, put)).await
     }
 
     /// Returns the result for a release that is left as it is, whatever its values are.

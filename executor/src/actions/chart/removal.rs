@@ -89,10 +89,13 @@ impl ChartInstaller {
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
-        self.may_be_removed(task, release).await?;
-        match self.manner.work {
-            ChartWorkMode::Look => Ok(()),
-            ChartWorkMode::Change => self.uninstall(task, release).await,
-        }
+        let data = self.may_be_removed(task, release).await?;
+        let removal = async {
+            match self.manner.work {
+                ChartWorkMode::Look => Ok(()),
+                ChartWorkMode::Change => self.uninstall(task, release).await,
+            }
+        };
+        self.deleting_data(task, &data, removal).await
     }
 }

@@ -15,6 +15,7 @@ use std::sync::OnceLock;
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
+use switchyard_proto::v1::ObjectRef;
 use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -95,6 +96,13 @@ pub(crate) struct Removed {
     pub(crate) kept: Option<KeepDecision>,
 }
 
+/// An object that an adapter or helm may remove.
+pub(crate) struct Removable {
+    pub(crate) metadata: Metadata,
+    /// The volumes with data that would go with it.
+    pub(crate) data: Vec<ObjectRef>,
+}
+
 impl Removed {
     fn new(change: Change, uid: impl Into<String>) -> Self {
         Self { change, uid: uid.into(), proven_by_response: false, kept: None }
@@ -168,12 +176,12 @@ pub(crate) async fn examine(
     cluster: &Cluster,
     what: &Removal<'_>,
     deadline: Instant,
-) -> Result<Result<Metadata, Removed>, Verdict> {
+) -> Result<Result<Removable, Removed>, Verdict> {
     let mut log = RemovalProgress::default();
     let checked = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
-    Ok(checked.map(|Checked { permit, .. }| {
-        what.judge.state.deletes_data(what.judge.at, permit.deleted_data());
-        log.judged
+    Ok(checked.map(|Checked { permit, .. }| Removable {
+        metadata: log.judged,
+        data: permit.deleted_data().to_vec(),
     }))
 }
 
@@ -239,17 +247,17 @@ struct RemovalProgress {
 }
 
 impl RemovalProgress {
-    fn accept(&mut self, what: &Removal<'_>, checked: Checked) {
-        what.judge.state.deletes_data(what.judge.at, checked.permit.deleted_data());
-        self.accepted = Some(checked);
-    }
-
     fn outcome(
         mut self,
         cluster: &Cluster,
         what: &Removal<'_>,
         result: Result<Removed, Verdict>,
     ) -> RemovalOutcome {
+        // The object may be gone because of an earlier attempt, whose response was lost.
+        if let Ok(Removed { change: Change::Removed, uid, .. }) = &result {
+            what.judge.state.confirm_losses(what.judge.at, uid);
+        }
+
         if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed)
             && !self.judged.uid.is_empty()
         {
@@ -283,6 +291,7 @@ async fn attempt(
     log: &mut RemovalProgress,
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
+    let DeletionJudge { state, at, .. } = what.judge;
     let deleted = loop {
         let checked =
             match permit(cluster, what, listed.take(), Storing::Yes, response_deadline, log).await?
@@ -292,14 +301,15 @@ async fn attempt(
             };
         match delete(cluster, what, &checked.permit, Storing::Yes, response_deadline, log).await {
             Ok(Some(deleted)) => {
-                log.accept(what, checked);
+                state.deletes_data(at, checked.permit.deleted_data());
+                log.accepted = Some(checked);
                 break deleted;
             }
             Ok(None) if log.sent < TRIES => {}
             Ok(None) => return Err(classify::changed_meanwhile(subject)),
             // The DELETE may have been carried out.
             Err(lost @ (Verdict::Unknown(_) | Verdict::Again { lost: true, .. })) => {
-                log.accept(what, checked);
+                state.may_delete_data(at, checked.permit.deleted_data(), Some(&log.judged.uid));
                 return Err(lost);
             }
             Err(refused) => return Err(refused),

@@ -304,6 +304,7 @@ impl DeletionJudge<'_> {
     pub(crate) fn removed(&self, object: Live<'_>) {
         self.state.lock()[self.at].gone.extend(object.keys());
         self.state.note_gone(self.at, object.keys());
+        self.state.confirm_losses(self.at, &object.metadata.uid);
     }
 
     /// If a decision keeps an object, records what the object needs. An object that was not the

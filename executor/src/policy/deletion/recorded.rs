@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use switchyard_proto::{
     references::Kind,
-    v1::{KeepReason, ObjectRef, SparedObject},
+    v1::{KeepReason, SparedObject},
 };
 
 use super::{
@@ -56,7 +56,7 @@ impl DeletionState {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
             state.gone.extend(fact.gone.iter().filter_map(DeletionKey::restored));
-            state.add_deleted_data(&fact.deleted_data);
+            state.losses.add(&fact.deleted_data, fact.confirmed_by.as_deref());
             let stay = STAYS.get(fact.stay as usize).copied().unwrap_or(Stay::Kept);
             state.need(
                 fact.needed.iter().filter_map(DeletionKey::restored),
@@ -107,10 +107,6 @@ impl DeletionState {
         });
     }
 
-    pub(super) fn note_deleted_data(&self, at: ClusterIx, objects: &[ObjectRef]) {
-        self.note(at, || Fact { deleted_data: objects.to_vec(), ..Fact::default() });
-    }
-
     pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {
         self.note(at, || Fact {
             hold: Some(why.reason.into()),
@@ -119,7 +115,7 @@ impl DeletionState {
         });
     }
 
-    fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
+    pub(super) fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
         if let Some(recorder) = self.recorder.get() {
             recorder.note(|| Checkpoint::Fact(Fact { cluster: at.0.into(), ..fact() }));
         }

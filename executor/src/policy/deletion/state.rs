@@ -2,18 +2,19 @@
 //! decides on the same facts.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use switchyard_proto::v1::{self, KeepReason};
+use switchyard_proto::v1::KeepReason;
 
 use super::{
     DependentObject, KeepDecision, Live, Stay,
     copies::{self, ExistingObject},
+    losses::Losses,
 };
 use crate::{
     plan::{
@@ -52,8 +53,7 @@ pub(super) struct ClusterDeletionState {
     pub(super) blocked: HashMap<String, KeepDecision>,
     /// The steps whose objects did not exist before the run, if it can be rolled back.
     pub(super) created: HashSet<StepIx>,
-    /// The objects whose data was deleted, by kind, namespace and name.
-    pub(super) deleted_data: BTreeMap<[String; 3], v1::ObjectRef>,
+    pub(super) losses: Losses,
     /// What the plan's objects used before the run, each with one of its users.
     pub(super) used_before: HashMap<Name, String>,
     /// CRDs that may be deleted, by name.
@@ -296,26 +296,6 @@ impl DeletionState {
         self.lock()[at].created.insert(step);
     }
 
-    /// Records that the data of these objects is deleted.
-    pub(crate) fn deletes_data(&self, at: ClusterIx, objects: &[v1::ObjectRef]) {
-        if !objects.is_empty() {
-            self.lock()[at].add_deleted_data(objects);
-            self.note_deleted_data(at, objects);
-        }
-    }
-
-    /// Returns the objects whose data was deleted, on all clusters.
-    pub(crate) fn deleted_data(&self) -> Vec<v1::DeletedData> {
-        let mut all = Vec::new();
-        for (state, cluster) in self.lock().iter().zip(&self.plan.clusters) {
-            all.extend(state.deleted_data.values().map(|object| v1::DeletedData {
-                cluster: cluster.clone(),
-                object: Some(object.clone()),
-            }));
-        }
-        all
-    }
-
     /// Records that the run has applied an object, or found it unchanged.
     pub(crate) fn applied(&self, at: ClusterIx, uid: &str) {
         self.lock()[at].current.insert(uid.to_owned());
@@ -446,13 +426,6 @@ impl DeletionState {
 }
 
 impl ClusterDeletionState {
-    pub(super) fn add_deleted_data(&mut self, objects: &[v1::ObjectRef]) {
-        for object in objects {
-            let key = [&object.kind, &object.namespace, &object.name].map(String::clone);
-            self.deleted_data.insert(key, object.clone());
-        }
-    }
-
     pub(super) fn approves(&self, uid: &str) -> bool {
         self.approved.as_ref().is_none_or(|approved| approved.contains(uid))
     }

@@ -253,6 +253,10 @@ pub(crate) struct Fact {
     /// The objects whose data was deleted.
     #[prost(message, repeated, tag = "7")]
     pub(crate) deleted_data: Vec<v1::ObjectRef>,
+    /// Set if `deleted_data` is unconfirmed: the uid of the object whose removal would confirm it,
+    /// or an empty string.
+    #[prost(string, optional, tag = "8")]
+    pub(crate) confirmed_by: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]

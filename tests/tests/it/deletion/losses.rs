@@ -369,7 +369,8 @@ impl History {
         self.reached.extend(kept.iter().map(|kept| kept.reason.clone()));
         self.reached
             .extend((outcome.summary.deleted_data_count > 0).then(|| "deleted data".into()));
-        self.log.push(format!("{what}: {:?} {kept:?}", outcome.verdict()));
+        let errors: Vec<_> = outcome.targets().flat_map(|target| &target.error).collect();
+        self.log.push(format!("{what}: {:?} {kept:?} {errors:?}", outcome.verdict()));
     }
 
     /// Checks that nothing stays without a reason.
@@ -443,8 +444,9 @@ impl Laws<'_> {
             self.check_loss(object).with_context(|| format!("{} is gone", path(object)))?;
         }
 
-        let reported = self.outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
-        for object in reported {
+        // On a busy machine, a DELETE can reach its timeout.
+        let confirmed = self.outcome.summary.deleted_data.iter().filter(|data| !data.unconfirmed);
+        for object in confirmed.flat_map(|data| &data.object) {
             ensure!(
                 !self.after.contains_key(&object.uid),
                 "{} is reported as deleted",

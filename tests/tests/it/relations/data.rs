@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
 use switchyard_tests::{
     client::Outcome,
-    fault::{Canned, Fault, Proxy, Rule},
+    fault::{Canned, Fault, Loss, Proxy, Rule},
 };
 use tokio::time::{Duration, sleep};
 
@@ -109,6 +109,47 @@ async fn name_permits_only_that_loss_and_a_keep_annotation_wins() {
 
     assert_eq!(deleted_data(&run), ["cache"]);
     assert_eq!(all.map(|claim| exists(&stage, claim)), [false, true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_of_data_is_unconfirmed_until_its_owner_is_known_to_be_gone() {
+    let other = in_shop("ConfigMap", "other");
+    let login = in_shop("Secret", "login");
+    let on_delete = |fault| Rule::delete("/secrets/login", fault);
+
+    for removal in removals(&[&login], &other) {
+        for (rule, is_deleted) in [
+            (on_delete(Fault::Ignore), false),
+            (on_delete(Fault::Lose(Loss::Reset)).times(1), true),
+            (on_delete(Fault::Cut).times(1), true),
+        ] {
+            let stage = controlled_stage().await;
+            stage.run_design(manifests(&[&login, &other]).0).await;
+            create_owned(&stage, &login, &bound(&in_shop(PVC, "data")));
+            stage.east.add(rule);
+
+            let run = stage.run_design(with_data(removal.clone())).await;
+
+            assert_eq!(exists(&stage, &login), !is_deleted, "{:#?}", run.events);
+            assert_eq!(deleted_data(&run), ["data"]);
+            assert_eq!(run.summary.deleted_data[0].unconfirmed, !is_deleted, "{:#?}", run.events);
+        }
+    }
+}
+
+#[tokio::test]
+async fn command_does_not_claim_a_loss_of_data_that_is_unconfirmed() {
+    let case = ScriptedCase::on_loopback().await;
+    let data = bound(&case.object(PVC, "data"));
+    case.run("deploy", &[&data]).await.ends(0, &[]);
+    case.api.add(Rule::delete("/persistentvolumeclaims/data", Fault::Ignore));
+
+    let undeploy = case.run("undeploy --delete-data --timeout 3s", &[]).await;
+
+    let wanted =
+        "Data may have been deleted: PersistentVolumeClaim shop/data on main (not confirmed)";
+    assert!(undeploy.out.contains(wanted), "{}", undeploy.out);
+    assert!(case.has(&data));
 }
 
 #[tokio::test(start_paused = true)]
