@@ -28,9 +28,7 @@ fn of_socket(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
         AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage, TCP_LISTEN,
         inet::{ExtensionFlags, InetRequest, SocketId, StateFlags},
     };
-    use netlink_sys::Socket;
 
-    const NETLINK_SOCK_DIAG: i32 = 4;
     const ANY_COOKIE: [u8; 8] = [0xff; 8];
 
     let socket_id = SocketId {
@@ -53,12 +51,7 @@ fn of_socket(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
     let mut encoded = vec![0; request.buffer_len()];
     request.serialize(&mut encoded);
 
-    // The kernel answers before `send` returns, so nothing blocks.
-    let kernel = Socket::new(NETLINK_SOCK_DIAG)?;
-    kernel.set_nonblocking(true)?;
-    kernel.send(&encoded, 0)?;
-    let (answer, _) = kernel.recv_from_full()?;
-
+    let answer = ask_kernel(&encoded)?;
     match NetlinkMessage::deserialize(&answer).map_err(io::Error::other)?.payload {
         NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => {
             // A closed socket has no inode, and is reported as root's. If the socket is gone, the
@@ -69,6 +62,30 @@ fn of_socket(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
         NetlinkPayload::Error(error) => Err(error.to_io()),
         _ => Ok(None),
     }
+}
+
+/// The netlink socket stays open, so that the server still recognizes its user when it has run out
+/// of file descriptors.
+#[cfg(target_os = "linux")]
+fn ask_kernel(request: &[u8]) -> io::Result<Vec<u8>> {
+    use std::sync::Mutex;
+
+    use netlink_sys::Socket;
+
+    const NETLINK_SOCK_DIAG: i32 = 4;
+    static SOCKET: Mutex<Option<Socket>> = Mutex::new(None);
+
+    // After an error the socket is closed, so no answer is ever read for the wrong request.
+    let mut kept = SOCKET.lock().expect("nothing panics while it holds the lock");
+    let kernel = kept.take().map_or_else(|| Socket::new(NETLINK_SOCK_DIAG), Ok)?;
+
+    // The kernel answers before `send` returns, so nothing blocks.
+    kernel.set_nonblocking(true)?;
+    kernel.send(request, 0)?;
+    let (answer, _) = kernel.recv_from_full()?;
+
+    *kept = Some(kernel);
+    Ok(answer)
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -11,7 +11,9 @@ use futures::{StreamExt as _, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use switchyard_proto::v1::{ListRunsRequest, executor_service_client::ExecutorServiceClient};
 use switchyard_service::status::{Reason, reason_of};
+use switchyard_tests::programs::Program;
 use tonic::{
     Status,
     body::Body,
@@ -192,6 +194,21 @@ async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
     drop(held);
     victim.serves_others().await;
     victim.took_little(0, "out of file descriptors");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_that_takes_the_last_file_descriptor_is_served() {
+    let mut running = Program::Executor.prepare().start().await.unwrap();
+    let pid = running.process().id();
+    let is_open = |number: &u64| std::fs::read_link(format!("/proc/{pid}/fd/{number}")).is_ok();
+    let first_free = (0..).find(|number| !is_open(number)).unwrap();
+    let limit = Rlimit { current: Some(first_free + 1), maximum: Some(first_free + 1) };
+    prlimit(Pid::from_raw(pid as i32), Resource::Nofile, limit).unwrap();
+
+    let mut executor = ExecutorServiceClient::connect(running.url()).await.unwrap();
+    let listed = executor.list_runs(ListRunsRequest::default()).await.unwrap();
+
+    assert_eq!(listed.into_inner().runs, []);
 }
 
 /// Returns the processor time of a process in hundredths of a second (proc(5)).
