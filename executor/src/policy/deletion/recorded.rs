@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use switchyard_proto::{
     references::Kind,
-    v1::{KeepReason, SparedObject},
+    v1::{KeepReason, ObjectRef, SparedObject},
 };
 
 use super::{
@@ -107,6 +107,19 @@ impl DeletionState {
         });
     }
 
+    pub(super) fn note_losses(
+        &self,
+        at: ClusterIx,
+        objects: &[ObjectRef],
+        confirmed_by: Option<&str>,
+    ) {
+        self.note(at, || Fact {
+            deleted_data: objects.to_vec(),
+            confirmed_by: confirmed_by.map(String::from),
+            ..Fact::default()
+        });
+    }
+
     pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {
         self.note(at, || Fact {
             hold: Some(why.reason.into()),
@@ -115,7 +128,7 @@ impl DeletionState {
         });
     }
 
-    pub(super) fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
+    fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
         if let Some(recorder) = self.recorder.get() {
             recorder.note(|| Checkpoint::Fact(Fact { cluster: at.0.into(), ..fact() }));
         }

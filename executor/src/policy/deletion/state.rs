@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use switchyard_proto::v1::KeepReason;
+use switchyard_proto::v1::{DeletedData, KeepReason, ObjectRef};
 
 use super::{
     DependentObject, KeepDecision, Live, Stay,
@@ -294,6 +294,47 @@ impl DeletionState {
     /// Records that the object of a step did not exist before the run.
     pub(crate) fn creates(&self, at: ClusterIx, step: StepIx) {
         self.lock()[at].created.insert(step);
+    }
+
+    /// Records that the data of these objects is deleted.
+    pub(crate) fn deletes_data(&self, at: ClusterIx, objects: &[ObjectRef]) {
+        self.add_losses(at, objects, None);
+    }
+
+    /// Records that the data of these objects may be deleted. If it goes with one object, `owner`
+    /// is that object's uid, and its removal confirms the loss. A dry run predicts the loss.
+    pub(crate) fn may_delete_data(
+        &self,
+        at: ClusterIx,
+        objects: &[ObjectRef],
+        owner: Option<&str>,
+    ) {
+        match self.only_predicts() {
+            true => self.deletes_data(at, objects),
+            false => self.add_losses(at, objects, Some(owner.unwrap_or_default())),
+        }
+    }
+
+    /// Confirms the loss of the data that goes with the removed object `uid`.
+    pub(crate) fn confirm_losses(&self, at: ClusterIx, uid: &str) {
+        if !uid.is_empty() {
+            let objects = self.lock()[at].losses.confirmed_by(uid);
+            self.deletes_data(at, &objects);
+        }
+    }
+
+    /// Returns the objects whose data was or may have been deleted, on all clusters.
+    pub(crate) fn deleted_data(&self) -> Vec<DeletedData> {
+        let states = self.lock();
+        let clusters = states.iter().zip(&self.plan.clusters);
+        clusters.flat_map(|(state, cluster)| state.losses.reported(cluster)).collect()
+    }
+
+    fn add_losses(&self, at: ClusterIx, objects: &[ObjectRef], confirmed_by: Option<&str>) {
+        if !objects.is_empty() {
+            self.lock()[at].losses.add(objects, confirmed_by);
+            self.note_losses(at, objects, confirmed_by);
+        }
     }
 
     /// Records that the run has applied an object, or found it unchanged.
