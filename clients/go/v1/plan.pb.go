@@ -1784,7 +1784,7 @@ type RunOptions struct {
 	ReportDiff bool `protobuf:"varint,25,opt,name=report_diff,json=reportDiff,proto3" json:"report_diff,omitempty"`
 	// Deploy: number of revisions that each cluster keeps, in Secrets beside the design's Lease. A plan of all components becomes a
 	// revision if it differs from the last one. At most 100. 0: the planner sets 10, unless the request has `without_revisions`. The run
-	// then stores no revision, and leaves those that exist.
+	// then stores no revision, and keeps the existing revisions.
 	HistoryMax uint32 `protobuf:"varint,26,opt,name=history_max,json=historyMax,proto3" json:"history_max,omitempty"`
 	// Deploy: version for the clusters' record of the deployment (DeploymentService). Empty: that of the design. At most 253 bytes.
 	AppVersion string `protobuf:"bytes,27,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`

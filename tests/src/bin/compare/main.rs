@@ -106,7 +106,7 @@ pub(crate) enum Named {
     /// An unchanged deployment with and without `--wait`, and its undeploy, beside another build of
     /// the command.
     Waiting(waiting::Args),
-    /// The diff of a changed Secret beside that of a ConfigMap, from 10 KB to 1 MB.
+    /// Times the diffs of a changed Secret and a changed ConfigMap, from 10 KB to 1 MB.
     Secrets(secrets::Args),
     /// Deploy beside Plan relayed into Execute and beside kubectl, and many callers beside one.
     Deploy(one_call::Args),

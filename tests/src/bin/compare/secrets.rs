@@ -1,4 +1,4 @@
-//! The diff of a changed Secret, beside that of a ConfigMap with the same content.
+//! Times the diffs of a changed Secret and of a ConfigMap with the same content.
 
 use std::{
     fs,

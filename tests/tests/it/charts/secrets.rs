@@ -89,7 +89,8 @@ fn misplaced(secret: &str) -> String {
 async fn play(seed: u64) {
     let dice = &mut Dice(seed);
     let case = Case::scripted("planted", Tool::Helm).await;
-    let (id, user) = (&case.id, &case.user);
+    let id = &case.id;
+    let user = &case.user;
     user.chart(&[
         ("templates/secret.yaml", SECRET),
         ("templates/settings.yaml", SETTINGS),
