@@ -61,10 +61,21 @@ impl BuiltIn {
 
 /// Something that an API server refuses.
 pub(crate) struct SchemaFinding {
-    /// Path in the object. `None` is its apiVersion.
-    pub(crate) path: Option<Path>,
-    pub(crate) at: At,
+    pub(crate) place: Place,
     pub(crate) message: String,
+}
+
+/// The part of an object that is wrong.
+pub(crate) enum Place {
+    ApiVersion,
+    Kind,
+    Field(Path, At),
+}
+
+impl Place {
+    fn finding(self, message: String) -> SchemaFinding {
+        SchemaFinding { place: self, message }
+    }
 }
 
 /// The CRDs of a design, by group and kind.
@@ -92,25 +103,19 @@ impl<'d, 't> Schemas<'d, 't> {
         let schema = match self.find(api_version, kind) {
             Ok(Some(schema)) => schema,
             Ok(None) => return Vec::new(),
-            Err(message) => return vec![SchemaFinding { path: None, at: At::START, message }],
+            Err(finding) => return vec![finding],
         };
 
         let wrong = values::wrong(object, api_version, kind).into_iter();
-        let mut walk = Walk(
-            wrong
-                .map(|violation| SchemaFinding {
-                    path: Some(violation.path),
-                    at: violation.at,
-                    message: violation.message,
-                })
-                .collect(),
-        );
+        let findings = wrong
+            .map(|violation| Place::Field(violation.path, violation.at).finding(violation.message));
+        let mut walk = Walk(findings.collect());
         walk.fields(resolved(schema), object, At::START, &Path::root, true);
         walk.0
     }
 
     /// Returns the schema of a kind, or why no cluster serves it.
-    fn find(&self, api_version: &str, kind: &str) -> Result<Option<&Node<'t>>, String> {
+    fn find(&self, api_version: &str, kind: &str) -> Result<Option<&Node<'t>>, SchemaFinding> {
         let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
         if let Some(versions) = self.0.get(&(group, kind)) {
             let served = versions.iter().filter(|crd_version| is_set(crd_version, "served"));
@@ -123,12 +128,12 @@ impl<'d, 't> Schemas<'d, 't> {
             let crd_version =
                 served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
             let crd_version = crd_version.ok_or_else(|| {
-                format!(
+                Place::ApiVersion.finding(format!(
                     "the CRD of {} does not serve {}; it serves {}",
                     shortened(kind),
                     quoted(version),
                     names.join(", ")
-                )
+                ))
             })?;
             return Ok(crd_version.get(&["schema", "openAPIV3Schema"]));
         }
@@ -138,7 +143,7 @@ impl<'d, 't> Schemas<'d, 't> {
         }
 
         if let Some(advice) = removed_apis::advice(api_version, kind) {
-            return Err(advice);
+            return Err(Place::ApiVersion.finding(advice));
         }
 
         // Alpha and beta versions gain and lose kinds with each release.
@@ -146,16 +151,15 @@ impl<'d, 't> Schemas<'d, 't> {
             return Ok(None);
         }
 
-        let advice = find_stable_version(group, kind)
-            .map(|other_version| format!("; it is in {other_version}"))
-            .or_else(|| {
-                Some(format!("; did you mean `{}`?", find_similar_kind(api_version, kind)?))
-            });
-        Err(format!(
-            "{api_version} has no kind {} up to Kubernetes {NEWEST}{}",
-            quoted(kind),
-            advice.unwrap_or_default()
-        ))
+        let unknown =
+            format!("{api_version} has no kind {} up to Kubernetes {NEWEST}", quoted(kind));
+        Err(if let Some(other_version) = find_stable_version(group, kind) {
+            Place::ApiVersion.finding(format!("{unknown}; it is in {other_version}"))
+        } else if let Some(similar) = find_similar_kind(api_version, kind) {
+            Place::Kind.finding(format!("{unknown}; did you mean `{similar}`?"))
+        } else {
+            Place::Kind.finding(unknown)
+        })
     }
 }
 
@@ -190,13 +194,13 @@ struct Walk(Vec<SchemaFinding>);
 impl Walk {
     fn add(&mut self, here: LazyPath<'_>, at: At, message: impl FnOnce(&Path) -> String) {
         if self.0.len() < MOST {
-            let path = Some(here());
-            if self.0.iter().all(|finding| finding.path != path) {
-                self.0.push(SchemaFinding {
-                    message: message(path.as_ref().expect("it was just set")),
-                    path,
-                    at,
-                });
+            let path = here();
+            let is_reported = self.0.iter().any(
+                |finding| matches!(&finding.place, Place::Field(reported, _) if *reported == path),
+            );
+            if !is_reported {
+                let message = message(&path);
+                self.0.push(Place::Field(path, at).finding(message));
             }
         }
     }

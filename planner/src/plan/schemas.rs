@@ -10,7 +10,7 @@ use super::{Code, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::{At, Text, form};
-use crate::manifest::schema::{SchemaFinding, Schemas};
+use crate::manifest::schema::{Place, SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
 
@@ -44,20 +44,19 @@ pub(super) fn check(
     for draft in drafts.iter().filter(has_schema) {
         let component = &draft.component;
         budget.check()?;
-        for SchemaFinding { path, at, message } in
+        for SchemaFinding { place, message } in
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
-            let severity = severity(draft, path.is_none());
+            let severity = severity(draft, &place);
             let position = &component.position;
             let id = component.id.to_string();
-            let (field, at) = match path {
-                Some(path) => {
+            let locate = |location| (component.path(location), component.at(location));
+            let (field, at) = match place {
+                Place::ApiVersion => locate(component.api_version.location),
+                Place::Kind => locate(component.kind.location),
+                Place::Field(path, at) => {
                     (position.field(position.layout().configuration).join(&path.to_string()), at)
                 }
-                None => (
-                    component.path(component.api_version.location),
-                    component.at(component.api_version.location),
-                ),
             };
             let field = String::from(field);
             // Values that were added while reading have no position.
@@ -83,11 +82,12 @@ pub(super) fn check(
     Ok(())
 }
 
-fn severity(draft: &Draft<'_, '_>, is_of_api_version: bool) -> Severity {
+fn severity(draft: &Draft<'_, '_>, place: &Place) -> Severity {
     let Component { api_version, kind, .. } = &draft.component;
-    if is_of_api_version && removed_apis::is_in_a_supported_release(api_version, kind) {
+    let is_unserved = matches!(place, Place::ApiVersion | Place::Kind);
+    if is_unserved && removed_apis::is_in_a_supported_release(api_version, kind) {
         Severity::Doubt
-    } else if is_of_api_version || draft.is_hook() {
+    } else if is_unserved || draft.is_hook() {
         // A chart may choose another version when it sees a cluster, and the executor leaves the
         // unknown fields out of its hooks.
         Severity::MistakeUnlessRendered

@@ -885,7 +885,7 @@ async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
         ("UNKNOWN_KEY :11", "did you mean \"imagePullPolicy\"?"),
         ("WRONG_TYPE :13", "must be a list"),
         ("WRONG_TYPE :15", "removed in Kubernetes 1.25; use policy/v1"),
-        ("WRONG_TYPE :19", "did you mean `Deployment`?"),
+        ("WRONG_TYPE :20", "did you mean `Deployment`?"),
     ] {
         assert!(
             found.iter().any(|line| line.starts_with(start) && line.contains(part)),
