@@ -48,12 +48,16 @@ impl Api {
         until(async || {
             let request =
                 http::Request::builder().method(method).uri(path).header("content-type", content);
-            response = self.0.request(request.body(body.clone()).unwrap()).await.map_err(|error| {
-                match error {
-                    kube::Error::Api(status) => status.code,
-                    error => panic!("{method} {path}: {error}"),
+            response = match self.0.request(request.body(body.clone()).unwrap()).await {
+                Ok(answer) => Ok(answer),
+                Err(kube::Error::Api(status)) => Err(status.code),
+                // A pooled connection can close just as it is used. A read can be repeated.
+                Err(kube::Error::Service(error)) if method == "GET" => {
+                    eprintln!("GET {path} is repeated: {error}");
+                    return false;
                 }
-            });
+                Err(error) => panic!("{method} {path}: {error}"),
+            };
             response != Err(429)
         })
         .await;
