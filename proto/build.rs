@@ -1,12 +1,10 @@
 //! Compiles the `.proto` files with a compiler written in Rust, so that no installed protoc is
 //! needed.
 
-use std::{
-    env,
-    error::Error,
-    fs,
-    path::{Path, PathBuf},
-};
+#[path = "build/codes.rs"]
+mod codes;
+
+use std::{env, error::Error, fs, path::PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=switchyard");
@@ -30,12 +28,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Files can have megabytes, and a request is copied when it is planned twice.
         .bytes(".switchyard.v1.File.content")
-        // Released with these traits, which prost does not derive for a message that has a list of
-        // messages.
-        .message_attribute(".switchyard.v1.Stage", "#[derive(Eq, Hash)]")
-        .message_attribute(".switchyard.v1.PlannedStage", "#[derive(Eq, Hash)]")
-        .message_attribute(".switchyard.v1.RolloutStage", "#[derive(Eq, Hash)]")
-        .message_attribute(".switchyard.v1.StoredPlan", "#[derive(Eq, Hash)]")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug
         // leaves out.
         .skip_debug([
@@ -57,7 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".meshes.ProvisionRequest",
         ])
         .compile_fds(compiler.file_descriptor_set())?;
-    make_deploy_optional(&out, "super::DeployResponse")?;
+    fs::write(out.join("codes.rs"), codes::generate(&compiler.descriptor_pool())?)?;
 
     // A second version of the executor's servers, in which some messages stay encoded. It uses the
     // message types generated above.
@@ -76,30 +68,5 @@ fn main() -> Result<(), Box<dyn Error>> {
         .extern_path(".switchyard.v1.DeployResponse", "crate::KeptDeployResponse")
         .out_dir(&folder)
         .compile_fds(serving)?;
-    make_deploy_optional(&folder, "crate::KeptDeployResponse")
-}
-
-/// Gives the method `deploy` of the generated trait a default that answers UNIMPLEMENTED, so that
-/// implementations from before that method still compile. tonic can do this only for all methods at
-/// once, which would take the stream types of the others away.
-fn make_deploy_optional(folder: &Path, response: &str) -> Result<(), Box<dyn Error>> {
-    let path = folder.join("switchyard.v1.rs");
-    let mut code = fs::read_to_string(&path)?;
-    let statement = |code: &str, beginning: &str| {
-        let start = code.find(beginning).ok_or(format!("tonic has not generated `{beginning}`"))?;
-        let length = code[start..].find(';').ok_or("a generated statement has no end")?;
-        Ok::<_, Box<dyn Error>>(start..=start + length)
-    };
-
-    let stream_type = statement(&code, "/// Server streaming response type for the Deploy method")?;
-    code.replace_range(stream_type, "");
-    let semicolon = *statement(&code, "Self::DeployStream")?.end();
-    code.replace_range(
-        semicolon..=semicolon,
-        r#"{ drop(request); Err(tonic::Status::unimplemented("")) }"#,
-    );
-
-    let stream = format!("tonic::codegen::BoxStream<{response}>");
-    let code = code.replace("Self::DeployStream", &stream).replace("T::DeployStream", &stream);
-    Ok(fs::write(path, code)?)
+    Ok(())
 }

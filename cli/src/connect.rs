@@ -17,7 +17,10 @@ use switchyard_proto::v1::{
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{
-    dial, program, serve::InProcess, status::ExtendedReason, telemetry, wording,
+    dial, program,
+    serve::InProcess,
+    status::{ErrorReason, reason_of},
+    telemetry, wording,
 };
 use tokio::sync::OnceCell;
 use tonic::{
@@ -28,7 +31,7 @@ use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 
 use crate::{
     args,
-    error::{Error, reason},
+    error::Error,
     limits::{MAX_BYTES, MAX_PLAN_BYTES},
     model::names::some_of,
     render::{self, Screen},
@@ -435,8 +438,8 @@ impl Executor {
         embedded.finish().await;
         let is_of_store = |status: &tonic::Status| {
             matches!(
-                reason(status),
-                Some(ExtendedReason::StoreUnavailable | ExtendedReason::StoreUnreadable)
+                reason_of(status),
+                Some(ErrorReason::StoreUnavailable | ErrorReason::StoreUnreadable)
             )
         };
         ended.map_err(|error| match error {

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use switchyard_service::status::{ExtendedReason, Reason};
+use switchyard_service::status::{ErrorReason, reason_of};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -111,12 +111,6 @@ impl From<ReadError> for Error {
     }
 }
 
-/// Returns the reason of a refusal, if it is about the store or the caller.
-pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
-    let name = status.get_details_error_info()?.reason;
-    ExtendedReason::all().find(|reason| reason.as_str() == name)
-}
-
 /// One entry in the details of a refusal.
 pub(crate) struct Violation {
     pub(crate) kind: ViolationKind,
@@ -184,23 +178,22 @@ impl Error {
             ));
         }
 
-        if status.get_details_error_info()?.reason == Reason::RunUnknown.as_str() {
-            return Some("`switchyard runs` lists the runs, with their ids and names".into());
-        }
-
         let lists_permissions = status.get_details_precondition_failure().is_some();
-        let hint = match reason(status)? {
-            ExtendedReason::Unauthenticated => Some(
+        let hint = match reason_of(status)? {
+            ErrorReason::Unauthenticated => Some(
                 "pass a current token for the service's audience with --token-file, or a client \
                  certificate with --tls-cert; `kubectl create token SERVICEACCOUNT --audience \
                  AUDIENCE` prints a token",
             ),
-            ExtendedReason::PermissionDenied if lists_permissions => Some(
+            ErrorReason::PermissionDenied if lists_permissions => Some(
                 "an administrator of the auth cluster can grant permissions with a ClusterRole \
                  for the API group switchyard.dev",
             ),
-            ExtendedReason::RolloutUnknown => Some(OTHER_STORE),
-            ExtendedReason::AuthUnavailable => {
+            ErrorReason::RunUnknown => {
+                Some("`switchyard runs` lists the runs, with their ids and names")
+            }
+            ErrorReason::RolloutUnknown => Some(OTHER_STORE),
+            ErrorReason::AuthUnavailable => {
                 Some("the service cannot check callers at the moment; try again later")
             }
             _ => None,

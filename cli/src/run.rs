@@ -7,7 +7,7 @@ use switchyard_proto::v1::{
     self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, WatchRunRequest,
     execute_request::Part, execute_response::Event,
 };
-use switchyard_service::status::ExtendedReason;
+use switchyard_service::status::{ErrorReason, reason_of};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use crate::{
     approval::Hold,
     connect::Executor,
-    error::{Error, reason},
+    error::Error,
     reconnect::{Outage, is_lost, is_passing},
     render::{self, Live, Screen},
 };
@@ -87,7 +87,7 @@ pub(crate) async fn follow(
         let is_first_call = follower.sequence == 0 && !outage.has_begun();
         // Waiting for the auth cluster is only worth it for a run that may have started.
         let may_pass = is_passing(&status)
-            && !(is_first_call && reason(&status) == Some(ExtendedReason::AuthUnavailable));
+            && !(is_first_call && reason_of(&status) == Some(ErrorReason::AuthUnavailable));
         // The watch of another caller's run ends with its token, and the file may have a new token
         // by now.
         let has_expired =

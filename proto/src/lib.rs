@@ -4,6 +4,7 @@
 //! The comments in the `.proto` files document every message; the generated types repeat them.
 
 mod checks;
+mod codes;
 #[cfg(test)]
 mod comments;
 pub mod derived;

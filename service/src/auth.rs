@@ -34,7 +34,7 @@ pub use permission::{Permission, Verb};
 
 use crate::{
     attributes, config,
-    status::{ExtendedReason, Refusal, TEXT_BYTES, capped, extended_refusal},
+    status::{ErrorReason, Refusal, TEXT_BYTES, capped, refusal},
 };
 
 /// Maximum number of reviews that one call has in progress at a time, so that other calls get their
@@ -136,17 +136,15 @@ impl Error {
     pub fn refusal(&self) -> Refusal {
         match self {
             Self::Denied { missing, .. } => {
-                let refusal = extended_refusal(ExtendedReason::PermissionDenied, self.to_string());
+                let refusal = refusal(ErrorReason::PermissionDenied, self.to_string());
                 missing.iter().fold(refusal, |refusal, permission| {
                     let advice =
                         format!("ask an administrator of the auth cluster for `{permission}`");
                     refusal.precondition("PERMISSION", permission.to_string(), advice)
                 })
             }
-            Self::Unavailable(_) => {
-                extended_refusal(ExtendedReason::AuthUnavailable, self.to_string())
-                    .retry_after(Duration::from_secs(1))
-            }
+            Self::Unavailable(_) => refusal(ErrorReason::AuthUnavailable, self.to_string())
+                .retry_after(Duration::from_secs(1)),
         }
     }
 }
@@ -260,7 +258,7 @@ impl Auth {
             Ok(missing) => Error::Denied { caller: caller.name.clone(), missing },
             Err(error) => error,
         };
-        log_denial(Some(caller), error.refusal().name(), &error.to_string());
+        log_denial(Some(caller), error.refusal().reason().as_str(), &error.to_string());
         Err(error)
     }
 

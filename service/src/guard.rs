@@ -29,7 +29,7 @@ use crate::{
     received::{self, Received},
     rpc,
     shutdown::Shutdown,
-    status::{self, Reason, refusal},
+    status::{self, ErrorReason, refusal},
 };
 
 /// State of the guard, shared by all calls.
@@ -177,20 +177,20 @@ impl GuardState {
 /// values.
 fn unreadable_message(why: &str) -> status::Refusal {
     let text = format!("cannot decode the message: {why}");
-    refusal(Reason::RequestInvalid, &text).violation("", text)
+    refusal(ErrorReason::RequestInvalid, &text).violation("", text)
 }
 
 fn too_large_a_message(limit: usize) -> status::Refusal {
     let text = format!(
         "the message is larger than {limit} bytes, the limit of this server (--max-message-bytes)"
     );
-    refusal(Reason::MessageTooLarge, text.as_str())
+    refusal(ErrorReason::MessageTooLarge, text.as_str())
         .metadata("limit_bytes", limit.to_string())
         .quota("message", text)
 }
 
 pub(crate) fn late() -> Status {
-    refusal(Reason::DeadlineExceeded, "the caller's deadline has passed").into_status()
+    refusal(ErrorReason::DeadlineExceeded, "the caller's deadline has passed").into_status()
 }
 
 /// Refuses a call to an unknown method. tonic's own status for this has no message.
@@ -198,7 +198,7 @@ fn no_such_method(path: &str) -> Status {
     let path = status::capped(path, 128);
     let text =
         format!("unknown method {path}; use server reflection to list the available methods");
-    refusal(Reason::MethodUnknown, text).into_status()
+    refusal(ErrorReason::MethodUnknown, text).into_status()
 }
 
 fn panicked() -> Status {

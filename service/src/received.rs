@@ -21,7 +21,7 @@ use tonic::{Status, body::Body};
 
 use crate::{
     budget::{Exceeded, Share},
-    status::{self, Reason, refusal},
+    status::{self, ErrorReason, refusal},
 };
 
 /// Time limit for receiving a request that is a single message: enough for 16 MiB at 1 Mbit/s.
@@ -92,14 +92,14 @@ impl Received {
 pub(crate) fn overdue() -> Status {
     let text =
         format!("the request was not received completely within {} s", WHOLE_REQUEST.as_secs());
-    refusal(Reason::DeadlineExceeded, text).into_status()
+    refusal(ErrorReason::DeadlineExceeded, text).into_status()
 }
 
 fn refuse(exceeded: Exceeded) -> Status {
     let text = exceeded.to_string();
     let refusal = match exceeded {
         Exceeded::Request { .. } => {
-            refusal(Reason::MessageTooLarge, text.as_str()).quota("message", text)
+            refusal(ErrorReason::MessageTooLarge, text.as_str()).quota("message", text)
         }
         Exceeded::All { .. } => status::too_busy("max-held-bytes", text),
     };

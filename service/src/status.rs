@@ -1,18 +1,18 @@
 //! Builds the errors that RPCs return: statuses with `google.rpc` details.
 //!
 //! A [`Refusal`] always has exactly one `ErrorInfo` with domain [`DOMAIN`]. Its status code follows
-//! from its [`Reason`]. It is cut to a size that every client accepts, see [`HEADER_LIST_BYTES`].
+//! from its [`ErrorReason`]. It is cut to a size that every client accepts, see
+//! [`HEADER_LIST_BYTES`].
 
 mod fit;
-mod reason;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tonic::{Code, Status};
+use tonic::Status;
 use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViolation, StatusExt};
 
 pub use fit::{HEADER_LIST_BYTES, TEXT_BYTES, capped};
-pub use reason::{ExtendedReason, Reason};
+pub use switchyard_proto::v1::ErrorReason;
 
 /// Returns the reason of a status and its message, including the descriptions of violated
 /// preconditions, for the log.
@@ -38,8 +38,7 @@ pub const DOMAIN: &str = "switchyard";
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Refusal {
-    reason: Reason,
-    extended: Option<ExtendedReason>,
+    reason: ErrorReason,
     text: String,
     metadata: BTreeMap<String, String>,
     violations: Vec<FieldViolation>,
@@ -49,10 +48,9 @@ pub struct Refusal {
 }
 
 /// Creates a refusal. `text` is for people: what is wrong and what to do, without secrets.
-pub fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
+pub fn refusal(reason: ErrorReason, text: impl Into<String>) -> Refusal {
     Refusal {
         reason,
-        extended: None,
         text: text.into(),
         metadata: BTreeMap::new(),
         violations: Vec::new(),
@@ -60,11 +58,6 @@ pub fn refusal(reason: Reason, text: impl Into<String>) -> Refusal {
         quotas: Vec::new(),
         retry_after: None,
     }
-}
-
-/// Like [`refusal`], for an [`ExtendedReason`].
-pub fn extended_refusal(reason: ExtendedReason, text: impl Into<String>) -> Refusal {
-    Refusal { extended: Some(reason), ..refusal(Reason::Internal, text) }
 }
 
 impl Refusal {
@@ -117,19 +110,9 @@ impl Refusal {
         self
     }
 
-    /// Returns the reason of this refusal; [`Reason::Internal`] if it has an [`ExtendedReason`].
-    pub fn reason(&self) -> Reason {
+    /// Returns the reason of this refusal.
+    pub fn reason(&self) -> ErrorReason {
         self.reason
-    }
-
-    /// Returns the name of its [`Reason`] or [`ExtendedReason`].
-    pub fn name(&self) -> &'static str {
-        self.extended.map_or(self.reason.as_str(), ExtendedReason::as_str)
-    }
-
-    /// Returns its status code.
-    pub fn code(&self) -> Code {
-        self.extended.map_or(self.reason.code(), ExtendedReason::code)
     }
 
     /// Returns the text, including the descriptions of violated preconditions, for the log.
@@ -140,18 +123,7 @@ impl Refusal {
     /// Creates the status, cut to size: long texts end in an ellipsis, and the last violation gives
     /// the number of those omitted.
     pub fn into_status(self) -> Status {
-        let name = self.name();
-        let code = self.code();
-        let Self {
-            reason: _,
-            extended: _,
-            text,
-            metadata,
-            violations,
-            preconditions,
-            quotas,
-            retry_after,
-        } = self;
+        let Self { reason, text, metadata, violations, preconditions, quotas, retry_after } = self;
 
         let text = capped(&text, TEXT_BYTES);
         let mut room = fit::Room::beside_text(&text);
@@ -168,7 +140,7 @@ impl Refusal {
 
         let mut details = ErrorDetails::new();
         details.set_error_info(
-            name,
+            reason.as_str(),
             DOMAIN,
             info.into_iter().collect::<std::collections::HashMap<_, _>>(),
         );
@@ -185,7 +157,7 @@ impl Refusal {
             details.set_retry_info(retry_after);
         }
 
-        Status::with_error_details(code, text, details)
+        Status::with_error_details(reason.status_code(), text, details)
     }
 }
 
@@ -198,15 +170,20 @@ impl From<Refusal> for Status {
 /// Refuses a call because the program is shutting down.
 pub fn shutting_down() -> Refusal {
     // When a pod is replaced, the new one is ready within seconds.
-    refusal(Reason::ShuttingDown, "this server is shutting down; retry to reach another instance")
-        .retry_after(Duration::from_secs(1))
+    refusal(
+        ErrorReason::ShuttingDown,
+        "this server is shutting down; retry to reach another instance",
+    )
+    .retry_after(Duration::from_secs(1))
 }
 
 /// Refuses a call because the server is busy with other requests. `limit` is the name of the
 /// exhausted limit.
 pub fn too_busy(limit: impl Into<String>, text: impl Into<String>) -> Refusal {
     let text = text.into();
-    refusal(Reason::TooBusy, text.as_str()).quota(limit, text).retry_after(Duration::from_secs(1))
+    refusal(ErrorReason::TooBusy, text.as_str())
+        .quota(limit, text)
+        .retry_after(Duration::from_secs(1))
 }
 
 /// Refuses a request with fields that this `program` does not know, and would otherwise ignore.
@@ -217,7 +194,7 @@ pub fn request_too_new(program: &str, fields: &[String]) -> Refusal {
          {}. Upgrade the {program}, or leave them out",
         capped(&fields.join("; "), TEXT_BYTES / 2),
     );
-    let refusal = extended_refusal(ExtendedReason::RequestTooNew, text);
+    let refusal = refusal(ErrorReason::RequestTooNew, text);
     fields.iter().fold(refusal, |refusal, field| {
         refusal.precondition("FIELD", field, format!("the {program} does not know {field}"))
     })
@@ -225,13 +202,13 @@ pub fn request_too_new(program: &str, fields: &[String]) -> Refusal {
 
 /// Refuses a call because of a bug in Switchyard. The details belong in the log, not in the status.
 pub fn internal() -> Refusal {
-    refusal(Reason::Internal, "internal error; see the log of this server for details")
+    refusal(ErrorReason::Internal, "internal error; see the log of this server for details")
 }
 
 /// Returns the reason of a status, if Switchyard created it.
-pub fn reason_of(status: &Status) -> Option<Reason> {
+pub fn reason_of(status: &Status) -> Option<ErrorReason> {
     let info = status.get_details_error_info()?;
-    if info.domain == DOMAIN { info.reason.parse().ok() } else { None }
+    if info.domain == DOMAIN { ErrorReason::parse(&info.reason) } else { None }
 }
 
 /// Formats an error and its sources as one line.
@@ -243,6 +220,8 @@ pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tonic::Code;
+
     use super::*;
 
     fn header_list_bytes(status: &Status) -> usize {
@@ -258,14 +237,14 @@ mod tests {
 
     #[test]
     fn a_refusal_carries_its_code_reason_and_details() {
-        let status = refusal(Reason::DesignInvalid, "the design has a problem")
+        let status = refusal(ErrorReason::DesignInvalid, "the design has a problem")
             .metadata("design", "guestbook")
             .violation_because("components[2].name", "NAME_EMPTY", "give the component a name")
             .into_status();
 
         assert_eq!(status.code(), Code::InvalidArgument);
         assert_eq!(status.message(), "the design has a problem");
-        assert_eq!(reason_of(&status), Some(Reason::DesignInvalid));
+        assert_eq!(reason_of(&status), Some(ErrorReason::DesignInvalid));
         let info = status.get_details_error_info().unwrap();
         assert_eq!((info.domain.as_str(), info.reason.as_str()), ("switchyard", "DESIGN_INVALID"));
         assert_eq!(info.metadata["design"], "guestbook");
@@ -278,7 +257,7 @@ mod tests {
 
     #[test]
     fn a_long_text_is_cut_between_characters() {
-        let status = refusal(Reason::PlanInvalid, "ü".repeat(5_000)).into_status();
+        let status = refusal(ErrorReason::PlanInvalid, "ü".repeat(5_000)).into_status();
         assert!(status.message().len() < 1024);
         assert!(status.message().ends_with('…'));
         assert!(status.message().trim_end_matches('…').chars().all(|c| c == 'ü'));
@@ -286,7 +265,7 @@ mod tests {
 
     #[test]
     fn too_many_violations_end_in_one_that_counts_the_rest() {
-        let mut wanted = refusal(Reason::DesignInvalid, "the design has 1000 problems");
+        let mut wanted = refusal(ErrorReason::DesignInvalid, "the design has 1000 problems");
         for n in 0..1000 {
             wanted = wanted.violation(
                 format!("components[{n}].dependsOn[0]"),
@@ -320,7 +299,7 @@ mod tests {
         {
             for count in [0, 1, 3, 400] {
                 let mut wanted =
-                    refusal(Reason::ClusterUnusable, text.clone()).retry_after(Duration::MAX);
+                    refusal(ErrorReason::ClusterUnusable, text.clone()).retry_after(Duration::MAX);
                 for n in 0..count {
                     wanted = wanted
                         .metadata(format!("{n}{text}"), text.clone())
@@ -335,7 +314,7 @@ mod tests {
                     "{bytes} bytes for {count} of {} bytes",
                     text.len()
                 );
-                assert_eq!(reason_of(&status), Some(Reason::ClusterUnusable));
+                assert_eq!(reason_of(&status), Some(ErrorReason::ClusterUnusable));
             }
         }
     }

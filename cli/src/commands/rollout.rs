@@ -7,7 +7,7 @@ mod report;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use switchyard_proto::v1::{self, FailedClusters};
-use switchyard_service::status::ExtendedReason;
+use switchyard_service::status::{ErrorReason, reason_of};
 use tokio_util::sync::CancellationToken;
 
 use self::follow::{Approvals, RolloutFollower};
@@ -20,7 +20,7 @@ use crate::{
     approval::{Stdin, Terminal},
     args::{Abort, Format, RolloutRefArgs, RolloutSubcommand, Steering},
     connect::Executor,
-    error::{Error, Exit, reason},
+    error::{Error, Exit},
     interrupt::interruptible,
     model::rollout::View,
     render::{self, Screen, json},
@@ -59,7 +59,7 @@ pub(super) async fn run(
         let id = interruptible(stop, rollout::resolve(&executor, name)).await?;
         let view = match interruptible(stop, rollout::get(&executor, &id, screen)).await {
             Err(Error::Refused(status))
-                if reason(&status) == Some(ExtendedReason::StoreUnreadable) =>
+                if reason_of(&status) == Some(ErrorReason::StoreUnreadable) =>
             {
                 if matches!(
                     command,

@@ -7,7 +7,7 @@ use switchyard_proto::{
     derived::without_position,
     v1::{PlanHeader, PlanStep, Position, Problem, Warning},
 };
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
@@ -125,7 +125,7 @@ fn error_with_text(error: &Error, text: &str) -> String {
 fn only_unusable_cluster(status: &Status) -> Option<String> {
     let reason = status.get_details_error_info()?.reason;
     match &violations(status)[..] {
-        [only] if reason == Reason::ClusterUnusable.as_str() => Some(only.why.clone()),
+        [only] if reason == ErrorReason::ClusterUnusable.as_str() => Some(only.why.clone()),
         _ => None,
     }
 }
@@ -225,8 +225,8 @@ mod tests {
     #[test]
     fn refusal_names_the_flag_with_the_mistake() {
         use switchyard_service::status::refusal;
-        let invalid = || refusal(Reason::RequestInvalid, "it is invalid");
-        let unusable = refusal(Reason::ClusterUnusable, "unusable clusters: name");
+        let invalid = || refusal(ErrorReason::RequestInvalid, "it is invalid");
+        let unusable = refusal(ErrorReason::ClusterUnusable, "unusable clusters: name");
 
         for (refusal, wanted) in [
             (invalid().violation("options.step_timeout", "too short"), "--timeout: too short"),
@@ -270,14 +270,14 @@ mod tests {
 
     #[test]
     fn refused_caller_gets_a_hint_and_the_exit_code_of_a_refusal() {
-        use switchyard_service::status::{ExtendedReason, extended_refusal};
+        use switchyard_service::status::{ErrorReason, refusal};
 
         for (reason, hint) in [
-            (ExtendedReason::Unauthenticated, "--token-file"),
-            (ExtendedReason::PermissionDenied, "ClusterRole"),
-            (ExtendedReason::AuthUnavailable, "try again"),
+            (ErrorReason::Unauthenticated, "--token-file"),
+            (ErrorReason::PermissionDenied, "ClusterRole"),
+            (ErrorReason::AuthUnavailable, "try again"),
         ] {
-            let refusal = extended_refusal(reason, "no").precondition("PERMISSION", "get", "ask");
+            let refusal = refusal(reason, "no").precondition("PERMISSION", "get", "ask");
             let refused = Error::Refused(refusal.into());
             assert!(
                 error(&refused).split_once("\nhelp: ").is_some_and(|(_, help)| help.contains(hint))

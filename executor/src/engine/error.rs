@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use switchyard_service::{
     attributes as common, auth,
-    status::{self, ExtendedReason, Reason, Refusal, extended_refusal, refusal},
+    status::{self, ErrorReason, Refusal, refusal},
 };
 use tonic::Code;
 use tracing::Span;
@@ -136,21 +136,21 @@ impl Error {
     pub(crate) fn refusal(&self) -> Refusal {
         let text = self.to_string();
         match self {
-            Self::ShuttingDown => refusal(Reason::ShuttingDown, text).retry_after(RETRY_AFTER),
-            Self::CallerGone => refusal(Reason::RunCancelled, text),
-            Self::TooManyRuns(_) => {
-                refusal(Reason::TooManyRuns, &text).quota("runs", &text).retry_after(RETRY_AFTER)
-            }
-            Self::TooManyOfCaller(_) => refusal(Reason::TooManyRuns, &text)
+            Self::ShuttingDown => refusal(ErrorReason::ShuttingDown, text).retry_after(RETRY_AFTER),
+            Self::CallerGone => refusal(ErrorReason::RunCancelled, text),
+            Self::TooManyRuns(_) => refusal(ErrorReason::TooManyRuns, &text)
+                .quota("runs", &text)
+                .retry_after(RETRY_AFTER),
+            Self::TooManyOfCaller(_) => refusal(ErrorReason::TooManyRuns, &text)
                 .quota("runs of the caller", &text)
                 .retry_after(RETRY_AFTER),
             Self::Auth(error) => error.refusal(),
-            Self::OtherRights(_) => extended_refusal(ExtendedReason::PermissionDenied, text),
-            Self::OtherPlan { run_id, plan_id } => refusal(Reason::RequestIdReused, text)
+            Self::OtherRights(_) => refusal(ErrorReason::PermissionDenied, text),
+            Self::OtherPlan { run_id, plan_id } => refusal(ErrorReason::RequestIdReused, text)
                 .metadata("run_id", run_id)
                 .metadata("plan_id", plan_id),
             Self::Conflict(conflicts) => {
-                let mut refusal = refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER);
+                let mut refusal = refusal(ErrorReason::RunConflict, text).retry_after(RETRY_AFTER);
                 if let Some(LockConflict { design, cluster, run_id, .. }) = conflicts.first() {
                     refusal = refusal
                         .metadata("run_id", run_id)
@@ -162,52 +162,51 @@ impl Error {
                 })
             }
             Self::Unusable(clusters) => clusters.iter().fold(
-                refusal(Reason::ClusterUnusable, text),
+                refusal(ErrorReason::ClusterUnusable, text),
                 |refusal, (name, why)| {
                     refusal.precondition("CLUSTER", name, format!("cluster {name}: {why}"))
                 },
             ),
             Self::AdaptersNotAllowed(adapters) => adapters.iter().fold(
-                refusal(Reason::AdapterNotAllowed, text),
+                refusal(ErrorReason::AdapterNotAllowed, text),
                 |refusal, adapter| {
                     refusal.precondition("ADAPTER", &adapter.address, adapter.to_string())
                 },
             ),
-            Self::Overtaken { clusters, .. } => {
-                clusters.iter().fold(refusal(Reason::StateChanged, text), |refusal, (name, why)| {
+            Self::Overtaken { clusters, .. } => clusters.iter().fold(
+                refusal(ErrorReason::StateChanged, text),
+                |refusal, (name, why)| {
                     refusal.precondition("CLUSTER", name, format!("cluster {name}: {why}"))
-                })
-            }
+                },
+            ),
             Self::AmbiguousName { .. } => {
-                refusal(Reason::PlanInvalid, &text).violation("header.design.name", &text)
+                refusal(ErrorReason::PlanInvalid, &text).violation("header.design.name", &text)
             }
             Self::Intake(error) => error.refusal(),
             Self::Changed(objects) | Self::NotAsPreviewed(objects) => objects
                 .iter()
-                .fold(refusal(Reason::StateChanged, text), |refusal, (object, state)| {
+                .fold(refusal(ErrorReason::StateChanged, text), |refusal, (object, state)| {
                     refusal.precondition("OBJECT", object, state)
                 }),
-            Self::ExpectationUnchecked(_) => refusal(Reason::ClusterUnusable, text),
-            Self::Store(store::Error::Unreadable(_)) => {
-                extended_refusal(ExtendedReason::StoreUnreadable, text)
-            }
-            Self::Store(_) => {
-                extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER)
-            }
+            Self::ExpectationUnchecked(_) => refusal(ErrorReason::ClusterUnusable, text),
+            Self::Store(store::Error::Unreadable(_)) => refusal(ErrorReason::StoreUnreadable, text),
+            Self::Store(_) => refusal(ErrorReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
             Self::RequestTaken
             | Self::Superseded(_)
             | Self::UnknownOwnRun
-            | Self::AlreadyEnded(_) => refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER),
+            | Self::AlreadyEnded(_) => {
+                refusal(ErrorReason::RunConflict, text).retry_after(RETRY_AFTER)
+            }
             Self::InRollout { id, cluster, .. } | Self::NotJoined { id, cluster, .. } => {
-                refusal(Reason::RunConflict, text)
+                refusal(ErrorReason::RunConflict, text)
                     .metadata("rollout_id", id)
                     .metadata("cluster", cluster)
             }
             Self::OtherRollout(id) => {
-                refusal(Reason::RequestIdReused, text).metadata("rollout_id", id)
+                refusal(ErrorReason::RequestIdReused, text).metadata("rollout_id", id)
             }
-            Self::UnknownRollout => extended_refusal(ExtendedReason::RolloutUnknown, text),
-            Self::Rollout(_) => extended_refusal(ExtendedReason::RolloutRefused, text),
+            Self::UnknownRollout => refusal(ErrorReason::RolloutUnknown, text),
+            Self::Rollout(_) => refusal(ErrorReason::RolloutRefused, text),
             Self::Internal | Self::NoCaller => status::internal(),
         }
     }
@@ -217,7 +216,7 @@ impl Error {
         let refusal = self.refusal();
         // `Auth::require` has logged it.
         if matches!(self, Self::Auth(_)) {
-            return metrics::run_refused(refusal.name().to_owned());
+            return metrics::run_refused(refusal.reason().as_str().to_owned());
         }
         let mut why = refusal.message().to_string();
         // The message only names the clusters. Their causes are in the details of the response,
@@ -227,7 +226,13 @@ impl Error {
                 why += &format!("; cluster {name}: {cause}");
             }
         }
-        record_refusal(refusal.code(), refusal.name(), &why, caller, span);
+        record_refusal(
+            refusal.reason().status_code(),
+            refusal.reason().as_str(),
+            &why,
+            caller,
+            span,
+        );
     }
 }
 

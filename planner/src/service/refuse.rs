@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use switchyard_service::{
-    status::{self, Reason, Refusal, refusal as refused},
+    status::{self, ErrorReason, Refusal, refusal as refused},
     wording::phrases::INPUT,
 };
 
@@ -23,7 +23,7 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
                 "the {INPUT} has {bytes} bytes; the limit is {limit}. Split the {INPUT}, or raise \
                  --max-message-bytes"
             );
-            refused(Reason::MessageTooLarge, text)
+            refused(ErrorReason::MessageTooLarge, text)
                 .quota("max-message-bytes", format!("{limit} bytes"))
         }
         Unfit::Design(problem) => design(&[*problem], 0, &[], &Origins::default()),
@@ -33,7 +33,7 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
                 several => format!("invalid request: {} fields are wrong", several.len()),
             };
             mistakes.into_iter().fold(
-                refused(Reason::RequestInvalid, text),
+                refused(ErrorReason::RequestInvalid, text),
                 |refusal, Mistake { field, message }| refusal.violation(field, message),
             )
         }
@@ -61,7 +61,7 @@ pub(super) fn refusal(refusal: &plan::Refusal, origins: &Origins, budget: &Budge
                 addresses = addresses.len(),
                 "design refused: invalid addresses of registrants"
             );
-            preconditions(refused(Reason::RegistrantAddressInvalid, text), addresses)
+            preconditions(refused(ErrorReason::RegistrantAddressInvalid, text), addresses)
         }
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn undecodable(error: prost::DecodeError) -> Refusal {
         "the request cannot be decoded: {error}. Text must be UTF-8. Structured data can be at \
          most 30 levels deep; send a deeper design as text, in `design.document`"
     );
-    refused(Reason::RequestInvalid, text).violation("design", "cannot be decoded")
+    refused(ErrorReason::RequestInvalid, text).violation("design", "cannot be decoded")
 }
 
 /// Refuses a request whose memory budget is spent.
@@ -86,12 +86,12 @@ pub(super) fn spent(spent: Spent, budget: &Budget) -> Refusal {
                  request of its size; split the {INPUT}, select fewer clusters, or use fewer YAML \
                  aliases and references"
             );
-            refused(Reason::RequestTooCostly, text)
+            refused(ErrorReason::RequestTooCostly, text)
                 .quota("memory of one request", format!("{limit} MB"))
         }
         Spent::Others => too_busy(),
         // Nobody reads this: the caller has gone, or has received the status of the time limit.
-        Spent::Stopped => refused(Reason::RequestTooCostly, "planning was stopped"),
+        Spent::Stopped => refused(ErrorReason::RequestTooCostly, "planning was stopped"),
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) fn too_long(limit: Duration) -> Refusal {
         "planning took longer than {limit} s and was stopped; split the {INPUT}, or raise \
          --max-planning-time"
     );
-    refused(Reason::RequestTooCostly, text).quota("max-planning-time", format!("{limit} s"))
+    refused(ErrorReason::RequestTooCostly, text).quota("max-planning-time", format!("{limit} s"))
 }
 
 /// Refuses a plan with a part that is larger than a message may be, because no client could receive
@@ -120,7 +120,7 @@ pub(super) fn large_part(Largest { bytes, name }: &Largest, limit: usize) -> Ref
          plan",
         quoted(name)
     );
-    refused(Reason::MessageTooLarge, text).quota("max-message-bytes", format!("{limit} bytes"))
+    refused(ErrorReason::MessageTooLarge, text).quota("max-message-bytes", format!("{limit} bytes"))
 }
 
 fn design(
@@ -152,7 +152,7 @@ fn design(
             format!("the {INPUT} has {count} problems: {}{more}", kinds.join(", "))
         }
     };
-    let refusal = refused(Reason::DesignInvalid, text).metadata("problems", count.to_string());
+    let refusal = refused(ErrorReason::DesignInvalid, text).metadata("problems", count.to_string());
     let refusal = violations(problems, origins)
         .into_iter()
         .fold(refusal, |refusal, (field, kind, description)| {
@@ -215,6 +215,10 @@ fn preconditions(refusal: Refusal, addresses: &[BadAddress]) -> Refusal {
     addresses.iter().fold(refusal, |refusal, address| {
         let subject =
             format!("model {}, registrant {}", address.model, address.unusable.registrant);
-        refusal.precondition(Reason::RegistrantAddressInvalid.as_str(), subject, sentence(address))
+        refusal.precondition(
+            ErrorReason::RegistrantAddressInvalid.as_str(),
+            subject,
+            sentence(address),
+        )
     })
 }

@@ -9,7 +9,7 @@ use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
 use serde_json::json;
 use switchyard_proto::v1;
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use tonic::Code;
 use tonic::codec::CompressionEncoding;
 use tonic_types::StatusExt;
@@ -114,7 +114,7 @@ async fn five_mistakes_are_five_violations() {
         configured(component("twin"), json!({"metadata": {"namespace": ["x"]}})),
     ]);
     let status = server.refused(of_text(text), Code::InvalidArgument).await;
-    assert_eq!(reason_of(&status), Some(Reason::DesignInvalid));
+    assert_eq!(reason_of(&status), Some(ErrorReason::DesignInvalid));
     let violations = status.get_details_bad_request().unwrap().field_violations;
     let found: Vec<_> = violations.iter().map(|v| format!("{} {}", v.reason, v.field)).collect();
     assert_eq!(
@@ -206,7 +206,7 @@ async fn every_problem_comes_as_a_part_if_that_is_asked_for() {
     let registry = Some(registry("ad apter", Some(Kind::NumberValue(1.0))));
     let request = v1::PlanRequest { registry, problems_as_parts: true, ..of_text(text) };
     let (found, status) = problems(&mut server, request).await;
-    assert_eq!(reason_of(&status), Some(Reason::RegistrantAddressInvalid));
+    assert_eq!(reason_of(&status), Some(ErrorReason::RegistrantAddressInvalid));
     assert_eq!(
         found
             .iter()
@@ -298,7 +298,7 @@ async fn mistakes_of_the_request_are_reported_at_once() {
         ..Default::default()
     };
     let status = server.refused(request, Code::InvalidArgument).await;
-    assert_eq!(reason_of(&status), Some(Reason::RequestInvalid));
+    assert_eq!(reason_of(&status), Some(ErrorReason::RequestInvalid));
     let fields: Vec<_> = status
         .get_details_bad_request()
         .unwrap()
@@ -373,7 +373,7 @@ async fn the_registry_of_a_request_routes_beside_the_planners_own() {
     let status = server
         .refused(with(registry("ad apter", Some(Kind::NumberValue(1.0)))), Code::FailedPrecondition)
         .await;
-    assert_eq!(reason_of(&status), Some(Reason::RegistrantAddressInvalid));
+    assert_eq!(reason_of(&status), Some(ErrorReason::RegistrantAddressInvalid));
     let violations = status.get_details_precondition_failure().unwrap().violations;
     assert_eq!(violations.len(), 1);
     for part in ["istio", "mesh", "ad apter:1", "spaces"] {
@@ -384,7 +384,7 @@ async fn the_registry_of_a_request_routes_beside_the_planners_own() {
     assert_eq!(header.warnings[0].code, "ADDRESS_UNUSABLE");
     let nobody = v1::Registry { registrants: vec![], ..registry("", None) };
     let status = server.refused(with(nobody), Code::InvalidArgument).await;
-    assert_eq!(reason_of(&status), Some(Reason::RequestInvalid));
+    assert_eq!(reason_of(&status), Some(ErrorReason::RequestInvalid));
     assert_eq!(
         status.get_details_bad_request().unwrap().field_violations[0].field,
         "registry.models[0].registrant"
@@ -466,7 +466,7 @@ async fn a_design_that_is_too_large_is_refused_and_the_connection_survives() {
     let mut server = Server::start(&["--max-message-bytes", "100KiB"]).await;
     let text = design([configured(component("a"), json!({"data": {"x": "y".repeat(200_000)}}))]);
     let status = server.refused(of_text(text), Code::ResourceExhausted).await;
-    assert_eq!(reason_of(&status), Some(Reason::MessageTooLarge));
+    assert_eq!(reason_of(&status), Some(ErrorReason::MessageTooLarge));
     assert_eq!(server.planned(of_text(design([component("a")]))).await.1.len(), 1);
     server.stop().await;
 }

@@ -20,7 +20,7 @@ use crate::{
     guard::{GuardState, late},
     peers::OtherUser,
     rpc,
-    status::{self, ExtendedReason, Refusal, capped, extended_refusal},
+    status::{self, ErrorReason, Refusal, capped, refusal},
     tls::PeerCertificate,
     trace::Unparented,
 };
@@ -71,7 +71,7 @@ where
                 "{other_user}; call it as that user, or start it with --auth-cluster or \
                  --insecure-listen"
             );
-            let refusal = extended_refusal(ExtendedReason::PermissionDenied, text);
+            let refusal = refusal(ErrorReason::PermissionDenied, text);
             let response = deny(&span_of(&request), None, refusal);
             return Either::Right(Box::pin(std::future::ready(Ok(response))));
         }
@@ -123,7 +123,7 @@ where
                 return Ok(deny(
                     &span,
                     Some(&caller),
-                    extended_refusal(ExtendedReason::PermissionDenied, text),
+                    refusal(ErrorReason::PermissionDenied, text),
                 ));
             }
 
@@ -152,7 +152,7 @@ impl Credential {
     /// If it has expired or been revoked, or the auth cluster does not respond.
     pub async fn check(&self, caller: &Identity) -> Result<(), Status> {
         self.authenticate().await.map(drop).map_err(|refusal| {
-            log_denial(Some(caller), refusal.name(), &refusal.message());
+            log_denial(Some(caller), refusal.reason().as_str(), &refusal.message());
             refusal.into_status()
         })
     }
@@ -196,11 +196,11 @@ fn span_of(request: &Request<Body>) -> Span {
 }
 
 fn unauthenticated(text: &'static str) -> Refusal {
-    extended_refusal(ExtendedReason::Unauthenticated, text)
+    refusal(ErrorReason::Unauthenticated, text)
 }
 
 fn deny(span: &Span, caller: Option<&Identity>, refusal: Refusal) -> Response<Body> {
-    span.in_scope(|| log_denial(caller, refusal.name(), &refusal.message()));
+    span.in_scope(|| log_denial(caller, refusal.reason().as_str(), &refusal.message()));
     refusal.into_status().into_http()
 }
 

@@ -9,7 +9,7 @@ use switchyard_proto::v1::{
 use switchyard_service::{
     Shutdown,
     serve::{Error, Server},
-    status::{self, Reason},
+    status::{self, ErrorReason},
 };
 use tokio::net::TcpListener;
 use tokio_stream::StreamExt;
@@ -28,7 +28,7 @@ async fn a_panic_in_a_handler_is_an_internal_error_of_that_call_only() {
 
     assert_eq!(
         (status.code(), status::reason_of(&status)),
-        (Code::Internal, Some(Reason::Internal))
+        (Code::Internal, Some(ErrorReason::Internal))
     );
     assert!(!status.message().contains("as asked for"));
     assert!(client.plan(ask("one part")).await.is_ok());
@@ -43,7 +43,7 @@ async fn a_panic_in_a_stream_ends_it_with_an_internal_error_and_never_ok() {
 
     let status = stream.message().await.unwrap_err();
 
-    assert_eq!(status::reason_of(&status), Some(Reason::Internal));
+    assert_eq!(status::reason_of(&status), Some(ErrorReason::Internal));
     assert!(client.plan(ask("one part")).await.is_ok());
 }
 
@@ -57,7 +57,7 @@ async fn a_message_above_the_limit_is_refused_in_the_contracts_terms() {
     let status = client.plan(request(100 << 10)).await.unwrap_err();
 
     assert_eq!(status.code(), Code::ResourceExhausted);
-    assert_eq!(status::reason_of(&status), Some(Reason::MessageTooLarge));
+    assert_eq!(status::reason_of(&status), Some(ErrorReason::MessageTooLarge));
     assert!(status.message().contains("65536"), "{}", status.message());
     assert_eq!(status.get_details_error_info().unwrap().metadata["limit_bytes"], "65536");
     assert_eq!(status.get_details_quota_failure().unwrap().violations.len(), 1);
@@ -82,7 +82,7 @@ async fn a_message_that_is_none_is_refused_in_the_contracts_terms() {
 
     assert_eq!(
         (status.code(), status::reason_of(&status)),
-        (Code::InvalidArgument, Some(Reason::RequestInvalid))
+        (Code::InvalidArgument, Some(ErrorReason::RequestInvalid))
     );
     assert!(status.message().contains("PlanRequest.design"), "{}", status.message());
 }
@@ -113,7 +113,7 @@ async fn the_fullest_refusal_reaches_a_client_with_its_details() {
     assert!(stream.message().await.unwrap().is_some());
     let trailing = stream.message().await.unwrap_err();
     for status in [whole, trailing] {
-        assert_eq!(status::reason_of(&status), Some(Reason::DesignInvalid));
+        assert_eq!(status::reason_of(&status), Some(ErrorReason::DesignInvalid));
         let violations = status.get_details_bad_request().unwrap().field_violations;
         assert!(violations.len() > 1);
         let kept = violations.len() - 1;
@@ -201,7 +201,7 @@ async fn a_method_that_is_not_there_gets_a_sentence_in_response() {
 
     assert_eq!(
         (status.code(), status::reason_of(&status)),
-        (Code::Unimplemented, Some(Reason::MethodUnknown))
+        (Code::Unimplemented, Some(ErrorReason::MethodUnknown))
     );
     assert!(
         status.message().contains("/switchyard.v1.ExecutorService/ListRuns"),
@@ -224,6 +224,6 @@ async fn probes_get_through_when_all_that_may_be_held_is_held() {
     let design = Some(Design { source: Some(Source::Document("x".repeat(10_000))) });
     let status = client.plan(PlanRequest { design, ..ask("one part") }).await.unwrap_err();
 
-    assert_eq!(status::reason_of(&status), Some(Reason::TooBusy), "{status:?}");
+    assert_eq!(status::reason_of(&status), Some(ErrorReason::TooBusy), "{status:?}");
     assert!(status.get_details_retry_info().is_some(), "{status:?}");
 }

@@ -6,7 +6,7 @@ use crate::support;
 use crate::support::{LIMIT, PENDING_CALL, WINDOW_FULL, ask, health_of, start};
 use switchyard_service::{
     serve::Drained,
-    status::{self, Reason},
+    status::{self, ErrorReason},
 };
 use tokio::net::TcpStream;
 use tonic::Code;
@@ -63,7 +63,7 @@ async fn new_calls_are_refused_while_old_ones_end() {
     let refused = client.plan(ask("one part")).await.unwrap_err();
 
     assert_eq!(refused.code(), Code::Unavailable);
-    assert_eq!(status::reason_of(&refused), Some(Reason::ShuttingDown));
+    assert_eq!(status::reason_of(&refused), Some(ErrorReason::ShuttingDown));
     assert_eq!(refused.get_details_retry_info().unwrap().retry_delay, Some(Duration::from_secs(1)));
 }
 
@@ -123,7 +123,7 @@ async fn the_grace_period_bounds_streams_that_do_not_end() {
     running.shutdown.drain();
 
     for cut in [stream.message().await.unwrap_err(), pending.await.unwrap().unwrap_err()] {
-        assert_eq!(status::reason_of(&cut), Some(Reason::ShuttingDown));
+        assert_eq!(status::reason_of(&cut), Some(ErrorReason::ShuttingDown));
     }
     assert_eq!(running.end().await, Drained::Cut);
 }

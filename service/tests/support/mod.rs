@@ -30,7 +30,7 @@ use switchyard_service::{
     config::ServeArgs,
     program::{self, Program},
     serve::{Drained, Error, Server},
-    status::{self, Reason},
+    status::{self, ErrorReason},
 };
 use tokio::{net::TcpListener, sync::Notify, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
@@ -241,7 +241,7 @@ pub async fn health_of(channel: Channel, service: &str) -> Result<ServingStatus,
 /// Returns a refusal that is much too large before it is cut.
 pub fn fullest_refusal() -> Status {
     let text = "ü<".repeat(4_000);
-    let mut refusal = status::refusal(Reason::DesignInvalid, text.clone());
+    let mut refusal = status::refusal(ErrorReason::DesignInvalid, text.clone());
     for n in 0..100 {
         refusal =
             refusal.metadata(format!("key{n}"), text.clone()).violation(text.clone(), text.clone());

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{
     AdapterRoute, Component, DirectRoute, PlanHeader, PlanStep, execute_request::Part,
     plan_step::Route,
 };
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::client::{self, Execution};
 
 use super::victim::{CASE_TIMEOUT, Victim, plan, refusal};
@@ -92,21 +92,21 @@ fn on_thousands_of_clusters() -> Vec<Part> {
 /// would take much memory here.
 type Make = fn() -> Vec<Part>;
 
-const CASES: [(&str, Make, Reason); 14] = [
+const CASES: [(&str, Make, ErrorReason); 14] = [
     (
         "100 kubeconfigs before a header",
         || (0..100).map(|number| access(number, "x".repeat(MIB - 100))).collect(),
-        Reason::MessageTooLarge,
+        ErrorReason::MessageTooLarge,
     ),
     (
         "a kubeconfig of 15 MiB",
         || with_header(vec![access(0, "x".repeat(15 * MIB))]),
-        Reason::MessageTooLarge,
+        ErrorReason::MessageTooLarge,
     ),
     (
         "access to a stranger",
         || with_header(vec![access(0, "x".repeat(MIB / 2))]),
-        Reason::PlanInvalid,
+        ErrorReason::PlanInvalid,
     ),
     (
         "a bomb of aliases",
@@ -115,12 +115,12 @@ const CASES: [(&str, Make, Reason); 14] = [
             parts.insert(1, Part::Cluster(client::kubeconfig("c", aliases())));
             parts
         },
-        Reason::ClusterUnusable,
+        ErrorReason::ClusterUnusable,
     ),
     (
         "an id of 8 MiB",
         || one(vec![PlanStep { id: "i".repeat(8 * MIB), ..step("a", &[]) }]),
-        Reason::PlanInvalid,
+        ErrorReason::PlanInvalid,
     ),
     (
         "a name of 8 MiB",
@@ -128,7 +128,7 @@ const CASES: [(&str, Make, Reason); 14] = [
             let named = Component { name: "n".repeat(8 * MIB), ..Component::default() };
             one(vec![PlanStep { component: Some(named), ..step("a", &[]) }])
         },
-        Reason::PlanInvalid,
+        ErrorReason::PlanInvalid,
     ),
     (
         "a million edges to nobody",
@@ -136,14 +136,14 @@ const CASES: [(&str, Make, Reason); 14] = [
             let nobody = (0..MIB).map(|number| number.to_string()).collect();
             one(vec![PlanStep { depends_on: nobody, ..step("a", &[]) }])
         },
-        Reason::PlanInvalid,
+        ErrorReason::PlanInvalid,
     ),
     (
         "four million empty edges",
         || one(vec![PlanStep { depends_on: vec![String::new(); 4 * MIB], ..step("a", &[]) }]),
-        Reason::PlanInvalid,
+        ErrorReason::PlanInvalid,
     ),
-    ("four million edges", || one(edges(20_000, 100)), Reason::ClusterUnusable),
+    ("four million edges", || one(edges(20_000, 100)), ErrorReason::ClusterUnusable),
     (
         "200,000 steps",
         || {
@@ -151,16 +151,20 @@ const CASES: [(&str, Make, Reason); 14] = [
                 .map(|number: usize| step(&number.to_string(), &["c".to_owned()]))
                 .collect())
         },
-        Reason::ClusterUnusable,
+        ErrorReason::ClusterUnusable,
     ),
-    ("10,000 clusters in 20 steps", on_thousands_of_clusters, Reason::ClusterUnusable),
+    ("10,000 clusters in 20 steps", on_thousands_of_clusters, ErrorReason::ClusterUnusable),
     // Only the head is read; the API server refuses the rest.
-    ("a manifest that is deep", || one(vec![with_manifest(deep(MIB))]), Reason::ClusterUnusable),
-    ("a declaration that is deep", || one(vec![adapter(deep(MIB))]), Reason::PlanInvalid),
+    (
+        "a manifest that is deep",
+        || one(vec![with_manifest(deep(MIB))]),
+        ErrorReason::ClusterUnusable,
+    ),
+    ("a declaration that is deep", || one(vec![adapter(deep(MIB))]), ErrorReason::PlanInvalid),
     (
         "a declaration of zeros",
         || one(vec![adapter(format!("[{}0]", "0,".repeat(7 * MIB)))]),
-        Reason::ClusterUnusable,
+        ErrorReason::ClusterUnusable,
     ),
 ];
 
@@ -234,7 +238,7 @@ async fn plans_that_never_end_leave_room_for_others() {
 async fn is_refused(execution: &mut Execution, within: Duration) -> bool {
     match tokio::time::timeout(within, execution.next()).await {
         Ok(Err(status)) => {
-            assert_eq!(reason_of(&status), Some(Reason::TooBusy), "{status:?}");
+            assert_eq!(reason_of(&status), Some(ErrorReason::TooBusy), "{status:?}");
             true
         }
         Ok(Ok(event)) => panic!("nothing has begun: {event:?}"),
@@ -251,7 +255,7 @@ fn header() -> PlanHeader {
 async fn a_plan_that_does_not_come_in_time_is_refused() {
     let victim = Victim::start(&["--plan-timeout", "1s"]).await;
     let status = refusal(&victim.client, vec![Part::Header(header())]).await;
-    assert_eq!(reason_of(&status), Some(Reason::PlanIncomplete));
+    assert_eq!(reason_of(&status), Some(ErrorReason::PlanIncomplete));
     assert!(status.message().contains("--plan-timeout"), "{status:?}");
 }
 
@@ -264,7 +268,7 @@ async fn streams_by_the_hundred_leave_nothing_behind() {
         let Some(Part::Header(header)) = parts.first_mut() else { unreachable!() };
         header.dry_run = true;
         let status = refusal(&victim.client, parts).await;
-        assert_eq!(reason_of(&status), Some(Reason::PlanDigestMismatch));
+        assert_eq!(reason_of(&status), Some(ErrorReason::PlanDigestMismatch));
     }
     let mut open = Vec::new();
     for _ in 0..200 {

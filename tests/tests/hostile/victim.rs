@@ -7,7 +7,7 @@ use switchyard_proto::v1::{
     ListRunsRequest, Operation, PlanHeader, PlanStep, PlanTrailer, execute_request::Part,
     executor_service_client::ExecutorServiceClient,
 };
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client::Client,
     programs::{Program, Running},
@@ -102,7 +102,7 @@ impl Victim {
             // whole plan.
             let (parts, _) = plan(&["unknown"], Vec::new());
             let status = refusal(&self.client, parts).await;
-            assert_eq!(reason_of(&status), Some(Reason::ClusterUnusable), "{status:?}");
+            assert_eq!(reason_of(&status), Some(ErrorReason::ClusterUnusable), "{status:?}");
         };
         tokio::time::timeout(CASE_TIMEOUT, served).await.expect("others are served");
     }

@@ -12,7 +12,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use switchyard_proto::v1::{ListRunsRequest, executor_service_client::ExecutorServiceClient};
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::programs::Program;
 use tonic::{
     Status,
@@ -86,7 +86,7 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     victim.serves_others().await;
     for trailers in refusals {
         let status = trailers.unwrap().as_ref().and_then(Status::from_header_map).unwrap();
-        assert_eq!(reason_of(&status), Some(Reason::TooBusy), "{status:?}");
+        assert_eq!(reason_of(&status), Some(ErrorReason::TooBusy), "{status:?}");
     }
     victim.took_little(0, "messages that never become whole");
 }

@@ -10,7 +10,7 @@ use switchyard_proto::v1::{
     CancelledBy, ExecuteRequest, ExecuteResponse, Verdict, execute_response::Event,
     executor_service_client::ExecutorServiceClient,
 };
-use switchyard_service::status::{Reason, reason_and_message, reason_of};
+use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
 use switchyard_tests::{client::Outcome, fault::Proxy, plan::Draft};
 use tonic::{Streaming, service::Routes};
 
@@ -98,7 +98,7 @@ async fn finish_cancels_a_run_and_releases_its_lease_while_nobody_reads() {
     assert_eq!(held(&cluster).await, 0);
     assert_eq!(outcome(events).await.summary.cancelled_by(), CancelledBy::Shutdown);
     let refused = execute(routes, &plan).await.message().await.unwrap_err();
-    assert_eq!(reason_of(&refused), Some(Reason::ShuttingDown));
+    assert_eq!(reason_of(&refused), Some(ErrorReason::ShuttingDown));
 }
 
 #[tokio::test]

@@ -1,9 +1,7 @@
-//! Checks the programs' tables of reasons against the comments in `codes.proto`.
-//! `SWITCHYARD_UPDATE=1` writes that of the executor.
+//! Checks the executor's table of failure reasons against the comments in `codes.proto`.
+//! `SWITCHYARD_UPDATE=1` writes the table.
 
 use std::{env, fs, mem};
-
-use switchyard_service::status::{ExtendedReason, Reason};
 
 use crate::readme::{read, root};
 
@@ -62,17 +60,4 @@ fn table_of_failures_follows_the_contract() {
         code.push(format!("    {variant} \"{name}\" {};", word.to_uppercase()));
     }
     generate("executor/src/policy/responses/failure.rs", "\nreasons! {\n", "\n}", &code);
-}
-
-#[test]
-fn statuses_of_refusals_follow_the_contract() {
-    for (name, comment) in values("ErrorReason", "ERROR_REASON_") {
-        let (status, _) = comment.split_once(": ").unwrap();
-        let extended =
-            ExtendedReason::all().find(|reason| reason.as_str() == name).map(ExtendedReason::code);
-        let code =
-            format!("{:?}", extended.unwrap_or_else(|| name.parse::<Reason>().unwrap().code()))
-                .to_uppercase();
-        assert_eq!(status.split(',').next().unwrap().replace('_', ""), code, "{name}: {comment}");
-    }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use futures::TryStreamExt as _;
 use switchyard_proto::v1::{DeploymentState, ListRolloutsRequest, UnplannedCluster};
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use tonic_types::StatusExt as _;
 
 use super::{
@@ -307,7 +307,7 @@ impl<'a> ProjectContext<'a> {
 /// Returns the run that has the lock and the time after which to try again, if an error says so.
 fn lock_of(error: &Error) -> Option<(String, Duration)> {
     let Error::Refused(status) = error else { return None };
-    if reason_of(status) != Some(Reason::RunConflict) {
+    if reason_of(status) != Some(ErrorReason::RunConflict) {
         return None;
     }
 

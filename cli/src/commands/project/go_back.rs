@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::REJECTS_LABEL;
 use switchyard_proto::v1::{self, DeploymentState, FollowUpRevert, StoredPlan, follow_up::Action};
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use tokio_util::sync::CancellationToken;
 
 use super::work::ProjectContext;
@@ -79,7 +79,7 @@ impl ProjectContext<'_> {
                 // A command that was killed may have had another store.
                 Err(Error::Refused(status))
                     if self.members[position].is_resumed
-                        && reason_of(&status) != Some(Reason::StateChanged) => {}
+                        && reason_of(&status) != Some(ErrorReason::StateChanged) => {}
                 reverted => return reverted.map(Some),
             }
         }

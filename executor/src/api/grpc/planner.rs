@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, header::AUTHORIZATION, uri::PathAndQuery};
 use switchyard_proto::{Kept, v1};
 use switchyard_service::{
     attributes,
-    status::{self, Reason, capped, refusal},
+    status::{self, ErrorReason, capped, refusal},
     telemetry,
     wording::{self, Client, Wording},
 };
@@ -250,7 +250,7 @@ impl PlanCall {
             // tonic's code for a response that is larger than the client takes.
             Code::OutOfRange => {
                 let text = "a step of the plan is larger than the executor's --max-message-bytes";
-                refusal(Reason::MessageTooLarge, text).into_status()
+                refusal(ErrorReason::MessageTooLarge, text).into_status()
             }
             Code::Unauthenticated if self.has_withheld_token => refuse::planner_unusable(&format!(
                 "{planner} requires a token, which the executor does not send in plaintext beyond \
@@ -281,15 +281,15 @@ impl PlanCall {
 
 #[cfg(test)]
 mod tests {
-    use switchyard_service::status::{ExtendedReason, extended_refusal};
+    use switchyard_service::status::{ErrorReason, refusal};
 
     use super::*;
 
     #[test]
     fn caller_gets_the_refusals_of_its_request_and_a_reason_of_the_executor_for_all_others() {
-        let unauthenticated = extended_refusal(ExtendedReason::Unauthenticated, "no token");
+        let unauthenticated = refusal(ErrorReason::Unauthenticated, "no token");
         for (status, expected) in [
-            (refusal(Reason::DesignInvalid, "a problem").into(), "DESIGN_INVALID"),
+            (refusal(ErrorReason::DesignInvalid, "a problem").into(), "DESIGN_INVALID"),
             (status::too_busy("memory", "full").into(), "TOO_BUSY"),
             (status::request_too_new("planner", &["field 99".into()]).into(), "REQUEST_TOO_NEW"),
             (status::shutting_down().into(), "PLANNER_UNAVAILABLE"),
@@ -298,7 +298,7 @@ mod tests {
             (Status::internal("a broken stream"), "PLANNER_UNAVAILABLE"),
             (status::internal().into(), "PLANNER_UNUSABLE"),
             (unauthenticated.into(), "PLANNER_UNUSABLE"),
-            (refusal(Reason::MethodUnknown, "an executor").into(), "PLANNER_UNUSABLE"),
+            (refusal(ErrorReason::MethodUnknown, "an executor").into(), "PLANNER_UNUSABLE"),
             (Status::out_of_range("too large"), "MESSAGE_TOO_LARGE"),
         ] {
             let refusal = PlanCall::begin(Duration::MAX).for_caller(&status);

@@ -1,6 +1,6 @@
 //! Builds the status for every refused call.
 
-use switchyard_service::status::{self, ExtendedReason, Reason, extended_refusal, refusal};
+use switchyard_service::status::{self, ErrorReason, refusal};
 use tonic::Status;
 
 use crate::{
@@ -29,7 +29,7 @@ pub(crate) fn ended(run_id: &str, end: FeedEnd) -> Result<(), Status> {
             let text = format!(
                 "this executor is shutting down; run {run_id} goes on, use WatchRun to read it"
             );
-            let refusal = refusal(Reason::ShuttingDown, text).metadata("run_id", run_id);
+            let refusal = refusal(ErrorReason::ShuttingDown, text).metadata("run_id", run_id);
             refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
         }
         FeedEnd::UnknownRun => unknown_run(run_id),
@@ -38,12 +38,12 @@ pub(crate) fn ended(run_id: &str, end: FeedEnd) -> Result<(), Status> {
     })
 }
 
-fn plain(reason: Reason, text: impl Into<String>) -> Status {
+fn plain(reason: ErrorReason, text: impl Into<String>) -> Status {
     refusal(reason, text).into_status()
 }
 
 pub(crate) fn late(what: &str) -> Status {
-    plain(Reason::DeadlineExceeded, format!("the caller's deadline has passed; {what}"))
+    plain(ErrorReason::DeadlineExceeded, format!("the caller's deadline has passed; {what}"))
 }
 
 pub(crate) fn intake(error: &intake::Error) -> Status {
@@ -75,25 +75,27 @@ pub(super) fn no_planner() -> Status {
 /// Refuses a Deploy that will fail until an operator has changed something.
 pub(super) fn planner_unusable(why: &str) -> Status {
     let text = format!("{why}. This call has started nothing");
-    extended_refusal(ExtendedReason::PlannerUnusable, text).into_status()
+    refusal(ErrorReason::PlannerUnusable, text).into_status()
 }
 
 /// Refuses a Deploy that may succeed later.
 pub(super) fn planner_unavailable(why: &str) -> Status {
     let text = format!("{why}. This call has started nothing; try again in a moment");
-    let refusal = extended_refusal(ExtendedReason::PlannerUnavailable, text);
+    let refusal = refusal(ErrorReason::PlannerUnavailable, text);
     refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
 }
 
 /// Refuses a request because of an invalid field.
 pub(crate) fn request(field: &str, what: &str) -> Status {
-    refusal(Reason::RequestInvalid, format!("{field}: {what}")).violation(field, what).into_status()
+    refusal(ErrorReason::RequestInvalid, format!("{field}: {what}"))
+        .violation(field, what)
+        .into_status()
 }
 
 /// Refuses to read a run from beyond its last event.
 fn unknown_sequence(run_id: &str, after: u64, last: u64) -> Status {
     let text = format!("cannot read after event {after}: run {run_id} has only {last} events");
-    refusal(Reason::SequenceUnknown, text)
+    refusal(ErrorReason::SequenceUnknown, text)
         .metadata("run_id", run_id)
         .metadata("last_sequence", last.to_string())
         .into_status()
@@ -101,12 +103,12 @@ fn unknown_sequence(run_id: &str, after: u64, last: u64) -> Status {
 
 /// Reports a run that ended without a summary.
 fn broken_run(run_id: &str) -> Status {
-    plain(Reason::Internal, format!("run {run_id} ended with an internal error"))
+    plain(ErrorReason::Internal, format!("run {run_id} ended with an internal error"))
 }
 
 pub(crate) fn unknown_run(run_id: &str) -> Status {
     let text = "run not found; it may have ended too long ago to be still kept";
-    refusal(Reason::RunUnknown, text).metadata("run_id", run_id).into_status()
+    refusal(ErrorReason::RunUnknown, text).metadata("run_id", run_id).into_status()
 }
 
 /// Refuses a request for a revision that a cluster does not have.

@@ -11,7 +11,7 @@ use switchyard_proto::{
 use switchyard_service::{
     auth::{Credential, Identity},
     received::Received,
-    status::{self, Reason, capped, refusal},
+    status::{self, ErrorReason, capped, refusal},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -148,7 +148,7 @@ impl RolloutService for RolloutsApi {
                 "cannot read after event {after_sequence}: rollout {rollout_id} has only {last} \
                  events"
             );
-            return Err(refusal(Reason::SequenceUnknown, text)
+            return Err(refusal(ErrorReason::SequenceUnknown, text)
                 .metadata("last_sequence", last.to_string())
                 .into_status());
         }
@@ -184,7 +184,7 @@ impl RolloutService for RolloutsApi {
                     Err(status)
                 }
                 () = engine.shutdown.draining() => {
-                    Err(refusal(Reason::ShuttingDown, elsewhere)
+                    Err(refusal(ErrorReason::ShuttingDown, elsewhere)
                         .retry_after(Duration::from_secs(1))
                         .into_status())
                 }

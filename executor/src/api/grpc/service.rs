@@ -181,6 +181,7 @@ impl Executor {
 impl ExecutorService for Executor {
     type ExecuteStream = ResponseStream<Kept<v1::ExecuteResponse>>;
     type CompareStream = Self::ExecuteStream;
+    type DeployStream = ResponseStream<KeptDeployResponse>;
     type WatchRunStream = ResponseStream<KeptWatchRunResponse>;
 
     async fn deploy(

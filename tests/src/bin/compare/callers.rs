@@ -6,7 +6,7 @@ use serde_json::json;
 use switchyard_proto::v1::{
     self, ExecutorServiceGetCapabilitiesRequest, GetRunRequest, ListRunsRequest,
 };
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client::{self, Client, Execution},
     fault::{Fault, Gate, Proxy, Rule},
@@ -208,7 +208,7 @@ async fn succeeds(execution: Execution) -> anyhow::Result<()> {
 
 fn unless_full(response: Result<Execution, Status>) -> Result<Option<Execution>, Status> {
     match response {
-        Err(status) if reason_of(&status) == Some(Reason::TooManyRuns) => Ok(None),
+        Err(status) if reason_of(&status) == Some(ErrorReason::TooManyRuns) => Ok(None),
         response => response.map(Some),
     }
 }

@@ -278,6 +278,12 @@ impl ExecutorService for OldExecutor {
     type CompareStream = Self::ExecuteStream;
     type WatchRunStream = Empty<Result<v1::WatchRunResponse, Status>>;
 
+    type DeployStream = Empty<Result<v1::DeployResponse, Status>>;
+
+    async fn deploy(&self, _: Request<v1::DeployRequest>) -> Served<Self::DeployStream> {
+        Err(Status::unimplemented("Deploy"))
+    }
+
     async fn get_capabilities(
         &self,
         _: Request<v1::ExecutorServiceGetCapabilitiesRequest>,

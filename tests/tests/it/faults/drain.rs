@@ -4,7 +4,7 @@
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part,
 };
-use switchyard_service::{serve::Drained, status::Reason};
+use switchyard_service::{serve::Drained, status::ErrorReason};
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
@@ -77,8 +77,8 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     let began = Instant::now();
     stage.executor.shutdown().drain();
     // An incomplete plan is not waited for.
-    refused(&within(silent.next()).await.unwrap_err(), Reason::ShuttingDown);
-    refused(&client.execute(draft.seal(), vec![]).await.unwrap_err(), Reason::ShuttingDown);
+    refused(&within(silent.next()).await.unwrap_err(), ErrorReason::ShuttingDown);
+    refused(&client.execute(draft.seal(), vec![]).await.unwrap_err(), ErrorReason::ShuttingDown);
     let mut outcome = client::Outcome::default();
     while outcome.results.len() < 4 {
         outcome.take(within(execution.next()).await.unwrap().unwrap());
@@ -225,7 +225,7 @@ async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
     stage.executor.shutdown().drain();
     let late = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
 
-    refused(&late, Reason::ShuttingDown);
+    refused(&late, ErrorReason::ShuttingDown);
     let mut executor = stage.client.executor();
     let runs = executor.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
     assert_eq!(runs.len(), 1);

@@ -8,7 +8,7 @@ use std::{fs, time::Duration};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{CancelledBy, Outcome, Verdict};
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     embedded::Executor,
@@ -49,7 +49,7 @@ fn design() -> String {
 }
 
 fn conflict_with(status: &Status) -> String {
-    refused(status, Reason::RunConflict);
+    refused(status, ErrorReason::RunConflict);
     assert_eq!(status.code(), Code::Aborted);
     status.get_details_error_info().unwrap().metadata["run_id"].clone()
 }

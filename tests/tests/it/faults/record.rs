@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
@@ -123,7 +123,7 @@ async fn run_before_that_never_ended_is_reported() {
     drop(proxy);
     sleep(Duration::from_secs(29)).await;
     let early = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
-    refused(&early, Reason::RunConflict);
+    refused(&early, ErrorReason::RunConflict);
     sleep(Duration::from_secs(3)).await;
     let outcome = stage.run(&draft).await;
 

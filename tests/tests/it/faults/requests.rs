@@ -6,7 +6,7 @@ use switchyard_proto::v1::{
     self, CancelledBy, ClusterAccess, GetRunRequest, ListRunsRequest, OnDisconnect, RunInfo, Start,
     Verdict, execute_request::Part, execute_response::Event,
 };
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client::{Client, Execution, Outcome},
     fault::{Fault, Gate, Rule, Seen},
@@ -221,7 +221,7 @@ async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
     assert_eq!(run_id(&mut other).await, id, "the run that goes on, from its first event");
 
     let another = finish(&stage, &start, &chain(&stage, &["west"], 1)).await.unwrap_err();
-    refused(&another, Reason::RequestIdReused);
+    refused(&another, ErrorReason::RequestIdReused);
     assert_eq!(another.get_details_error_info().unwrap().metadata["run_id"], id);
     assert_eq!(stage.west.dials(), 0);
 
@@ -288,7 +288,7 @@ async fn labels_are_reported_and_bounded() {
     let refusals = [start(&"x".repeat(129), &[]), start("a b", &[]), start("", &[("", "x")])];
     for wrong in refusals {
         let status = finish(&stage, &wrong, &draft).await.unwrap_err();
-        refused(&status, Reason::PlanInvalid);
+        refused(&status, ErrorReason::PlanInvalid);
         let violations = status.get_details_bad_request().unwrap().field_violations;
         assert!(violations[0].field.starts_with("start."), "{violations:?}");
     }
@@ -296,7 +296,7 @@ async fn labels_are_reported_and_bounded() {
     let mut late = parts(&start("late", &[]), &draft, stage.access_for(&draft));
     late.swap(0, 1);
     let status = within(stage.client.open(late).await.unwrap().finish()).await.unwrap_err();
-    refused(&status, Reason::PlanInvalid);
+    refused(&status, ErrorReason::PlanInvalid);
     assert_eq!(stage.east.count(Seen::is_write), 1);
 }
 
@@ -356,7 +356,7 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
         .list_runs(ListRunsRequest { page_token: "x".into(), ..any() })
         .await
         .unwrap_err();
-    refused(&wrong, Reason::RequestInvalid);
+    refused(&wrong, ErrorReason::RequestInvalid);
 
     let get = async |at: usize| {
         let request = GetRunRequest { run_id: ids[at].clone(), ..Default::default() };
@@ -388,7 +388,7 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
         .get_run(GetRunRequest { run_id: "none".into(), ..Default::default() })
         .await
         .unwrap_err();
-    refused(&unknown, Reason::RunUnknown);
+    refused(&unknown, ErrorReason::RunUnknown);
 }
 
 /// A client that starts reading at the end of a run gets its outcome, and one that starts beyond it
@@ -407,7 +407,7 @@ async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
     assert_eq!(within(events.message()).await.unwrap().unwrap().event, Some(last.clone()));
     assert_eq!(within(events.message()).await.unwrap(), None);
     let beyond = read(last.sequence + 1).await.unwrap_err();
-    refused(&beyond, Reason::SequenceUnknown);
+    refused(&beyond, ErrorReason::SequenceUnknown);
     assert_eq!(
         beyond.get_details_error_info().unwrap().metadata["last_sequence"],
         last.sequence.to_string()

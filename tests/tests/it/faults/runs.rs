@@ -5,7 +5,7 @@ use std::time::Duration;
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ListRunsRequest, OnDisconnect, Outcome, Verdict, WatchRunRequest,
 };
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
@@ -169,7 +169,7 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     assert_eq!(watch(&stage, &finished_id, 0).await.events, finished.events);
     assert_eq!(watch(&stage, &finished_id, 3).await.events, finished.events[3..]);
     let beyond = WatchRunRequest { run_id: finished_id.clone(), after_sequence: 1_000 };
-    refused(&executor.watch_run(beyond).await.unwrap_err(), Reason::SequenceUnknown);
+    refused(&executor.watch_run(beyond).await.unwrap_err(), ErrorReason::SequenceUnknown);
 
     let cancel = CancelRunRequest { run_id: going_id.clone(), reason: "by hand".to_owned() };
     let run = executor.cancel_run(cancel).await.unwrap().into_inner().run.unwrap();
@@ -188,9 +188,9 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
 
     let nobody = "00000000-0000-0000-0000-000000000000".to_owned();
     let watched = WatchRunRequest { run_id: nobody.clone(), after_sequence: 0 };
-    refused(&executor.watch_run(watched).await.unwrap_err(), Reason::RunUnknown);
+    refused(&executor.watch_run(watched).await.unwrap_err(), ErrorReason::RunUnknown);
     let cancelled = CancelRunRequest { run_id: nobody, reason: String::new() };
-    refused(&executor.cancel_run(cancelled).await.unwrap_err(), Reason::RunUnknown);
+    refused(&executor.cancel_run(cancelled).await.unwrap_err(), ErrorReason::RunUnknown);
 }
 
 /// A second run of one design on one cluster is refused with the id of the first; all others are
@@ -207,7 +207,7 @@ async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
 
     let again = chain(&stage, &["east", "west"], 2).design("one-design");
     let status = stage.try_run(&again, stage.access()).await.unwrap_err();
-    refused(&status, Reason::RunConflict);
+    refused(&status, ErrorReason::RunConflict);
     assert_eq!(status.code(), Code::Aborted);
     assert_eq!(status.get_details_error_info().unwrap().metadata["run_id"], run_id);
     assert_eq!(stage.west.count(Seen::is_write), 0);
@@ -236,7 +236,7 @@ async fn more_runs_than_permitted_are_refused() {
 
     let second = chain(&stage, &["west"], 1);
     let status = stage.try_run(&second, stage.access_for(&second)).await.unwrap_err();
-    refused(&status, Reason::TooManyRuns);
+    refused(&status, ErrorReason::TooManyRuns);
     assert!(status.get_details_retry_info().unwrap().retry_delay.unwrap() > Duration::ZERO);
     assert!(status.get_details_quota_failure().is_some());
 

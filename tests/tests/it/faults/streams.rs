@@ -6,7 +6,7 @@ use switchyard_proto::v1::{
     self, Cancel, CancelledBy, ClusterAccess, ExecuteRequest, ListRunsRequest, OnDisconnect,
     Outcome, Verdict, execute_request::Part, execute_response::Event,
 };
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
@@ -89,7 +89,7 @@ async fn a_plan_that_is_cut_short_starts_nothing() {
         let mut execution = stage.client.open(all[..length].to_vec()).await.unwrap();
         execution.close();
         let status = within(execution.finish()).await.unwrap_err();
-        refused(&status, Reason::PlanIncomplete);
+        refused(&status, ErrorReason::PlanIncomplete);
     }
     let client = stage.executor.client().await.unwrap();
     let execution = client.open(all[..all.len() - 1].to_vec()).await.unwrap();
@@ -180,7 +180,7 @@ async fn the_callers_deadline_stops_the_run() {
         }
     };
 
-    refused(&status, Reason::DeadlineExceeded);
+    refused(&status, ErrorReason::DeadlineExceeded);
     check(&outcome, 5);
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
     assert_eq!(outcome.summary.counts["cancelled"], 3);
@@ -207,7 +207,7 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
             Err(status) => break status,
         }
     };
-    refused(&status, Reason::DeadlineExceeded);
+    refused(&status, ErrorReason::DeadlineExceeded);
 
     gate.open();
     let outcome = watch(&stage, &started.run_id, 0).await;
@@ -234,7 +234,7 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
             Err(status) => break status,
         }
     };
-    refused(&status, Reason::DeadlineExceeded);
+    refused(&status, ErrorReason::DeadlineExceeded);
     assert!(status.message().contains(&started.run_id), "{status:?}");
 
     gate.open();
@@ -274,7 +274,7 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
     let too_large = Draft::on(&["east"]).apply("map", &[], &filled("map", 17 * 1024 * 1024));
 
     let status = stage.try_run(&too_large, stage.access_for(&too_large)).await.unwrap_err();
-    refused(&status, Reason::MessageTooLarge);
+    refused(&status, ErrorReason::MessageTooLarge);
     assert!(status.message().contains("16777216"), "{status:?}");
 
     let outcome = stage.run(&large).await;
@@ -353,39 +353,55 @@ async fn what_breaks_the_protocol_is_refused() {
     routeless.route = None;
     let other = Part::Trailer(v1::PlanTrailer { plan_id: "0".repeat(64), step_count: 2 });
     let cases = [
-        ("a step first", vec![step(0)], Reason::PlanInvalid),
-        ("the trailer first", vec![trailer.clone()], Reason::PlanIncomplete),
-        ("a second header", vec![header.clone(), header.clone()], Reason::PlanInvalid),
-        ("an id twice", vec![header.clone(), step(0), step(0)], Reason::PlanInvalid),
-        ("an unknown id", vec![header.clone(), step(0), Part::Step(unknown)], Reason::PlanInvalid),
-        ("no route", vec![header.clone(), step(0), Part::Step(routeless)], Reason::PlanInvalid),
+        ("a step first", vec![step(0)], ErrorReason::PlanInvalid),
+        ("the trailer first", vec![trailer.clone()], ErrorReason::PlanIncomplete),
+        ("a second header", vec![header.clone(), header.clone()], ErrorReason::PlanInvalid),
+        ("an id twice", vec![header.clone(), step(0), step(0)], ErrorReason::PlanInvalid),
+        (
+            "an unknown id",
+            vec![header.clone(), step(0), Part::Step(unknown)],
+            ErrorReason::PlanInvalid,
+        ),
+        (
+            "no route",
+            vec![header.clone(), step(0), Part::Step(routeless)],
+            ErrorReason::PlanInvalid,
+        ),
         (
             "too many steps",
             vec![header.clone(), step(0), step(1), Part::Step(altered.clone())],
-            Reason::PlanInvalid,
+            ErrorReason::PlanInvalid,
         ),
-        ("too few steps", vec![header.clone(), step(0), trailer.clone()], Reason::PlanIncomplete),
+        (
+            "too few steps",
+            vec![header.clone(), step(0), trailer.clone()],
+            ErrorReason::PlanIncomplete,
+        ),
         (
             "a step altered",
             vec![header.clone(), step(0), Part::Step(altered), trailer.clone()],
-            Reason::PlanDigestMismatch,
+            ErrorReason::PlanDigestMismatch,
         ),
         (
             "another trailer",
             vec![header.clone(), step(0), step(1), other],
-            Reason::PlanDigestMismatch,
+            ErrorReason::PlanDigestMismatch,
         ),
         (
             "access twice",
             vec![Part::Cluster(access[0].clone()), Part::Cluster(access[0].clone())],
-            Reason::PlanInvalid,
+            ErrorReason::PlanInvalid,
         ),
         (
             "access to a stranger",
             vec![header.clone(), step(0), step(1), Part::Cluster(stray), trailer.clone()],
-            Reason::PlanInvalid,
+            ErrorReason::PlanInvalid,
         ),
-        ("a cancel", vec![header.clone(), Part::Cancel(Cancel::default())], Reason::RunCancelled),
+        (
+            "a cancel",
+            vec![header.clone(), Part::Cancel(Cancel::default())],
+            ErrorReason::RunCancelled,
+        ),
     ];
 
     for (what, parts, reason) in cases {
@@ -397,7 +413,7 @@ async fn what_breaks_the_protocol_is_refused() {
     // An unknown part is decoded as no part.
     let nothing = futures::stream::iter([ExecuteRequest { part: None }]);
     let mut events = stage.client.executor().execute(nothing).await.unwrap().into_inner();
-    refused(&within(events.message()).await.unwrap_err(), Reason::PlanInvalid);
+    refused(&within(events.message()).await.unwrap_err(), ErrorReason::PlanInvalid);
     assert_eq!(stage.east.dials(), 0);
 }
 
@@ -432,7 +448,7 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
                     Err(status) => break status,
                 }
             };
-            refused(&status, Reason::PlanInvalid);
+            refused(&status, ErrorReason::PlanInvalid);
             assert!(status.message().contains(&run_id), "{status:?}");
             gate.open();
             let outcome = watch(&stage, &run_id, 0).await;

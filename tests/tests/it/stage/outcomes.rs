@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use switchyard_proto::v1::{self, execute_response::Event};
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::client::Outcome;
 use tonic::Status;
 use tonic_types::StatusExt as _;
@@ -86,7 +86,7 @@ pub(crate) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
 }
 
 /// Checks the reason and the code of a refused call.
-pub(crate) fn refused(status: &Status, reason: Reason) {
+pub(crate) fn refused(status: &Status, reason: ErrorReason) {
     assert_eq!(reason_of(status), Some(reason), "{status:?}");
     assert_eq!(status.code(), reason.code());
     assert!(status.message().len() <= 1024);
@@ -94,7 +94,7 @@ pub(crate) fn refused(status: &Status, reason: Reason) {
 
 /// Returns the refusal's message for each cluster.
 pub(crate) fn unusable(status: &Status) -> BTreeMap<String, String> {
-    assert_eq!(reason_of(status), Some(Reason::ClusterUnusable), "{status:?}");
+    assert_eq!(reason_of(status), Some(ErrorReason::ClusterUnusable), "{status:?}");
     assert!(status.message().len() <= 1024);
     let violations = status.get_details_precondition_failure().unwrap().violations;
     violations.into_iter().map(|violation| (violation.subject, violation.description)).collect()

@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict,
     WatchRunRequest,
 };
-use switchyard_service::status::{Reason, reason_and_message};
+use switchyard_service::status::{ErrorReason, reason_and_message};
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
@@ -164,7 +164,10 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
             assert_eq!(events_after(url, id, after as u64).await.unwrap(), outcome.events[from..]);
         }
         for beyond in [last as u64 + 1, u64::MAX] {
-            refused(&events_after(url, id, beyond).await.unwrap_err(), Reason::SequenceUnknown);
+            refused(
+                &events_after(url, id, beyond).await.unwrap_err(),
+                ErrorReason::SequenceUnknown,
+            );
         }
         let mut executor = connect(url).await.executor();
         let cancel = |id: &str| CancelRunRequest { run_id: id.to_owned(), reason: String::new() };
@@ -173,9 +176,12 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
             run.verdict()
         );
         for unknown in ["00000000-0000-0000-0000-000000000000", "' OR ''='", "a\0b"] {
-            refused(&get(url, unknown).await.unwrap_err(), Reason::RunUnknown);
-            refused(&events_after(url, unknown, 0).await.unwrap_err(), Reason::RunUnknown);
-            refused(&executor.cancel_run(cancel(unknown)).await.unwrap_err(), Reason::RunUnknown);
+            refused(&get(url, unknown).await.unwrap_err(), ErrorReason::RunUnknown);
+            refused(&events_after(url, unknown, 0).await.unwrap_err(), ErrorReason::RunUnknown);
+            refused(
+                &executor.cancel_run(cancel(unknown)).await.unwrap_err(),
+                ErrorReason::RunUnknown,
+            );
         }
     }
 }
@@ -241,7 +247,7 @@ async fn one_request_id_starts_one_run(stage: &Stage) {
         );
         refused(
             &stage.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(),
-            Reason::RequestIdReused,
+            ErrorReason::RequestIdReused,
         );
     }
     let of_design =
@@ -253,7 +259,7 @@ async fn one_request_id_starts_one_run(stage: &Stage) {
     let (_, execution) = stage.start_until(&app.chain(3, "2"), "map-0", &gate).await;
     refused(
         &stage.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(),
-        Reason::RunConflict,
+        ErrorReason::RunConflict,
     );
     gate.open();
     within(execution.finish()).await.unwrap();
@@ -283,7 +289,7 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
 
     if store == Store::None {
         assert_eq!(history(stage).await, []);
-        return refused(&get(&stage.fleet.url(), id).await.unwrap_err(), Reason::RunUnknown);
+        return refused(&get(&stage.fleet.url(), id).await.unwrap_err(), ErrorReason::RunUnknown);
     }
     assert_eq!(history(stage).await, before);
     assert_eq!(stage.get(id).await.summary.as_ref(), Some(&outcome.summary));

@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
     self, GetRunRequest, GetRunResponse, OnDisconnect, Start, execute_request::Part,
     execute_response::Event,
 };
-use switchyard_service::status::{Reason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client::{self, Client, Execution, Outcome},
     fault::{Fault, Gate, Network, Proxy, Rule},
@@ -413,8 +413,12 @@ pub(super) async fn get(url: &str, run_id: &str) -> Result<GetRunResponse, Statu
 }
 
 #[track_caller]
-pub(super) fn refused(status: &Status, reason: Reason) {
-    assert_eq!((reason_of(status), status.code()), (Some(reason), reason.code()), "{status:?}");
+pub(super) fn refused(status: &Status, reason: ErrorReason) {
+    assert_eq!(
+        (reason_of(status), status.code()),
+        (Some(reason), reason.status_code()),
+        "{status:?}"
+    );
 }
 
 /// Returns the epochs of the events `RunResumed`.

@@ -5,7 +5,7 @@ use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, DeploymentState, Expectation, OnDisconnect, OnFailure, Outcome,
     Start, Verdict, execute_request::Part, execute_response::Event,
 };
-use switchyard_service::status::Reason;
+use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
@@ -252,7 +252,7 @@ async fn draining_executor_hands_its_run_over() {
     }
     gate.open();
 
-    refused(&within(caller).await.unwrap().unwrap_err(), Reason::ShuttingDown);
+    refused(&within(caller).await.unwrap().unwrap_err(), ErrorReason::ShuttingDown);
     let outcome = watcher.await.unwrap().unwrap();
     assert_eq!(outcome.events, stage.watch(&id).await.events);
     assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![2, 3, 4, 5]));

@@ -50,9 +50,11 @@ pub(super) fn page() -> String {
             "WARNING_CODE_",
         ),
     ] {
-        let rows = values(name, prefix)
-            .into_iter()
-            .map(|(name, comment)| [code(&name), text(&with_flags(&comment))]);
+        // A problem comes with its own hint, which depends on the input.
+        let rows = values(name, prefix).into_iter().map(|(name, comment)| {
+            let meaning = comment.split(" Hint: ").next().unwrap();
+            [code(&name), text(&with_flags(meaning))]
+        });
         page +=
             &format!("## {title}\n\n{introduction}\n\n{}", table(["code", "what it means"], rows));
     }
