@@ -960,10 +960,6 @@ impl Input {
         self.strict
     }
 
-    pub(crate) fn has_patches(&self) -> bool {
-        !self.patches.is_empty() || !self.images.is_empty()
-    }
-
     pub(crate) fn takes_stdin(&self) -> bool {
         self.files
             .iter()

@@ -11,19 +11,21 @@ use std::{
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
-    ExecutorServiceGetCapabilitiesRequest, GetClusterRequest, GetClusterResponse,
-    PlannerServiceGetCapabilitiesRequest, deployment_service_client::DeploymentServiceClient,
+    ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
+    GetClusterRequest, GetClusterResponse, PlannerServiceGetCapabilitiesRequest,
+    deployment_service_client::DeploymentServiceClient,
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{
-    dial, program,
+    VERSION, dial, program,
     serve::InProcess,
     status::{ErrorReason, reason_of},
     telemetry, wording,
 };
 use tokio::sync::OnceCell;
 use tonic::{
+    Status,
     body::Body,
     transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
 };
@@ -40,7 +42,7 @@ use crate::{
     token::TokenFile,
 };
 
-type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, tonic::Status>;
+type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
 /// Maximum number of contexts that GetCapabilities returns.
@@ -70,7 +72,7 @@ pub(crate) struct Executor {
 
 pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
     if let Some(url) = &input.planner {
-        let client = PlannerServiceClient::new(dial(url, &input.credentials).await?);
+        let client = PlannerServiceClient::new(dial_planner(url, &input.credentials).await?);
         return Ok(Planner::Server(client.max_decoding_message_size(MAX_BYTES)));
     }
     let mut settings = switchyard_planner::embedded::Settings::default();
@@ -86,31 +88,44 @@ pub(crate) async fn registry(
     let mut settings = switchyard_planner::embedded::Settings::default();
     settings.registry.clone_from(&flags.registry);
     Ok(RegistryServiceClient::new(match &flags.planner {
-        Some(url) if flags.registry.is_none() => dial(url, &flags.credentials).await?,
+        Some(url) if flags.registry.is_none() => dial_planner(url, &flags.credentials).await?,
         _ => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
     }))
 }
 
-impl Planner {
-    pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
-        let Self::Server(client) = self else { return Ok(true) };
-        let capabilities =
-            client.clone().get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities
-            .map_err(Error::Refused)?
-            .into_inner()
-            .features
-            .iter()
-            .any(|known| known == feature))
+async fn dial_planner(url: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
+    let transport = dial(url, credentials).await?;
+    let mut client = PlannerServiceClient::new(transport.clone());
+    let response = client.get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
+    let capabilities = response.map_err(Error::Refused)?.into_inner();
+
+    check_release("--planner", &capabilities.version).map_err(Error::Refused)?;
+    Ok(transport)
+}
+
+/// Fails unless the server that `flag` names has the version of this command. A server of another
+/// release could ignore an option, and delete objects that the option is meant to keep.
+pub(crate) fn check_release(flag: &str, version: &str) -> Result<(), Status> {
+    if version == VERSION {
+        return Ok(());
     }
+    Err(Status::failed_precondition(format!(
+        "the server of {flag} has version {version}, and this command has version {VERSION}; \
+         install the same release for both"
+    )))
 }
 
 impl Executor {
     async fn server(url: &str, credentials: &args::Credentials) -> Result<Self, Error> {
-        Ok(Self::new(dial(url, credentials).await?, None))
+        let executor = Self::new(dial(url, credentials).await?, None);
+        let capabilities = executor.capabilities().await.map_err(Error::Refused)?;
+
+        check_release("--executor", &capabilities.version).map_err(Error::Refused)?;
+        Ok(executor)
     }
 
-    /// Returns a server that will get tokens through [`with_token`](Self::with_token).
+    /// Returns a server that will get tokens through [`with_token`](Self::with_token). Asking for
+    /// its release needs such a token, so the caller has to check the release.
     pub(crate) async fn for_tokens_of_others(
         address: &str,
         credentials: &args::Credentials,
@@ -240,7 +255,7 @@ impl Executor {
         settings.max_held_bytes = 2 * MAX_PLAN_BYTES;
 
         let what_to_keep = store::what_to_keep(&settings);
-        let embedded = Embedded::try_start(settings).await.map_err(|error| match error {
+        let embedded = Embedded::start(settings).await.map_err(|error| match error {
             StartError::Store(error) => Error::Store(chain(&error)),
             other => not_started(other.into()),
         })?;
@@ -268,15 +283,17 @@ impl Executor {
         self.embedded.is_none()
     }
 
+    pub(crate) async fn capabilities(
+        &self,
+    ) -> Result<ExecutorServiceGetCapabilitiesResponse, Status> {
+        let request = ExecutorServiceGetCapabilitiesRequest {};
+        Ok(self.client.clone().get_capabilities(request).await?.into_inner())
+    }
+
+    /// Reports whether the executor is configured with a feature, such as `store` or `callers`.
     pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
-        let capabilities =
-            self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities
-            .map_err(Error::Refused)?
-            .into_inner()
-            .features
-            .iter()
-            .any(|known| known == feature))
+        let features = self.capabilities().await.map_err(Error::Refused)?.features;
+        Ok(features.iter().any(|known| known == feature))
     }
 
     /// Returns the contexts that the user may use.
@@ -284,9 +301,7 @@ impl Executor {
         if let Some(embedded) = &self.embedded {
             return Ok(embedded.contexts());
         }
-        let capabilities =
-            self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-        let contexts = capabilities.map_err(Error::Refused)?.into_inner().contexts;
+        let contexts = self.capabilities().await.map_err(Error::Refused)?.contexts;
         if contexts.len() >= MOST_LISTED {
             let why = "the server of --executor has more contexts than it lists; name the \
                        clusters with --context";
@@ -385,12 +400,6 @@ impl Executor {
         }
     }
 
-    /// Reports whether the executor takes an option. That of an earlier release would refuse a plan
-    /// with one that it does not know.
-    pub(crate) async fn knows(&self, option: &str) -> bool {
-        !self.is_server() || self.has_feature(option).await.unwrap_or(false)
-    }
-
     /// Reports whether using a context may ask a person to log in.
     pub(crate) fn may_ask_for_login(&self, context: &str) -> bool {
         self.embedded.as_ref().is_some_and(|embedded| embedded.has_plugin(context))
@@ -436,7 +445,7 @@ impl Executor {
     pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
         let Some(embedded) = self.embedded else { return ended };
         embedded.finish().await;
-        let is_of_store = |status: &tonic::Status| {
+        let is_of_store = |status: &Status| {
             matches!(
                 reason_of(status),
                 Some(ErrorReason::StoreUnavailable | ErrorReason::StoreUnreadable)
@@ -480,9 +489,7 @@ where
         wording::ask_for_flags(request.headers_mut());
         request
     });
-    BoxCloneSyncService::new(
-        service.map_err(|error: S::Error| tonic::Status::from_error(error.into())),
-    )
+    BoxCloneSyncService::new(service.map_err(|error: S::Error| Status::from_error(error.into())))
 }
 
 async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
@@ -522,7 +529,7 @@ async fn connect(
         let token = token_file.as_ref().map(TokenFile::header).transpose();
         async move {
             if let Some(token) =
-                token.map_err(|error| tonic::Status::unauthenticated(error.to_string()))?
+                token.map_err(|error| Status::unauthenticated(error.to_string()))?
             {
                 request.headers_mut().insert(http::header::AUTHORIZATION, token);
             }

@@ -1,7 +1,6 @@
-//! Finds runs in an executor's history. Executors of earlier releases ignore some filters, so those
-//! are applied here too.
+//! Finds runs in an executor's history.
 
-use std::{future::ready, pin::pin};
+use std::pin::pin;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{GetRunRequest, GetRunResponse, ListRunsRequest, PlanStep, RunInfo};
@@ -19,18 +18,18 @@ pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<Stri
         return resolve(executor, name).await;
     }
 
-    let request = ListRunsRequest { name: name.to_owned(), page_size: 1, ..Default::default() };
-    let is_meant = |run: &RunInfo| has_name(run, name) && !run.dry_run && !run.comparison;
-    let mut runs = pin!(all(executor, request).try_filter(|run| ready(is_meant(run))));
+    let request = ListRunsRequest {
+        name: name.to_owned(),
+        dry_run: Some(false),
+        page_size: 1,
+        ..Default::default()
+    };
+    let mut runs = pin!(all(executor, request));
     match runs.try_next().await {
         Ok(Some(latest)) => Ok(latest.run_id),
         // A caller who may not list runs may still name one by its id.
         Ok(None) | Err(_) => resolve(executor, name).await,
     }
-}
-
-fn has_name(run: &RunInfo, name: &str) -> bool {
-    run.design.as_ref().is_some_and(|design| design.name == name || design.id == name)
 }
 
 /// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the
@@ -50,8 +49,7 @@ pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String,
         ..Default::default()
     };
     let ids = all(executor, request).map_ok(|run| run.run_id);
-    let mut ids: Vec<_> =
-        ids.try_filter(|id| ready(id.starts_with(prefix))).take(NAMED).try_collect().await?;
+    let mut ids: Vec<_> = ids.take(NAMED).try_collect().await?;
     if ids.len() > 1 {
         return Err(Error::Usage(format!(
             "several runs begin with {prefix}, such as {}; give more of the id",
@@ -84,25 +82,13 @@ pub(crate) async fn list(
     filters: &Filters,
 ) -> Result<(Vec<RunInfo>, bool), Error> {
     let mut request = filters.request();
-    let before = match &filters.before {
-        Some(run) => get(executor, run).await?.run,
-        None => None,
-    };
     request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
-    request.before_run_id = before.as_ref().map(|before| before.run_id.clone()).unwrap_or_default();
-    let start = |run: &RunInfo| run.started.map(|time| (time.seconds, time.nanos));
-    // The run of --before is not in the list if it does not pass the filters.
-    let is_newer = |run: &RunInfo| {
-        before
-            .as_ref()
-            .is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
-    };
-    let is_wanted = |run: &RunInfo| {
-        filters.name.get().is_none_or(|name| has_name(run, name))
-            && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
-    };
-    let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));
-    let mut wanted = pin!(older.try_filter(|run| ready(is_wanted(run))));
+    if let Some(before) = &filters.before {
+        // ListRuns would answer an unknown id with an empty list.
+        request.before_run_id = get(executor, before).await?.run.unwrap_or_default().run_id;
+    }
+
+    let mut wanted = pin!(all(executor, request));
     let runs: Vec<_> = wanted.by_ref().take(filters.max).try_collect().await?;
     let has_more = runs.len() == filters.max && wanted.try_next().await?.is_some();
     Ok((runs, has_more))

@@ -19,7 +19,7 @@ use crate::{connect::Planner, error::Error, mask};
 /// A plan, for the executor and for people.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
-    /// The parts as the planner sent them, so that fields of a newer planner reach the executor.
+    /// The parts as the planner sent them.
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     /// Stands for the parts if the executor has them.
     pub(crate) stored: Option<StoredPlan>,
@@ -147,8 +147,8 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
                     parts.push(part);
                 }
                 _ => {
-                    return Err(Refusal::Status(Status::unimplemented(
-                        "the planner is older than this command",
+                    return Err(Refusal::Status(Status::internal(
+                        "a part of the plan is not encoded",
                     )));
                 }
             },

@@ -3,33 +3,19 @@
 use std::collections::BTreeSet;
 
 use futures::TryStreamExt as _;
-use serde_json::json;
 use switchyard_proto::{
     derived,
     v1::{self, DeploymentFilter, ListDeploymentsRequest, ListDeploymentsResponse, PlanRequest},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
-use crate::{
-    connect::{Executor, Planner},
-    error::Error,
-    plan::default_namespace,
-};
-
-pub(crate) fn refused(status: Status) -> Error {
-    match status.code() {
-        Code::Unimplemented => Error::Usage(
-            "this executor cannot read deployments; upgrade it, or leave out --executor".into(),
-        ),
-        _ => Error::Refused(status),
-    }
-}
+use crate::{connect::Executor, error::Error, plan::default_namespace};
 
 pub(crate) async fn list(
     executor: &Executor,
     filter: DeploymentFilter,
 ) -> Result<Vec<ListDeploymentsResponse>, Error> {
-    responses(executor, filter).await.map_err(refused)
+    responses(executor, filter).await.map_err(Error::Refused)
 }
 
 /// Does the same as [`list`], and leaves a refusal as it is.
@@ -168,59 +154,4 @@ async fn named_by(executor: &Executor, request: &PlanRequest) -> Vec<ListDeploym
 /// Returns the id of a deployment whose input has no id of its own.
 pub(crate) fn id_of(name: &str, instance: &str) -> String {
     derived::instance_id(&derived::id(name, ""), instance)
-}
-
-/// Points a request without files at the deployment that its name or id means, if a server without
-/// the feature `by_name` takes part.
-pub(crate) async fn resolve_for_older_servers(
-    planner: &Planner,
-    executor: &Executor,
-    request: &mut PlanRequest,
-) -> Result<(), Error> {
-    if executor.knows("by_name").await && planner.has_feature("by_name").await? {
-        return Ok(());
-    }
-
-    let listed = named_by(executor, request).await;
-    let mut found: Vec<_> = listed.into_iter().filter_map(|response| response.deployment).collect();
-    found.sort_by(|one, other| one.design_id.cmp(&other.design_id));
-    found.dedup_by(|one, other| one.design_id == other.design_id);
-    match &found[..] {
-        _ if found
-            .iter()
-            .any(|deployment| deployment.design_id == id_of(&request.name, &request.instance)) => {}
-        [] => {}
-        [one] if one.design_id == id_of(&one.name, &one.instance) => {
-            request.name = one.name.clone();
-            request.instance = one.instance.clone();
-        }
-        [one] => {
-            let design = json!({
-                "id": one.design_id,
-                "name": one.name,
-                "schemaVersion": "designs.meshery.io/v1beta1",
-                "components": [],
-            });
-            let files = vec![v1::File {
-                name: "--name".into(),
-                content: design.to_string().into(),
-                ..Default::default()
-            }];
-            request.design =
-                Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) });
-            request.name.clear();
-            request.instance.clear();
-        }
-        several => {
-            let ids: Vec<_> =
-                several.iter().map(|deployment| deployment.design_id.as_str()).collect();
-            let text = format!(
-                "several designs have the name {}; give --name one of their ids: {}",
-                request.name,
-                ids.join(", ")
-            );
-            return Err(Error::Usage(text));
-        }
-    }
-    Ok(())
 }

@@ -92,9 +92,5 @@ pub(crate) fn plan(
             clusters,
         ));
     }
-    // The executor of an earlier release knows only that field.
-    if !clusters_differ {
-        stored.revision = stored.revisions.pop();
-    }
     (stored, header)
 }

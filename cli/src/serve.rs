@@ -65,7 +65,7 @@ async fn serve(
              switchyard-executor",
         ));
     }
-    executor.args.kubeconfig = executor.args.kubeconfig.or_else(kubeconfig_of_user);
+    executor.kubeconfig = executor.kubeconfig.or_else(kubeconfig_of_user);
     if executor.store.is_none() {
         let url = store::default_url(STORE_FILE).map_err(|why| {
             program::Error::usage(format!("{why}; name a store with --store, or use --store none"))
@@ -225,9 +225,9 @@ mod tests {
         let line = "serve --registry models --max-runs 3 --webhooks hooks.yaml --insecure-listen";
         let flags: ServeFlags = program::parse_from(&PROGRAM, line.split(' ')).unwrap();
 
-        assert_eq!(flags.planner.args.registry, Some("models".into()));
-        assert_eq!(flags.executor.args.max_runs, 3);
-        assert!(flags.planner.args.serve.insecure_listen && flags.as_ref().insecure_listen);
+        assert_eq!(flags.planner.registry, Some("models".into()));
+        assert_eq!(flags.executor.max_runs, 3);
+        assert!(flags.planner.serve.insecure_listen && flags.as_ref().insecure_listen);
         assert_eq!(flags.as_ref().listen.to_string(), "127.0.0.1:7002");
     }
 }

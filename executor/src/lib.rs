@@ -37,8 +37,8 @@ pub use crate::{
     api::{
         config::RunLock,
         embedded,
-        flags::{Args, Flags, StoreUrl},
-        server::{run, run_with},
+        flags::{Flags, StoreUrl},
+        server::run,
     },
     clients::{adapter::allow::AddressPattern, helm::become_helm},
     kubernetes::objects::contents::Place,

@@ -22,5 +22,5 @@ fn main() -> ExitCode {
     if let Some(code) = switchyard_executor::become_helm() {
         return code;
     }
-    program::main(&PROGRAM, switchyard_executor::run_with)
+    program::main(&PROGRAM, switchyard_executor::run)
 }

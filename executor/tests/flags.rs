@@ -18,7 +18,7 @@ async fn error(flag: &str, value: &str) -> String {
         Err(error) => return error.to_string().lines().next().unwrap().to_owned(),
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let served = switchyard_executor::run_with(args, listener, Shutdown::new());
+    let served = switchyard_executor::run(args, listener, Shutdown::new());
     let served = tokio::time::timeout(std::time::Duration::from_secs(120), served).await;
     served.unwrap_or_else(|_| panic!("{flag} {value} was accepted")).unwrap_err().to_string()
 }

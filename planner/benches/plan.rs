@@ -10,9 +10,9 @@ use std::fs;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use switchyard_planner::budget::Budget;
 use switchyard_planner::convert::{Intake, Parts};
 use switchyard_planner::document::Limits;
-use switchyard_planner::plan::plan;
 use switchyard_planner::registry::{Layers, Registry};
 use switchyard_proto::v1;
 
@@ -103,9 +103,12 @@ fn request(text: &str) -> v1::PlanRequest {
 
 /// Plans a decoded request and returns the parts of the response, digest included.
 fn parts(request: v1::PlanRequest, registry: &Registry) -> Parts {
-    let mut intake = Intake::new(request, Limits::for_bytes(256 << 20)).expect("a request");
-    let planned = plan(intake.request(), Layers { request: None, own: registry }).expect("a plan");
-    intake.parts(planned, String::new())
+    let budget = Budget::of_document(256 << 20);
+    let limits = Limits::for_bytes(256 << 20);
+    let mut intake = Intake::new(request, limits, &budget).expect("a request");
+
+    let planned = intake.plan(Layers { request: None, own: registry }, &budget).expect("a plan");
+    Parts::new(intake.messages(planned), String::new())
 }
 
 /// Returns name and text of each design whose name contains `filter`, the smaller ones of a format

@@ -11,8 +11,7 @@ pub(crate) use files_by_cluster::FilesByCluster;
 pub(crate) use fleet::fleet;
 #[doc(hidden)]
 pub use fleet::on_clusters;
-pub use problems::problems;
-pub(crate) use problems::{problems_in, sentence};
+pub(crate) use problems::{problems, sentence};
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -32,11 +31,10 @@ use switchyard_service::wording::{
 use crate::budget::{Budget, Spent};
 use crate::document::{Doubt, Limits, Node};
 use crate::files::{Handling, Joined, Origins};
-use crate::fleet::Variant;
 use crate::manifest;
 use crate::plan::{
-    self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside,
-    Source, Step, Warning,
+    self, Object, Operation, Payload, Placement, Plan, PlanOptions, Selection, SetAside, Source,
+    Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
 use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
@@ -70,24 +68,12 @@ pub enum Unfit {
 /// A request in the planner's own types.
 pub struct Intake {
     design: DesignInput,
-    instance: String,
-    name: String,
-    strict: bool,
-    check_schemas: bool,
-    /// The overrides of its clusters, which the service sets.
-    pub(crate) variant: Option<Variant>,
+    /// The service sets the variant, and narrows the clusters to those of one group.
+    pub(crate) plan_options: PlanOptions,
     /// The files that positions refer to, once the request is planned.
     pub(crate) origins: Origins,
-    operation: Operation,
-    /// Whether the operation is a test, which is planned like a deployment of the test hooks.
-    tests: bool,
-    dry_run: bool,
-    /// The service narrows them to those of one group, once the placements are checked.
-    pub(crate) clusters: Vec<String>,
     include_dependencies: bool,
-    selection: Selection,
     options: v1::RunOptions,
-    limits: Limits,
     /// Whether the client wants the parts as bytes.
     encoded: bool,
     /// The request's registry entries, not yet checked.
@@ -108,21 +94,9 @@ enum DesignInput {
 impl Intake {
     /// Converts a request and fills in defaults: the operation, the namespace, the number of
     /// revisions. The step timeout stays absent, because its default depends on the route.
-    pub fn new(request: v1::PlanRequest, limits: Limits) -> Result<Self, Unfit> {
-        let budget = Budget::of_document(request.registry.as_ref().map_or(0, Message::encoded_len));
-        let intake = Self::within(request, limits, &budget)?;
-        let mistake =
-            |spent: Spent| Mistake { field: "registry".into(), message: spent.to_string() };
-        budget.check().map(|()| intake).map_err(|spent| Unfit::Mistakes(vec![mistake(spent)]))
-    }
-
-    /// Does the same as [`new`](Self::new) within the budget of the request, which
-    /// [`plan`](Self::plan) must get too.
-    pub(crate) fn within(
-        request: v1::PlanRequest,
-        limits: Limits,
-        budget: &Budget,
-    ) -> Result<Self, Unfit> {
+    ///
+    /// [`plan`](Self::plan) must get the same budget.
+    pub fn new(request: v1::PlanRequest, limits: Limits, budget: &Budget) -> Result<Self, Unfit> {
         let v1::PlanRequest {
             design,
             operation,
@@ -132,8 +106,6 @@ impl Intake {
             registry,
             options,
             encoded,
-            // Read by the service.
-            problems_as_parts: _,
             only,
             except,
             with_dependencies,
@@ -143,29 +115,18 @@ impl Intake {
             name,
             strict,
             check_schemas,
-            fleet,
-            patches,
-            images,
-            refuse_unknown_fields: _,
             without_revisions,
+            // The service handles these.
+            problems_as_parts: _,
+            refuse_unknown_fields: _,
+            fleet: _,
+            patches: _,
+            images: _,
             // These have no effect.
             one_plan: _,
             refuse_ciphertext: _,
         } = request;
         let mut mistakes = Mistakes::default();
-        if !patches.is_empty() || !images.is_empty() {
-            mistakes.add(
-                "patches",
-                "patches and images need the service, or the embedded planner".into(),
-            );
-        }
-        if fleet.is_some() {
-            mistakes.add(
-                "fleet",
-                "a fleet is planned for each cluster; use the service, or the embedded planner"
-                    .into(),
-            );
-        }
         let tests = operation == v1::Operation::Test as i32;
         let operation = match v1::Operation::try_from(operation) {
             Ok(v1::Operation::Unspecified | v1::Operation::Deploy | v1::Operation::Test) => {
@@ -222,13 +183,8 @@ impl Intake {
                 self::files(&files, &name, &mut mistakes);
                 Some(DesignInput::Files(files))
             }
-            Some(v1::design::Source::FilesByCluster(_)) => {
-                let why = "these files are planned for each cluster; use the service, or the \
-                           embedded planner";
-                mistakes.add("design.files_by_cluster", why.into());
-                None
-            }
-            None => {
+            // The service replaces `files_by_cluster` with the files of one group.
+            None | Some(v1::design::Source::FilesByCluster(_)) => {
                 mistakes.add(
                     "design",
                     "the design is missing; set `document`, `structured` or `files`".into(),
@@ -245,67 +201,57 @@ impl Intake {
                 Some(DesignInput::Tree(node, doubts))
             }
         };
-        match design {
-            Some(design) if mistakes.0.is_empty() => Ok(Self {
-                design,
-                instance,
-                name,
-                strict,
-                check_schemas,
-                variant: None,
-                origins: Origins::default(),
-                operation,
-                tests,
-                dry_run,
-                clusters,
-                include_dependencies,
-                selection,
-                options,
-                limits,
-                registry,
-                values_of_request: values.unwrap_or_default(),
-                values_of_steps: ModelValues::default(),
-                encoded,
-            }),
-            _ => Err(Unfit::Mistakes(mistakes.0)),
-        }
+        let design = match design {
+            Some(design) if mistakes.0.is_empty() => design,
+            _ => return Err(Unfit::Mistakes(mistakes.0)),
+        };
+
+        let plan_options = PlanOptions {
+            operation,
+            tests,
+            dry_run,
+            clusters,
+            charts: include_dependencies || (undeploys && options.remove_dependencies),
+            selection,
+            default_namespace: options.default_namespace.clone(),
+            instance,
+            name,
+            is_name_alone: has_no_files,
+            strict,
+            check_schemas,
+            variant: None,
+            limits,
+        };
+        Ok(Self {
+            design,
+            plan_options,
+            origins: Origins::default(),
+            include_dependencies,
+            options,
+            registry,
+            values_of_request: values.unwrap_or_default(),
+            values_of_steps: ModelValues::default(),
+            encoded,
+        })
     }
 
-    /// Plans the request. Takes the structured design out, so it can be called only once.
-    ///
-    /// # Errors
-    ///
-    /// As [`plan::plan_within`].
+    /// Plans the request. Takes the design out, so it can be called only once.
     pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
-        let mut files = None;
-        if let DesignInput::Files(given) = &mut self.design {
-            let joined = files.insert(Joined::with_capacity(
-                given.iter().map(|file| file.content.len() + 1).sum(),
-            ));
-            for file in std::mem::take(given) {
-                let v1::File { name, content, keep, rendered, helm_release, deployed } = file;
-                joined.handling = Handling {
-                    keeps: keep,
-                    is_rendered: rendered,
-                    is_of_helm_release: helm_release,
-                    is_deployed: deployed,
-                };
-                joined.add(&name, &content, self.limits.bytes, budget)?;
+        let options = &self.plan_options;
+        let mut joined;
+        let source = match &mut self.design {
+            DesignInput::Text(text) => Source::Text(text),
+            DesignInput::Tree(node, doubts) => {
+                let empty = Node::new(node.at, crate::document::Value::Null);
+                Source::Tree(std::mem::replace(node, empty), std::mem::take(doubts))
             }
-        }
-        let extras = Extras {
-            instance: self.instance.clone(),
-            name: self.name.clone(),
-            strict: self.strict,
-            check_schemas: self.check_schemas,
-            tests: self.tests,
-            variant: self.variant.take(),
-            files,
+            DesignInput::Files(files) => {
+                joined = join(std::mem::take(files), options.limits, budget)?;
+                Source::Files(&mut joined)
+            }
         };
-        let mut origins = Origins::default();
-        let planned = plan::plan_with(self.request(), extras, registries, budget, &mut origins);
-        self.origins = origins;
-        let planned = planned?;
+        let planned = plan::plan_source(source, options, registries, budget, &mut self.origins)?;
+
         for Step { model, model_version, .. } in
             planned.steps.iter().filter(|step| step.chart.is_some())
         {
@@ -318,42 +264,18 @@ impl Intake {
         Ok(planned)
     }
 
-    /// Returns the request for [`plan::plan`], which has no instance, name, strictness, files or
-    /// values of charts: use [`plan`](Self::plan) for those. Takes the structured design out, so it
-    /// can be called only once.
-    pub fn request(&mut self) -> Request<'_> {
-        let source = match &mut self.design {
-            DesignInput::Text(text) => Source::Text(text),
-            DesignInput::Files(_) => Source::Text(""),
-            DesignInput::Tree(node, doubts) => {
-                let empty = Node::new(node.at, crate::document::Value::Null);
-                Source::Tree(std::mem::replace(node, empty), std::mem::take(doubts))
-            }
-        };
-        Request {
-            source,
-            operation: self.operation,
-            dry_run: self.dry_run,
-            clusters: self.clusters.clone(),
-            charts: self.include_dependencies
-                || (self.operation == Operation::Undeploy && self.options.remove_dependencies),
-            selection: self.selection.clone(),
-            default_namespace: self.options.default_namespace.clone(),
-            limits: self.limits,
-        }
-    }
-
     /// Returns a warning for each option that is set but has no effect.
     fn without_effect(&self, partial: bool) -> Vec<v1::Warning> {
         let v1::RunOptions { upgrade_dependencies, remove_dependencies, .. } = self.options;
-        let deploys_without = self.operation == Operation::Deploy && !self.include_dependencies;
-        let rolls_back = self.operation == Operation::Undeploy
+        let PlanOptions { operation, selection, .. } = &self.plan_options;
+        let deploys_without = *operation == Operation::Deploy && !self.include_dependencies;
+        let rolls_back = *operation == Operation::Undeploy
             && self.options.on_failure() == v1::OnFailure::RollBack;
         let on_cancel = self.options.roll_back_on_cancel
             && self.options.on_failure() != v1::OnFailure::RollBack;
         let of_charts = &format!("has no effect {WITHOUT_DEPENDENCIES}");
         let prunes = partial && self.options.prune() == v1::Prune::Delete;
-        let Selection { only, with_dependencies, with_dependents, .. } = &self.selection;
+        let Selection { only, with_dependencies, with_dependents, .. } = selection;
         let of_only = &format!("has no effect {WITHOUT_ONLY}");
         let set: [([&str; 2], bool, &str); 7] = [
             (
@@ -397,7 +319,7 @@ impl Intake {
             .map(|([field, flag], _, why)| v1::Warning {
                 component_id: String::new(),
                 field: field.into(),
-                code: plan::Code::OptionWithoutEffect.as_str().into(),
+                code: v1::WarningCode::OptionWithoutEffect.as_str().into(),
                 message: format!("{} {why}", by_client(field.trim_start_matches("options."), flag)),
                 at: Vec::new(),
                 file: String::new(),
@@ -405,12 +327,8 @@ impl Intake {
             .collect()
     }
 
-    /// Returns the parts of the response.
-    pub fn parts(self, plan: Plan, traceparent: String) -> Parts {
-        Parts::new(self.messages(plan), traceparent)
-    }
-
-    pub(crate) fn messages(self, plan: Plan) -> Messages {
+    /// Converts the plan to the contract's types.
+    pub fn messages(self, plan: Plan) -> Messages {
         let Plan {
             operation,
             dry_run,
@@ -424,7 +342,7 @@ impl Intake {
             steps,
         } = plan;
         let operation = match operation {
-            Operation::Deploy if self.tests => v1::Operation::Test,
+            Operation::Deploy if self.plan_options.tests => v1::Operation::Test,
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
@@ -453,7 +371,7 @@ impl Intake {
             warnings,
             traceparent: String::new(),
             partial,
-            instance: self.instance,
+            instance: self.plan_options.instance,
             clusters_differ: false,
             versions: Vec::new(),
             has_stages: false,
@@ -462,8 +380,22 @@ impl Intake {
     }
 }
 
+fn join(files: Vec<v1::File>, limits: Limits, budget: &Budget) -> Result<Joined, Spent> {
+    let mut joined = Joined::with_capacity(files.iter().map(|file| file.content.len() + 1).sum());
+    for v1::File { name, content, keep, rendered, helm_release, deployed } in files {
+        joined.handling = Handling {
+            keeps: keep,
+            is_rendered: rendered,
+            is_of_helm_release: helm_release,
+            is_deployed: deployed,
+        };
+        joined.add(&name, &content, limits.bytes, budget)?;
+    }
+    Ok(joined)
+}
+
 /// A plan in the contract's types that has no id yet.
-pub(crate) struct Messages {
+pub struct Messages {
     pub(crate) header: v1::PlanHeader,
     pub(crate) steps: Vec<v1::PlanStep>,
     /// Whether the client wants the parts as bytes.
@@ -478,10 +410,8 @@ impl Messages {
 }
 
 impl Parts {
-    pub(crate) fn new(
-        Messages { mut header, steps, encoded }: Messages,
-        traceparent: String,
-    ) -> Self {
+    /// Computes the plan ID.
+    pub fn new(Messages { mut header, steps, encoded }: Messages, traceparent: String) -> Self {
         let mut digest = PlanDigest::new(&header);
         let mut largest =
             (header.encoded_len(), "the header with its clusters, drawings and warnings");
@@ -528,8 +458,11 @@ impl IntoIterator for Parts {
     fn into_iter(self) -> Self::IntoIter {
         use v1::plan_response::Part;
         let Self { header, steps, encoded, .. } = self;
-        let trailer =
-            v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
+        let trailer = v1::PlanTrailer {
+            plan_id: header.plan_id.clone(),
+            step_count: header.step_count,
+            planner_version: switchyard_service::VERSION.into(),
+        };
         let parts = std::iter::once(Part::Header(header))
             .chain(steps.into_iter().map(Part::Step))
             .chain(std::iter::once(Part::Trailer(trailer)));
@@ -863,10 +796,8 @@ fn set_aside(SetAside { id, name, kind }: SetAside) -> v1::SetAside {
 }
 
 fn warning(warning: Warning, origins: &Origins) -> v1::Warning {
-    let code = warning.code_in_plan().into();
-    let Warning { at, place, component, field, message, .. } = warning;
+    let Warning { at, place, component, field, code, message } = warning;
     let file = if place.is_some() { origins.name(at).to_owned() } else { String::new() };
-    let at: Vec<_> = place.into_iter().map(problems::position).collect();
-    let message = at.first().map(|at| derived::with_position(&message, *at)).unwrap_or(message);
-    v1::Warning { component_id: component, field, code, message, at, file }
+    let at = place.into_iter().map(problems::position).collect();
+    v1::Warning { component_id: component, field, code: code.as_str().into(), message, at, file }
 }

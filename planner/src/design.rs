@@ -30,7 +30,7 @@ use switchyard_service::wording::by_client;
 
 use crate::budget::Budget;
 use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
-use crate::problem::{Kind, Problem, Problems, Subject};
+use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 /// A design.
 pub struct Design<'t> {
@@ -140,6 +140,8 @@ pub enum Position<'t> {
     Current(usize),
     /// Key in `services`.
     Legacy(Cow<'t, str>),
+    /// A Kubernetes manifest, whose paths start at the object.
+    Manifest,
 }
 
 /// The keys of those fields of a component that hold no text, in one generation of the format.
@@ -206,14 +208,10 @@ impl<'t> Components<'t> {
 }
 
 impl Position<'_> {
-    /// The position of a Kubernetes manifest, whose paths start at the object. It is no variant of
-    /// its own, because callers may match this type exhaustively.
-    const MANIFEST: Self = Self::Current(usize::MAX);
-
     /// Returns the path of the component.
     pub fn path(&self) -> Path {
         match self {
-            _ if *self == Self::MANIFEST => Path::root(),
+            Self::Manifest => Path::root(),
             Self::Current(index) => Path::root().key("components").index(*index),
             Self::Legacy(key) => Path::root().key("services").key(key),
         }
@@ -227,7 +225,7 @@ impl Position<'_> {
     /// Returns where the component has its fields.
     pub fn layout(&self) -> &'static Layout {
         match self {
-            _ if *self == Self::MANIFEST => &manifests::LAYOUT,
+            Self::Manifest => &manifests::LAYOUT,
             Self::Current(_) => &current::LAYOUT,
             Self::Legacy(_) => &legacy::LAYOUT,
         }
@@ -237,7 +235,7 @@ impl Position<'_> {
     /// to names.
     pub fn key(&self) -> Option<&str> {
         match self {
-            Self::Current(_) => None,
+            Self::Current(_) | Self::Manifest => None,
             Self::Legacy(key) => Some(key),
         }
     }
@@ -246,7 +244,7 @@ impl Position<'_> {
 impl Component<'_> {
     /// Reports whether it was written as a Kubernetes manifest.
     pub(crate) fn is_manifest(&self) -> bool {
-        self.position == Position::MANIFEST
+        self.position == Position::Manifest
     }
 
     /// Returns the component as problems refer to it.
@@ -267,12 +265,12 @@ impl Component<'_> {
     /// Creates a problem with one of its fields.
     pub fn problem(
         &self,
-        kind: Kind,
+        code: ProblemCode,
         field: impl Into<Location>,
         message: impl Into<String>,
     ) -> Problem {
         let field = field.into();
-        Problem::new(kind, self.path(field), self.at(field), message).of(self.subject())
+        Problem::new(code, self.path(field), self.at(field), message).of(self.subject())
     }
 }
 
@@ -316,7 +314,7 @@ pub fn read<'t>(
     let typos = typos::of_design(map, text.copied());
     let current = match (components, services) {
         (None, Some(_)) if foreign::is_compose(&root) => {
-            problems.push(Problem::new(Kind::NotADesign, "", root.at, foreign::COMPOSE));
+            problems.push(Problem::new(ProblemCode::NotADesign, "", root.at, foreign::COMPOSE));
             return None;
         }
         (Some(_), None) => true,
@@ -327,7 +325,7 @@ pub fn read<'t>(
             problems.push(
                 match typos.into_iter().find(|typo| typo.impact == TypoImpact::Empties) {
                     Some(Typo { field, at, message, .. }) => {
-                        Problem::new(Kind::NotADesign, field, at, message)
+                        Problem::new(ProblemCode::UnknownKey, field, at, message)
                     }
                     None => not_a_design(&root),
                 },
@@ -363,11 +361,11 @@ fn not_a_design(root: &Node<'_>) -> Problem {
              one, or fetch it by its id",
             designs.len()
         );
-        return Problem::new(Kind::NotADesign, "", root.at, message);
+        return Problem::new(ProblemCode::NotADesign, "", root.at, message);
     }
     let advice_for_manifests = by_client(None, foreign::among_manifests(root, ""));
     if let Some(message) = advice_for_manifests {
-        return Problem::new(Kind::NotADesign, "", root.at, message);
+        return Problem::new(ProblemCode::NotADesign, "", root.at, message);
     }
     let found = match &root.value {
         Value::Null => "the document is empty",
@@ -384,7 +382,7 @@ fn not_a_design(root: &Node<'_>) -> Problem {
         "{found}; a design is a map with a list of `components` (or, before 2024, a map of \
          `services`)"
     );
-    Problem::new(Kind::NotADesign, "", root.at, message)
+    Problem::new(ProblemCode::NotADesign, "", root.at, message)
 }
 
 /// Derives an id from a design and a position in it. The same input always gives the same id.

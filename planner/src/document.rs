@@ -33,7 +33,7 @@ pub use tree::{Entry, Map, Node, Value};
 pub use write::{entries_to_json, map_to_json, to_json};
 
 use crate::budget::Budget;
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 
 /// A value that may have been meant differently from how it was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,11 @@ pub fn read_within<'t>(
             text.len(),
             limits.bytes
         );
-        return (None, vec![Problem::new(Kind::LimitExceeded, "", At::START, message)], None);
+        return (
+            None,
+            vec![Problem::new(ProblemCode::LimitExceeded, "", At::START, message)],
+            None,
+        );
     }
     let taken = budget.taken();
     if !text.looks_like_json() {
@@ -88,7 +92,7 @@ pub fn read_within<'t>(
     match json::read(text, limits, budget) {
         (None, problems)
             if problems.iter().all(|problem| {
-                problem.kind == Kind::Syntax && !json::is_comment(text.as_str(), problem.at)
+                problem.code == ProblemCode::Syntax && !json::is_comment(text.as_str(), problem.at)
             }) =>
         {
             budget.back_to(taken);
@@ -120,7 +124,9 @@ pub fn read_as_kubectl(
         stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
     let mut problems = stream.problems.into_parts().0;
     problems.extend(
-        spent.err().map(|why| Problem::new(Kind::LimitExceeded, "", At::START, why.to_string())),
+        spent
+            .err()
+            .map(|why| Problem::new(ProblemCode::LimitExceeded, "", At::START, why.to_string())),
     );
     if problems.is_empty() {
         return Ok(stream.documents.iter().map(|document| document.owned(&moved)).collect());

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::budget::{Budget, Spent};
-use crate::problem::{Earlier, Kind, Problem, Problems, shortened};
+use crate::problem::{Earlier, Problem, ProblemCode, Problems, shortened};
 use crate::text::{At, Place};
 use crate::{archive, encoding};
 
@@ -100,7 +100,8 @@ impl Joined {
                 )
             }),
             Err(error) => {
-                let kind = if error.is_limit() { Kind::LimitExceeded } else { Kind::Syntax };
+                let kind =
+                    if error.is_limit() { ProblemCode::LimitExceeded } else { ProblemCode::Syntax };
                 self.refuse(name.to_owned(), kind, 1, &error.to_string());
                 budget.check()
             }
@@ -112,17 +113,17 @@ impl Joined {
         budget.spend(2 * (content.len() + size_of::<Origin>() + name.len()))?;
         match encoding::decode(content) {
             Ok(text) => self.push(name, &text),
-            Err(error) => self.refuse(name, Kind::Syntax, error.line, &error.to_string()),
+            Err(error) => self.refuse(name, ProblemCode::Syntax, error.line, &error.to_string()),
         }
         Ok(())
     }
 
     /// Reports a file that cannot be read. Empty lines stand in for it, so that the problem has a
     /// position.
-    fn refuse(&mut self, name: String, kind: Kind, line: usize, message: &str) {
+    fn refuse(&mut self, name: String, code: ProblemCode, line: usize, message: &str) {
         let before = "\n".repeat(line.saturating_sub(1));
         self.problems.push(Problem::new(
-            kind,
+            code,
             "",
             At::new(self.text.len() + before.len()),
             message,

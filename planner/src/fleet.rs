@@ -21,7 +21,7 @@ pub use self::image::parse_image;
 use self::selector::Selector;
 use self::stage::Stage;
 use crate::files::{FleetFile, Origins};
-use crate::problem::{Kind, Problem, quoted};
+use crate::problem::{Problem, ProblemCode, quoted};
 use crate::text::At;
 
 const MAX_PROBLEMS: usize = 100;
@@ -74,14 +74,17 @@ pub(crate) struct Common {
 
 /// The patches and images for some clusters.
 #[derive(Clone)]
-pub(crate) struct Variant {
+pub struct Variant {
     pub(crate) common: Arc<Common>,
     /// With one of the clusters.
     pub(crate) fleet: Option<(Arc<Fleet>, String)>,
 }
 
+/// Returns a problem of the fleet or of the request's patches, depending on its position.
 fn problem(field: impl Into<String>, at: At, message: impl Into<String>) -> Problem {
-    Problem::new(Kind::NotADesign, field, at, message)
+    let code =
+        if at >= At::PATCHES { ProblemCode::PatchInvalid } else { ProblemCode::FleetInvalid };
+    Problem::new(code, field, at, message)
 }
 
 impl Fleet {

@@ -55,9 +55,13 @@ const METHODS: &[&str] = &[
     "/switchyard.v1.RegistryService/ListModels",
 ];
 
-/// The flags for serving, the registry and the time limit. [`Flags`] has all of them.
+/// Turns designs into ordered deployment plans.
+///
+/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
+/// Connects to no cluster but that of --auth-cluster.
 #[derive(Debug, Parser)]
-pub struct Args {
+#[non_exhaustive]
+pub struct Flags {
     /// Flags that every Switchyard program has.
     #[command(flatten)]
     pub serve: ServeArgs,
@@ -80,25 +84,6 @@ pub struct Args {
         value_parser = config::duration,
     )]
     pub max_planning_time: Duration,
-}
-
-impl AsRef<ServeArgs> for Args {
-    fn as_ref(&self) -> &ServeArgs {
-        &self.serve
-    }
-}
-
-/// Turns designs into ordered deployment plans.
-///
-/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
-/// Connects to no cluster but that of --auth-cluster.
-// All flags of the program.
-#[derive(Debug, Parser)]
-#[non_exhaustive]
-pub struct Flags {
-    /// The flags for serving, the registry and the time limit.
-    #[command(flatten)]
-    pub args: Args,
 
     /// Registrant of models that the registry does not list.
     ///
@@ -124,38 +109,18 @@ pub struct Flags {
 
 impl AsRef<ServeArgs> for Flags {
     fn as_ref(&self) -> &ServeArgs {
-        &self.args.serve
+        &self.serve
     }
 }
 
-/// Like [`run_with`], with the defaults of the other [`Flags`].
-pub async fn run(
-    args: Args,
-    listener: TcpListener,
-    shutdown: Shutdown,
-) -> Result<Drained, program::Error> {
-    run_with(
-        Flags {
-            args,
-            default_registrant: None,
-            auth: AuthArgs::default(),
-            kubeconfig: None,
-            register: RegisterArgs::default(),
-        },
-        listener,
-        shutdown,
-    )
-    .await
-}
-
 /// Serves on `listener` until `shutdown`, then drains.
-pub async fn run_with(
+pub async fn run(
     flags: Flags,
     listener: TcpListener,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
     let auth = Auth::new(&flags.auth, flags.kubeconfig.as_deref()).await?;
-    let server = Server::new(&flags.args.serve, shutdown).auth(auth, &[]);
+    let server = Server::new(&flags.serve, shutdown).auth(auth, &[]);
 
     let services = Services::prepare(flags).await?;
     let (server, _) = services.adder()(server);
@@ -177,12 +142,7 @@ pub struct Services {
 impl Services {
     /// Reads the registry, and opens the port for registrations.
     pub async fn prepare(flags: Flags) -> Result<Self, program::Error> {
-        let Flags {
-            args: Args { serve, registry, max_planning_time },
-            default_registrant,
-            register,
-            ..
-        } = flags;
+        let Flags { serve, registry, max_planning_time, default_registrant, register, .. } = flags;
         // Templates of Deployments set variables that are not used to the empty string.
         let default_registrant = default_registrant.filter(|name| !name.is_empty());
         let endpoint =

@@ -18,5 +18,5 @@ const PROGRAM: Program = Program {
 };
 
 fn main() -> ExitCode {
-    program::main(&PROGRAM, switchyard_planner::run_with)
+    program::main(&PROGRAM, switchyard_planner::run)
 }

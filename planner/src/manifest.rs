@@ -101,7 +101,7 @@ pub fn declaration<'a>(
     let configuration = Node::new(At::START, Value::Map(configuration));
 
     let mut map = match position {
-        Position::Current(_) => rest,
+        Position::Current(_) | Position::Manifest => rest,
         Position::Legacy(_) => {
             let mut map = Map::default();
             map.set("schemaVersion", string_node("components.meshery.io/v1beta1".into()));

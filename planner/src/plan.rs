@@ -22,6 +22,7 @@ mod warnings;
 use std::fmt;
 use std::sync::Arc;
 
+pub use switchyard_proto::v1::WarningCode;
 use switchyard_service::wording::{
     self, Input,
     phrases::{DESIGN, SET_INSTANCE},
@@ -32,11 +33,11 @@ pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, manifests};
-use crate::document::{At, Doubt, Limits, Node, Path, Place, Text, Value};
+use crate::document::{At, Doubt, Limits, Node, Place, Text, Value};
 use crate::files::{Joined, Origins};
 use crate::fleet::Variant;
 use crate::manifest::Marks;
-use crate::problem::{self, Kind, Problem, Problems, Subcode};
+use crate::problem::{self, Problem, ProblemCode, Problems};
 use crate::registry::{Chart, Layers};
 use crate::route::{Route, Unusable};
 
@@ -51,19 +52,22 @@ pub enum Operation {
 }
 
 /// Source of a design.
-pub enum Source<'t> {
+pub(crate) enum Source<'t> {
     /// JSON or YAML text. Problems have a line and column.
     Text(&'t str),
     /// A tree that was not read from text.
     Tree(Node<'t>, Vec<Doubt>),
+    /// Files with a design or with manifests.
+    Files(&'t mut Joined),
 }
 
-/// Input for planning.
-pub struct Request<'t> {
-    /// The design.
-    pub source: Source<'t>,
+/// How a design is planned.
+#[derive(Default)]
+pub struct PlanOptions {
     /// The operation.
     pub operation: Operation,
+    /// Whether the plan has only the test hooks. Tests are planned like a deployment.
+    pub tests: bool,
     /// Whether the run is a dry run, which changes nothing.
     pub dry_run: bool,
     /// The selected clusters.
@@ -74,6 +78,18 @@ pub struct Request<'t> {
     pub selection: Selection,
     /// The namespace of components that have none.
     pub default_namespace: String,
+    /// The name of the instance; empty for the design itself.
+    pub instance: String,
+    /// The name for a design without an id; may be empty.
+    pub name: String,
+    /// Whether the request has no files, so that `name` alone identifies the design.
+    pub is_name_alone: bool,
+    /// Whether a doubt is a problem.
+    pub strict: bool,
+    /// Whether an object that every cluster would refuse is a problem.
+    pub check_schemas: bool,
+    /// The patches, images and overrides for the selected clusters.
+    pub variant: Option<Variant>,
     /// Limits for the document.
     pub limits: Limits,
 }
@@ -126,82 +142,9 @@ pub struct Warning {
     /// The path in the document.
     pub field: String,
     /// The kind of warning.
-    pub code: Code,
+    pub code: WarningCode,
     /// What was found, and what to do.
     pub message: String,
-}
-
-/// Kind of a warning.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Code {
-    /// The component has two valid names, and one was chosen.
-    NameChosen,
-    /// The component has no valid Kubernetes name.
-    NameNotValid,
-    /// Fields that the API server sets were dropped.
-    ServerFieldDropped,
-    /// `generateName` was dropped.
-    GenerateNameDropped,
-    /// A value will most likely be refused, or is ignored.
-    ValueSuspicious,
-    /// A registrant's address is invalid, in a dry run.
-    AddressUnusable,
-    /// Components in another format than the rest of the design are ignored.
-    ComponentsIgnored,
-    /// An undeclared order contradicts a declared one.
-    OrderNotKept,
-    /// Components need the same chart in different namespaces.
-    ChartNamespaces,
-    /// The registry has no URL for a model's chart.
-    ChartMissing,
-    /// An option is set but has no effect.
-    OptionWithoutEffect,
-    /// A component is identical to another one, and the two become one step.
-    IdenticalCopy,
-    /// There are more warnings than are listed.
-    MoreWarnings,
-    /// A component needs one that is left out of the plan.
-    DependencyLeftOut,
-}
-
-impl Code {
-    /// All codes, in the order of the enum.
-    pub const ALL: [Self; 14] = [
-        Self::NameChosen,
-        Self::NameNotValid,
-        Self::ServerFieldDropped,
-        Self::GenerateNameDropped,
-        Self::ValueSuspicious,
-        Self::AddressUnusable,
-        Self::ComponentsIgnored,
-        Self::OrderNotKept,
-        Self::ChartNamespaces,
-        Self::ChartMissing,
-        Self::OptionWithoutEffect,
-        Self::IdenticalCopy,
-        Self::MoreWarnings,
-        Self::DependencyLeftOut,
-    ];
-
-    /// Returns the code as it appears in plans.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::NameChosen => "NAME_CHOSEN",
-            Self::NameNotValid => "NAME_NOT_VALID",
-            Self::ServerFieldDropped => "SERVER_FIELD_DROPPED",
-            Self::GenerateNameDropped => "GENERATE_NAME_DROPPED",
-            Self::ValueSuspicious => "VALUE_SUSPICIOUS",
-            Self::AddressUnusable => "ADDRESS_UNUSABLE",
-            Self::ComponentsIgnored => "COMPONENTS_IGNORED",
-            Self::OrderNotKept => "ORDER_NOT_KEPT",
-            Self::ChartNamespaces => "CHART_NAMESPACES",
-            Self::ChartMissing => "CHART_MISSING",
-            Self::OptionWithoutEffect => "OPTION_WITHOUT_EFFECT",
-            Self::IdenticalCopy => "IDENTICAL_COPY",
-            Self::MoreWarnings => "MORE_WARNINGS",
-            Self::DependencyLeftOut => "DEPENDENCY_LEFT_OUT",
-        }
-    }
 }
 
 /// The work for one component.
@@ -294,96 +237,36 @@ pub struct BadAddress {
     pub unusable: Unusable,
 }
 
-/// Plans a design, with a budget of its own.
-pub fn plan(request: Request<'_>, registries: Layers<'_>) -> Result<Plan, Refusal> {
-    let bytes = match &request.source {
-        Source::Text(text) => text.len(),
-        Source::Tree(..) => request.limits.bytes,
-    };
-    plan_within(request, registries, &Budget::of_document(bytes))
+/// Plans the text of a design, with a budget of its own.
+pub fn plan(text: &str, options: &PlanOptions, registries: Layers<'_>) -> Result<Plan, Refusal> {
+    let budget = Budget::of_document(text.len());
+    plan_source(Source::Text(text), options, registries, &budget, &mut Origins::default())
 }
 
-/// Plans a design within a budget.
+/// Plans a design within a budget. Sets `origins` to the files that the positions of problems and
+/// warnings refer to.
 ///
 /// # Errors
 ///
 /// Fails if the design has problems, if an address is invalid, or if the budget is spent, which
 /// takes precedence.
-pub fn plan_within(
-    request: Request<'_>,
-    registries: Layers<'_>,
-    budget: &Budget,
-) -> Result<Plan, Refusal> {
-    plan_with(request, Extras::default(), registries, budget, &mut Origins::default())
-}
-
-/// The parts of a request that the public [`Request`] does not have.
-#[derive(Default)]
-pub(crate) struct Extras {
-    /// The name of the instance; empty for the design itself.
-    pub(crate) instance: String,
-    /// The name for a design without an id; may be empty.
-    pub(crate) name: String,
-    /// Whether a doubt is a problem.
-    pub(crate) strict: bool,
-    /// Whether an object that every cluster would refuse is a problem.
-    pub(crate) check_schemas: bool,
-    /// Whether the plan has only the test hooks.
-    pub(crate) tests: bool,
-    pub(crate) variant: Option<Variant>,
-    /// Files, which take the place of the request's source.
-    pub(crate) files: Option<Joined>,
-}
-
-/// Plans a request. Sets `origins` to the files that the positions of problems and warnings refer
-/// to.
-pub(crate) fn plan_with(
-    request: Request<'_>,
-    extras: Extras,
+pub(crate) fn plan_source(
+    source: Source<'_>,
+    options: &PlanOptions,
     registries: Layers<'_>,
     budget: &Budget,
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
-    let Request {
-        source,
-        operation,
-        dry_run,
-        clusters,
-        charts,
-        selection,
-        default_namespace,
-        limits,
-    } = request;
-    let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
-    let mut options = PlanOptions {
-        instance,
-        name,
-        strict,
-        check_schemas,
-        tests,
-        is_name_alone: files.as_ref().is_some_and(|files| files.origins.files().is_empty()),
-        variant,
-        outer_id: None,
-        operation,
-        dry_run,
-        clusters,
-        charts,
-        selection,
-        default_namespace,
-        limits,
-    };
-
-    let input = match (&mut files, source) {
-        (Some(files), _) => ParsedInput::of_files(files, &limits, budget)?,
-        (None, Source::Text(text)) => ParsedInput::of_text(text, &options, budget)?,
-        (None, Source::Tree(node, doubts)) => ParsedInput::of_tree(node, doubts),
+    let input = match source {
+        Source::Files(files) => ParsedInput::of_files(files, &options.limits, budget)?,
+        Source::Text(text) => ParsedInput::of_text(text, options, budget)?,
+        Source::Tree(node, doubts) => ParsedInput::of_tree(node, doubts),
     };
 
     let Some((inner, outer_id)) = input.wrapped() else {
-        return planned(input, options, registries, budget, origins);
+        return planned(input, None, options, registries, budget, origins);
     };
     budget.spend(3 * inner.len())?;
-    options.outer_id = outer_id;
 
     // Lines and columns refer to the design's own text, which is what its author sees, and not to
     // the file that wraps the design.
@@ -393,37 +276,14 @@ pub(crate) fn plan_with(
         .first()
         .map(|file| Origins::one(format!("{}/patternFile", file.name)));
     drop(input);
-    planned(
-        ParsedInput::of_design(&inner, within.unwrap_or_default(), &limits, budget),
-        options,
-        registries,
-        budget,
-        origins,
-    )
-}
-
-struct PlanOptions {
-    instance: String,
-    name: String,
-    strict: bool,
-    check_schemas: bool,
-    tests: bool,
-    /// Whether the request has a list of files that is empty.
-    is_name_alone: bool,
-    variant: Option<Variant>,
-    outer_id: Option<input::OuterId>,
-    operation: Operation,
-    dry_run: bool,
-    clusters: Vec<String>,
-    charts: bool,
-    selection: Selection,
-    default_namespace: String,
-    limits: Limits,
+    let input = ParsedInput::of_design(&inner, within.unwrap_or_default(), &options.limits, budget);
+    planned(input, outer_id, options, registries, budget, origins)
 }
 
 fn planned(
     input: ParsedInput<'_>,
-    options: PlanOptions,
+    outer_id: Option<input::OuterId>,
+    options: &PlanOptions,
     registries: Layers<'_>,
     budget: &Budget,
     origins: &mut Origins,
@@ -451,7 +311,7 @@ fn planned(
                 problems,
                 budget,
             };
-            input::of_manifests(documents, reader, &options, &mut warnings)?
+            input::of_manifests(documents, reader, options, &mut warnings)?
         }
     };
     budget.check()?;
@@ -460,7 +320,7 @@ fn planned(
     };
 
     for Doubt { at, field, message } in doubts {
-        let code = Code::ValueSuspicious;
+        let code = WarningCode::ValueSuspicious;
         warnings.add(|| Warning {
             at,
             place: None,
@@ -478,12 +338,12 @@ fn planned(
                 "the {DESIGN}'s {field} has {} bytes; the limit is {MOST_TEXT}",
                 text.len()
             );
-            problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
+            problems.push(Problem::new(ProblemCode::LimitExceeded, field, At::START, message));
         }
     }
 
     let own_id = id;
-    let outer_id = options.outer_id.as_ref().and_then(|outer| outer.in_place_of(&own_id));
+    let outer_id = outer_id.as_ref().and_then(|outer| outer.in_place_of(&own_id));
     let mut id = outer_id.unwrap_or(&own_id).to_owned();
     if !options.name.is_empty() && id.is_empty() {
         id = design::derived_id(&options.name, "");
@@ -494,7 +354,7 @@ fn planned(
              {SET_INSTANCE}",
             problem::quoted(&options.name)
         );
-        warnings.add(|| Warning::of_design("name", Code::OptionWithoutEffect, message));
+        warnings.add(|| Warning::of_design("name", WarningCode::OptionWithoutEffect, message));
     }
 
     let mut marks = marks(&id, &name, &version, &mut warnings);
@@ -503,7 +363,7 @@ fn planned(
             "the design has no id; it takes {}, the id of the response around it",
             marks.design
         );
-        warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
+        warnings.add(|| Warning::of_design("patternFile.id", WarningCode::OuterId, message));
     } else if outer_id.is_some() {
         let message = format!(
             "`patternId` replaces the design's id {} with {}, as in Meshery; to go on with objects \
@@ -511,7 +371,7 @@ fn planned(
             problem::quoted(&own_id),
             marks.design
         );
-        warnings.add(|| Warning::of_design("patternId", Code::ValueSuspicious, message));
+        warnings.add(|| Warning::of_design("patternId", WarningCode::ValueSuspicious, message));
     }
     marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
 
@@ -520,10 +380,10 @@ fn planned(
             "the design has components under both `components` and `services`; the {count} under \
              `{field}` are ignored"
         );
-        warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
+        warnings.add(|| Warning::of_design(field, WarningCode::ComponentsIgnored, message));
     }
 
-    let rules = findings::Rules::new(&options, origins);
+    let rules = findings::Rules::new(options, origins);
     let mut drafts = draft::Drafts {
         installs_charts: options.charts && options.operation == Operation::Deploy,
         ..Default::default()
@@ -570,7 +430,7 @@ fn planned(
         return Err(Refusal::Addresses(addresses));
     }
 
-    let hooks = hooks::take(&mut drafts.semantic, &mut edges, &options, budget)?;
+    let hooks = hooks::take(&mut drafts.semantic, &mut edges, options, budget)?;
     // These edges are added after the selection, so that they pull no further component into it.
     uses::add(&drafts.semantic, &mut edges);
     let early = hooks.early(&drafts.semantic, &edges, text);
@@ -598,7 +458,7 @@ fn planned(
         design_id: marks.design,
         design_name: name.into_owned(),
         design_version: marks.version,
-        clusters: options.clusters,
+        clusters: options.clusters.clone(),
         set_aside,
         warnings: warnings.into_sorted(text.as_ref(), origins),
         partial,
@@ -651,7 +511,7 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
                  like those of every other such design. Set the design's `id`"
             ),
         };
-        warnings.add(|| Warning::of_design("id", Code::ValueSuspicious, message));
+        warnings.add(|| Warning::of_design("id", WarningCode::ValueSuspicious, message));
         derived
     };
 
@@ -662,39 +522,14 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
 /// the longest names in use have a few hundred bytes.
 const MOST_TEXT: usize = 1_024;
 
-/// Field of the warning that the design takes the id of the response around it.
-const INNER_ID: &str = "patternFile.id";
-
 impl Warning {
-    /// Returns the code as it appears in plans. Some codes are not variants of [`Code`], because
-    /// callers may match that enum exhaustively, and a new variant would break them.
-    pub(crate) fn code_in_plan(&self) -> &'static str {
-        match self.code {
-            _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
-            Code::ValueSuspicious if self.is_of_unknown_key() => "UNKNOWN_KEY",
-            Code::ValueSuspicious if Subcode::of(&self.message) == Some(Subcode::ModelChosen) => {
-                "MODEL_CHOSEN"
-            }
-            Code::ComponentsIgnored if self.is_of_hook() => "HOOK_LEFT_OUT",
-            code => code.as_str(),
-        }
-    }
-
-    fn is_of_hook(&self) -> bool {
-        manifests::HOOKS.iter().any(|keys| self.field == Path::root().keys(keys).to_string())
-    }
-
-    fn is_of_unknown_key(&self) -> bool {
-        Subcode::of(&self.message) == Some(Subcode::UnknownKey)
-    }
-
     /// Reports whether the warning is about a place in the document. `At::START` usually means that
     /// it is not, but the first manifest and the first key start there too.
     fn has_position(&self) -> bool {
-        self.at != At::START || !self.component.is_empty() || self.is_of_unknown_key()
+        self.at != At::START || !self.component.is_empty() || self.code == WarningCode::UnknownKey
     }
 
-    fn of_design(field: &str, code: Code, message: String) -> Self {
+    fn of_design(field: &str, code: WarningCode, message: String) -> Self {
         Self {
             at: At::START,
             place: None,

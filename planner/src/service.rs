@@ -58,7 +58,7 @@ impl Planner {
     /// Returns the version, features and limits of this planner.
     fn capabilities(&self, max_message_bytes: usize) -> v1::PlannerServiceGetCapabilitiesResponse {
         v1::PlannerServiceGetCapabilitiesResponse {
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: switchyard_service::VERSION.into(),
             features: [
                 "encoded",
                 "problems_as_parts",
@@ -163,7 +163,7 @@ impl Planner {
         let parts = match planned {
             Ok(parts) => parts,
             Err(Refused { status, why: Some((why, origins)) }) if problems_as_parts => {
-                let mut problems = convert::problems_in(why, origins);
+                let mut problems = convert::problems(why, origins);
                 let problems = std::iter::from_fn(move || wording.sync_scope(|| problems.next()))
                     .map(|problem| Ok(part(problem)));
                 return Ok(Response::new(Box::pin(tokio_stream::iter(

@@ -2,9 +2,9 @@
 
 use serde_json::json;
 use switchyard_planner::{
+    budget::Budget,
     convert::{Intake, Parts},
     document::Limits,
-    plan::plan,
     registry::{Layers, Registry},
 };
 use switchyard_proto::v1;
@@ -49,9 +49,12 @@ fn layered() -> v1::PlanRequest {
 /// The counter looks for this name.
 #[inline(never)]
 fn counted_planning(request: v1::PlanRequest, registry: &Registry) -> Parts {
-    let mut intake = Intake::new(request, Limits::for_bytes(16 << 20)).expect("a request");
-    let planned = plan(intake.request(), Layers { request: None, own: registry }).expect("a plan");
-    intake.parts(planned, String::new())
+    let budget = Budget::of_document(16 << 20);
+    let limits = Limits::for_bytes(16 << 20);
+    let mut intake = Intake::new(request, limits, &budget).expect("a request");
+
+    let planned = intake.plan(Layers { request: None, own: registry }, &budget).expect("a plan");
+    Parts::new(intake.messages(planned), String::new())
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod common;
 
 use common::server::{Server, of_text};
 use common::{component, design};
-use switchyard_planner::Args;
+use switchyard_planner::Flags;
 use switchyard_proto::v1::plan_response::Part;
 use switchyard_service::program::{self, Program};
 use switchyard_service::telemetry;
@@ -14,8 +14,9 @@ use switchyard_service::telemetry;
 async fn a_trace_that_comes_in_goes_on_in_the_plan() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let program = Program { name: "switchyard-planner", version: "0", listen: "127.0.0.1:0" };
-    let args: Args = program::parse_from(&program, ["switchyard-planner", "--log", "off"]).unwrap();
-    let guard = telemetry::init(&program, &args.serve);
+    let flags: Flags =
+        program::parse_from(&program, ["switchyard-planner", "--log", "off"]).unwrap();
+    let guard = telemetry::init(&program, &flags.serve);
     let mut server = Server::start(&[]).await;
     let mut request = tonic::Request::new(of_text(design([component("a")])));
     request

@@ -1,10 +1,9 @@
 //! Values of a plan that follow from others. The planner computes them, and the executor computes
-//! them again: to recognise a derived id, and to restore fields that a client with older protos has
-//! dropped.
+//! them again: to recognise a derived id, and to check the id of a stored plan.
 
 use uuid::Uuid;
 
-use crate::v1::{Existing, OnFailure, Position, Prune, RunOptions};
+use crate::v1::{Existing, OnFailure, Prune, RunOptions};
 
 /// UUID namespace of derived ids, which keeps them from colliding with ids of other origin.
 const IDS: Uuid = Uuid::from_u128(0x6f0b_6f3e_7c0d_5a55_9f5e_7a3b_1d0c_42e7);
@@ -43,8 +42,8 @@ pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> Stri
     format!("{}-{digest}", &text[..text.floor_char_boundary(LONGEST - digest.len() - 1)])
 }
 
-/// Fills in the defaults of the options that the first release does not have. Later options must
-/// have zero as their default, so that dropping them changes nothing.
+/// Fills in the defaults of `existing`, `prune` and `on_failure`. Stored plans are checked with
+/// this list, so it cannot change. A new option must have zero as its default.
 pub fn fill_defaults(options: &mut RunOptions) {
     for (option, default) in [
         (&mut options.existing, Existing::Refuse as i32),
@@ -55,24 +54,6 @@ pub fn fill_defaults(options: &mut RunOptions) {
             *option = default;
         }
     }
-}
-
-/// Appends a warning's position to its message, where it survives a client that drops `Warning.at`.
-pub fn with_position(message: &str, Position { line, column }: Position) -> String {
-    format!("{message} (at line {line}, column {column})")
-}
-
-/// Returns the message to which [`with_position`] has appended this position.
-#[doc(hidden)]
-pub fn without_position(message: &str, position: Position) -> &str {
-    message.strip_suffix(&with_position("", position)).unwrap_or(message)
-}
-
-/// Returns the position that [`with_position`] has appended.
-pub fn position_in(message: &str) -> Option<Position> {
-    let (_, position) = message.strip_suffix(')')?.rsplit_once(" (at line ")?;
-    let (line, column) = position.split_once(", column ")?;
-    Some(Position { line: line.parse().ok()?, column: column.parse().ok()? })
 }
 
 #[cfg(test)]

@@ -283,8 +283,8 @@ pub fn split_id(id: &str) -> Option<(Vec<Event>, &str)> {
 }
 
 /// Returns the events and the hook of a step, if the step is a hook. They are read from the id and
-/// the manifest, because a client with older protos cannot drop these fields. A hook whose id names
-/// no events stays an ordinary object, as in the plans of earlier releases.
+/// the manifest, which every stored plan contains. A hook whose id names no events stays an
+/// ordinary object, as in the plans of earlier releases.
 pub fn of_step(id: &str, manifest: &[u8]) -> Option<(Vec<Event>, Hook)> {
     let (events, _) = split_id(id)?;
     let hook = Hook::of_manifest(manifest)

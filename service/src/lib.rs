@@ -53,3 +53,7 @@ mod web;
 pub mod wording;
 
 pub use shutdown::Shutdown;
+
+/// The version of this release. The command, the planner and the executor work together only if
+/// their versions are equal.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");

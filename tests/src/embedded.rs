@@ -35,11 +35,10 @@ impl Executor {
     /// Starts an executor with flags of the real program.
     pub async fn start(flags: &[&str]) -> anyhow::Result<Self> {
         let flags = parse(flags)?;
-        let listener = TcpListener::bind(flags.args.serve.listen).await?;
+        let listener = TcpListener::bind(flags.serve.listen).await?;
         let url = format!("http://{}", listener.local_addr()?);
         let shutdown = Shutdown::new();
-        let serving =
-            tokio::spawn(switchyard_executor::run_with(flags, listener, shutdown.clone()));
+        let serving = tokio::spawn(switchyard_executor::run(flags, listener, shutdown.clone()));
         Ok(Self { url, in_memory: None, shutdown, serving: Some(serving) })
     }
 

@@ -28,11 +28,6 @@ use crate::{
     store::Need,
 };
 
-pub(super) const SERVER_IS_TOO_OLD: &str = "helm cannot see the clusters of this --executor, so a \
-                                            chart would generate its passwords anew; upgrade that \
-                                            server, leave out --executor, or pipe `helm template` \
-                                            to `-f -` if the chart needs nothing from a cluster";
-
 pub(super) enum DeployVerb {
     Diff,
     Deploy(Approval, args::Webhooks),
@@ -62,15 +57,7 @@ impl Subcommand {
         let mode = self.mode()?;
         let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
         let planner = interruptible(stop, connect::planner(input)).await?;
-        if self.remove.keep_objects
-            && !interruptible(stop, planner.has_feature("keep_objects")).await?
-        {
-            return usage(
-                "the server of --planner would ignore --keep-objects; upgrade it, or leave \
-                 --planner out",
-            );
-        }
-        let fleet = interruptible(stop, given::fleet(input, &planner)).await?;
+        let fleet = interruptible(stop, given::fleet(input)).await?;
         let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
         if rolls_out {
             self.check_flags_for_a_rollout(screen)?;
@@ -80,18 +67,9 @@ impl Subcommand {
         let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
         let executor = interruptible(stop, starting).await?;
         let working = async {
-            if matches!(source, DeploymentSource::Chart(_))
-                && !interruptible(stop, takes_charts(&executor)).await?
-            {
-                return usage(SERVER_IS_TOO_OLD);
-            }
-            let mut deployment =
-                self.deployment((source, sops), fleet, &planner, &executor, stop).await?;
-            interruptible(
-                stop,
-                patches::add(&mut deployment.request, input, &planner, &mut deployment.sops),
-            )
-            .await?;
+            let mut deployment = self.deployment((source, sops), fleet, &executor, stop).await?;
+            interruptible(stop, patches::add(&mut deployment.request, input, &mut deployment.sops))
+                .await?;
             deployment.request.dry_run = mode.only_shows();
             let staged = if rolls_out {
                 Some(
@@ -249,7 +227,6 @@ impl Subcommand {
         &self,
         (source, sops): (DeploymentSource, Sops<'a>),
         fleet: Option<Fleet>,
-        planner: &connect::Planner,
         executor: &Executor,
         stop: &CancellationToken,
     ) -> Result<Deployment<'a>, Error> {
@@ -277,30 +254,24 @@ impl Subcommand {
                 .list_crds(&records::id_of(&request.name, &request.instance), &request.clusters);
         }
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
-        if matches!(source, DeploymentSource::Name) {
-            // A takeover that has failed leaves objects that both the release and the deployment
-            // have. A server looks for the release itself.
-            if self.operation() == Operation::Undeploy && !executor.is_server() {
-                let checking = async {
-                    let Some((name, clusters)) = records::deployed_chart(executor, &request).await
-                    else {
-                        return Ok(());
-                    };
-                    refuse_releases(executor, &PlanRequest { name, ..request.clone() }, &clusters)
-                        .await
+
+        // A failed takeover leaves objects that belong to both the release and the deployment. A
+        // server looks for the release itself.
+        if matches!(source, DeploymentSource::Name)
+            && self.operation() == Operation::Undeploy
+            && !executor.is_server()
+        {
+            let checking = async {
+                let Some((name, clusters)) = records::deployed_chart(executor, &request).await
+                else {
+                    return Ok(());
                 };
-                interruptible(stop, checking).await?;
-            }
-            let resolving = records::resolve_for_older_servers(planner, executor, &mut request);
-            interruptible(stop, resolving).await?;
+                refuse_releases(executor, &PlanRequest { name, ..request.clone() }, &clusters).await
+            };
+            interruptible(stop, checking).await?;
         }
         Ok(Deployment { source, fleet, request, sops })
     }
-}
-
-/// Reports whether the executor tells the command what helm has to know of its clusters.
-pub(super) async fn takes_charts(executor: &Executor) -> Result<bool, Error> {
-    Ok(!executor.is_server() || executor.has_feature("get_cluster").await?)
 }
 
 fn usage<T>(text: &str) -> Result<T, Error> {

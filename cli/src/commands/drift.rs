@@ -14,7 +14,7 @@ use super::runs::ReportFile;
 use crate::{
     approval::Hold,
     args::{self, Apply, Drift},
-    connect::{self, Executor},
+    connect::Executor,
     deployment::given,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -121,7 +121,7 @@ impl DriftCheck<'_> {
         let input = &self.flags.input;
         let clusters = if input.contexts.is_empty()
             && input.fleet.is_some()
-            && let Some(fleet) = given::fleet(input, &connect::planner(input).await?).await?
+            && let Some(fleet) = given::fleet(input).await?
         {
             given::contexts_of(&fleet, self.executor).await?
         } else if drift.all_contexts || (self.executor.is_server() && input.contexts.is_empty()) {

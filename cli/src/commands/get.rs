@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, DeploymentFilter};
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 
 use super::render::print_content;
 use crate::{
@@ -52,13 +51,7 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
         without_objects: flags.what != ContentArg::Manifests,
         ..Default::default()
     };
-    let (source, manifests) =
-        records::revision(executor, request).await.map_err(|status| match status.code() {
-            Code::Unimplemented => Error::Usage(
-                "this executor cannot read revisions; upgrade it, or leave out --executor".into(),
-            ),
-            _ => Error::Refused(status),
-        })?;
+    let (source, manifests) = records::revision(executor, request).await.map_err(Error::Refused)?;
     let is_json = flags.output.is_json();
     let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_else(|_| json!({}));
     match (flags.what, source.chart) {

@@ -153,7 +153,7 @@ pub(super) async fn planned(
         None => given::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
-    let fleet = given::fleet(input, &planner).await?;
+    let fleet = given::fleet(input).await?;
     let clusters = match &fleet {
         _ if !input.contexts.is_empty() => input.contexts.clone(),
         Some(fleet) => fleet.names(),
@@ -173,7 +173,7 @@ pub(super) async fn planned(
     };
     let check_schemas = matches!(purpose, PlanPurpose::Validate);
     let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
-    patches::add(&mut request, input, &planner, &mut sops).await?;
+    patches::add(&mut request, input, &mut sops).await?;
     let plan = Deployment { source, fleet, request, sops }
         .plan_without_clusters(&planner, offline, is_json, screen)
         .await?;

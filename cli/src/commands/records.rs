@@ -13,7 +13,7 @@ use crate::{
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    records::{self, not_in_namespace, refused},
+    records::{self, not_in_namespace},
     render::{self, Screen, json},
 };
 
@@ -172,8 +172,12 @@ async fn status(
             .clone()
             .get_status(GetStatusRequest { filter: Some(filter.clone()), ..Default::default() })
             .await;
-        let mut responses: Vec<_> =
-            responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
+        let mut responses: Vec<_> = responses
+            .map_err(Error::Refused)?
+            .into_inner()
+            .try_collect()
+            .await
+            .map_err(Error::Refused)?;
         let is_absent = |response: &GetStatusResponse| {
             response.deployment.is_none() && response.error.is_empty()
         };

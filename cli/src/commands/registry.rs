@@ -6,7 +6,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_planner::{import::Import, registry::watch::chain};
 use switchyard_proto::v1::ListModelsRequest;
 use tokio::time::timeout;
-use tonic::{Code, Status};
 
 use crate::{
     args,
@@ -21,15 +20,10 @@ const LIMIT: Duration = Duration::from_secs(20);
 const AT_ONCE: usize = 16;
 
 pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, Error> {
-    let refused = |status: Status| match status.code() {
-        Code::Unimplemented => Error::Refused(Status::unimplemented(
-            "the server of --planner is no planner, or too old to list its registry",
-        )),
-        _ => Error::Refused(status),
-    };
     let request = ListModelsRequest { model: flags.model.clone().unwrap_or_default() };
-    let response = connect::registry(flags).await?.list_models(request).await.map_err(refused)?;
-    let entries: Vec<_> = response.into_inner().try_collect().await.map_err(refused)?;
+    let response =
+        connect::registry(flags).await?.list_models(request).await.map_err(Error::Refused)?;
+    let entries: Vec<_> = response.into_inner().try_collect().await.map_err(Error::Refused)?;
     match &flags.model {
         Some(model) if entries.is_empty() => {
             return Err(Error::NotFound(format!(

@@ -70,7 +70,7 @@ async fn of_chart(
         None => given::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
-    let fleet = given::fleet(input, &planner).await?;
+    let fleet = given::fleet(input).await?;
     let named = match &fleet {
         Some(fleet) if input.contexts.is_empty() => given::contexts_of(fleet, executor).await?,
         _ => input.contexts.clone(),
@@ -79,7 +79,7 @@ async fn of_chart(
     let (clusters, namespace) =
         destination.map_err(|error| Error::Usage(format!("{error}; {offline}")))?;
     let mut request = input.request(clusters, namespace);
-    patches::add(&mut request, input, &planner, &mut sops).await?;
+    patches::add(&mut request, input, &mut sops).await?;
     let calls = Calls { planner: &planner, executor, is_json, screen, stop };
     Deployment { source, fleet, request, sops }
         .origin(calls)

@@ -191,7 +191,7 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
 }
 
 async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error> {
-    if !executor.has_feature("stored_plan").await? {
+    if !executor.has_feature("store").await? {
         return Err(Error::Usage(
             "this executor keeps no plans; a rollback needs one that runs with --store".into(),
         ));

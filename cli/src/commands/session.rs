@@ -88,8 +88,8 @@ impl Session<'_> {
         report: Option<ReportFile>,
         mode: Mode,
     ) -> Result<Exit, Error> {
-        self.recording(report.is_some(), &mode).await.apply(&mut origin);
-        let hold = self.hold_of_flag(&origin).await?;
+        self.recording(report.is_some(), &mode).apply(&mut origin);
+        let hold = self.hold_of_flag(&origin)?;
         let plan = self.plan(&mut origin, matches!(mode, Mode::DryRun | Mode::Ask(_))).await?;
         match mode {
             Mode::Compare => self.show(&origin, &plan, report, Method::Compare, hold).await,
@@ -106,7 +106,7 @@ impl Session<'_> {
     }
 
     /// Returns what `--digest` holds the run to.
-    pub(super) async fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold, Error> {
+    pub(super) fn hold_of_flag(&self, origin: &Origin<'_>) -> Result<Hold, Error> {
         let Some(digest) = &self.digest else { return Ok(Hold::Nothing) };
         if origin.takes_over() {
             return Err(Error::Usage(
@@ -115,83 +115,35 @@ impl Session<'_> {
                     .into(),
             ));
         }
-        if !self.executor.has_feature("approval").await? {
-            let text = "the server of --executor is too old for --digest; upgrade it";
-            return Err(Error::Usage(text.into()));
-        }
         Ok(Hold::Digest(digest.clone()))
     }
 
-    /// Fails if the run of a plan could delete more than its preview has shown, because the
-    /// executor could not be told of that.
-    pub(super) async fn check_hold(&self, plan: &Plan, hold: &Hold) -> Result<(), Error> {
-        let covers_deletions = match hold {
-            Hold::Digest(_) => true,
-            Hold::Tokens(tokens) => !tokens.is_empty(),
-            Hold::Nothing => false,
-        };
-        if !plan.deletes() {
-            Ok(())
-        } else if !self.executor.has_feature("approval").await? {
-            Err(Error::Usage(
-                "the server of --executor is too old to delete only what a preview has shown; \
-                 upgrade it, or add --yes to go on without a preview"
-                    .into(),
-            ))
-        } else if covers_deletions {
-            Ok(())
-        } else {
-            Err(Error::Cluster(
-                "the preview could not read all objects, so the run might delete more than it has \
-                 shown; run the command again, or add --yes to go on without a preview"
-                    .into(),
-            ))
-        }
-    }
-
-    pub(super) async fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
+    pub(super) fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
         // Without a preview, a report or a page of Markdown can get its diffs only from the run
-        // itself. The executor of an earlier release would refuse a plan that asks for diffs.
+        // itself.
         let wants_diff =
             matches!(mode, Mode::Run) && (has_report || self.format == Format::Markdown);
-        let diffs = self.shows_diff
-            || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
+        let diffs = self.shows_diff || wants_diff;
 
         let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
-        let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
+        let logs = if mode.only_shows() { None } else { Some(self.logs(is_watched)) };
         Recording { diffs, logs }
     }
 
-    /// Returns the first plan, or fails if the executor is too old to run it.
+    /// Returns the first plan.
     pub(super) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
-        let plan = interruptible(
-            self.stop,
-            origin.plan(dry_run, self.format == Format::Json, self.screen),
-        )
-        .await?;
-        interruptible(self.stop, refuse_old_executor(self.executor, &plan)).await?;
-        Ok(plan)
+        let planning = origin.plan(dry_run, self.format == Format::Json, self.screen);
+        interruptible(self.stop, planning).await
     }
 
-    /// Returns what the run shows of the output of hooks and Jobs. Returns `None` for an executor
-    /// of an earlier release, which would refuse a plan that has this option.
-    pub(super) async fn logs(&self, is_watched: bool) -> Option<Logs> {
-        if self.executor.is_server() && !self.executor.has_feature("logs").await.unwrap_or(false) {
-            if self.logs.logs == Some(true) {
-                self.screen.say(
-                    "--logs has no effect, because the executor is of a release that cannot show \
-                     logs",
-                );
-            }
-            return None;
-        }
-
-        Some(match self.logs.logs {
+    /// Returns what the run shows of the output of hooks and Jobs.
+    pub(super) fn logs(&self, is_watched: bool) -> Logs {
+        match self.logs.logs {
             Some(true) => Logs::Follow,
             Some(false) => Logs::Never,
             None if is_watched => Logs::Follow,
             None => Logs::AsAnnotated,
-        })
+        }
     }
 
     /// Shows a dry run or a comparison.
@@ -227,7 +179,7 @@ impl Session<'_> {
     ) -> Result<Hold, Error> {
         self.show_before_question(&render::changes_of(preview));
         let hold = if origin.takes_over() { Hold::to_tokens(preview) } else { Hold::to(preview) };
-        self.check_hold(plan, &hold).await?;
+        check_hold(plan, &hold)?;
 
         if MergedChanges::of(preview).needs_approval() || origin.takes_over() {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen))
@@ -367,22 +319,21 @@ impl Session<'_> {
     }
 }
 
-/// Fails if the executor is too old for a plan.
-pub(super) async fn refuse_old_executor(executor: &Executor, plan: &Plan) -> Result<(), Error> {
-    if plan.header.clusters_differ && !executor.has_feature("variants").await? {
-        return Err(Error::Usage(
-            "the clusters differ, and the server of --executor is too old to deploy to them \
-             together; upgrade it, or name clusters that are equal with --context"
+/// Fails if the run of a plan could delete more than its preview has shown, because the
+/// executor could not be told of that.
+pub(super) fn check_hold(plan: &Plan, hold: &Hold) -> Result<(), Error> {
+    let covers_deletions = match hold {
+        Hold::Digest(_) => true,
+        Hold::Tokens(tokens) => !tokens.is_empty(),
+        Hold::Nothing => false,
+    };
+    if !plan.deletes() || covers_deletions {
+        Ok(())
+    } else {
+        Err(Error::Cluster(
+            "the preview could not read all objects, so the run might delete more than it has \
+                 shown; run the command again, or add --yes to go on without a preview"
                 .into(),
-        ));
+        ))
     }
-
-    if !plan.sources.is_empty() && executor.is_server() && !executor.has_feature("source").await? {
-        return Err(Error::Usage(
-            "the server of --executor is too old to mask the values that were encrypted; upgrade \
-             it, or leave --executor out"
-                .into(),
-        ));
-    }
-    Ok(())
 }

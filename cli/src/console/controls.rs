@@ -141,7 +141,7 @@ async fn denied(viewer: &Viewer, view: &View) -> Option<Vec<RolloutAction>> {
     match viewer.read_constant(&[&view.info.rollout_id, &view.info.stage], read).await {
         Ok(denied) => Some(denied.actions().collect()),
         Err(Problem::Pending) => None,
-        // An executor of an earlier release does not tell. It still refuses what is not permitted.
+        // The executor still refuses the actions that are not permitted.
         Err(_) => Some(Vec::new()),
     }
 }

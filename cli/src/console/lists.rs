@@ -109,7 +109,7 @@ pub(super) async fn listed_rollouts(
     viewer: &Viewer,
     address: &Address,
 ) -> Result<Arc<ListRolloutsResponse>, Problem> {
-    if !viewer.has_feature("rollouts") {
+    if !viewer.has_feature("store") {
         return Err(Problem::NoStore);
     }
 

@@ -68,9 +68,6 @@ impl Problem {
             Self::Refused(status) if is_lost(status) => {
                 format!("the executor cannot be reached: {}", status.message())
             }
-            Self::Refused(status) if status.code() == Code::Unimplemented => {
-                "the executor is too old for this page; upgrade it".into()
-            }
             Self::Refused(status) => status.message().into(),
             Self::Pending => "the executor has not answered yet".into(),
             Self::NotFound(text) => text.clone(),

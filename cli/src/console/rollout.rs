@@ -39,7 +39,7 @@ pub(super) async fn page(
     live: Live<'_>,
     allows_actions: bool,
 ) -> Result<Page, Problem> {
-    if !viewer.has_feature("rollouts") {
+    if !viewer.has_feature("store") {
         return Err(Problem::NoStore);
     }
     let read = |executor, before| RolloutSoFar::read(executor, id.into(), before);

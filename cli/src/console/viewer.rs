@@ -11,9 +11,7 @@ use std::{
 use futures::future::join_all;
 use http::HeaderValue;
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{
-    DeploymentFilter, ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
-};
+use switchyard_proto::v1::{DeploymentFilter, ExecutorServiceGetCapabilitiesResponse};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -88,14 +86,14 @@ impl Source {
         let user = token.as_ref().map(|token| format!("{:x}", Sha256::digest(token)));
         let executor = self.executor.with_token(token);
 
-        let mut client = executor.client.clone();
-        let answered = client.get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
+        let capabilities = executor.capabilities().await?;
+        crate::connect::check_release("--executor", &capabilities.version)?;
 
         let viewer = Viewer {
             source: self.clone(),
             executor: Arc::new(executor),
             user: user.unwrap_or_default(),
-            capabilities: answered?.into_inner(),
+            capabilities,
             age: AtomicU64::new(0),
         };
         if !viewer.user.is_empty() && !viewer.has_feature("callers") {

@@ -122,16 +122,6 @@ pub(super) async fn request<'a>(
     let rendering = stream::iter(renderings).buffered(AT_ONCE).try_collect::<(Vec<_>, Vec<_>)>();
     let ((), (rendered, clusters)) = tokio::try_join!(reading, rendering)?;
 
-    let asks_for_annotations = rendered
-        .iter()
-        .flat_map(|rendering: &OfClusters| &rendering.files)
-        .any(|file| file.helm_release);
-    if asks_for_annotations && !calls.planner.has_feature("rendered").await? {
-        let why = "the chart looks for Helm's annotations on its objects, and the server of \
-                   --planner is too old to add them";
-        return Err(Error::Usage(format!("{why}; upgrade it, or leave --planner out")));
-    }
-
     let rendered_chart = Rendered { calls, chart, clusters };
     let message = &mut request.message;
     message.design = Some(files::design(rendered));

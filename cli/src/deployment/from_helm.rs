@@ -377,18 +377,14 @@ impl Takeover {
     pub(super) async fn disown_dropped(&self, calls: Calls<'_>) {
         // The run may have been rolled back because of an interrupt.
         let calls = Calls { stop: &CancellationToken::new(), ..calls };
-        // An older planner would drop the option, and its plan would delete the objects.
-        let can_keep = calls.planner.has_feature("keep_objects").await.unwrap_or(false);
 
         for adoption in &self.dropped {
             let mut request =
                 PlanRequest { operation: Operation::Undeploy.into(), ..adoption.clone() };
             request.options.get_or_insert_default().keep_objects = true;
-            let is_disowned = can_keep
-                && calls
-                    .events(&request, Vec::new(), Method::Execute)
-                    .await
-                    .is_ok_and(|events| Run::read(&[], &events).exit(false) == Exit::Done);
+            let events = calls.events(&request, Vec::new(), Method::Execute).await;
+            let is_disowned =
+                events.is_ok_and(|events| Run::read(&[], &events).exit(false) == Exit::Done);
             if !is_disowned {
                 return calls.screen.note(&render::caution(&format!(
                     "objects of the {} keep the deployment's label; repeat the takeover, or \

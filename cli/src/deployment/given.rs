@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     args,
-    connect::{Executor, Planner},
+    connect::Executor,
     error::Error,
     sources::{
         chart::values::Values,
@@ -69,16 +69,10 @@ pub(crate) async fn files(
 }
 
 /// Returns `None` without `--fleet`.
-pub(crate) async fn fleet(input: &args::Input, planner: &Planner) -> Result<Option<Fleet>, Error> {
+pub(crate) async fn fleet(input: &args::Input) -> Result<Option<Fleet>, Error> {
     let Some(path) = input.fleet.as_deref() else { return Ok(None) };
     if path == Path::new("-") {
         return Err(Error::Usage("--fleet takes a file, not standard input".into()));
-    }
-    if !planner.has_feature("fleet").await? {
-        return Err(Error::Usage(
-            "the server of --planner would ignore --fleet; upgrade it, or leave --planner out"
-                .into(),
-        ));
     }
 
     let file = input::one_file(path).await?;

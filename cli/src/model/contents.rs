@@ -23,7 +23,7 @@ pub(crate) struct ContentRoom {
 }
 
 impl NewContent {
-    /// Returns `None` unless the object would be created. An earlier executor sends no contents.
+    /// Returns `None` unless the object would be created.
     pub(crate) fn of(
         TargetResult { content, content_lines_left_out, .. }: &TargetResult,
     ) -> Option<Self> {

@@ -3,10 +3,7 @@
 use std::slice;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
-use switchyard_proto::{
-    derived::without_position,
-    v1::{PlanHeader, PlanStep, Position, Problem, Warning},
-};
+use switchyard_proto::v1::{PlanHeader, PlanStep, Position, Problem, Warning};
 use switchyard_service::status::ErrorReason;
 use tonic::Status;
 use tonic_types::StatusExt as _;
@@ -54,12 +51,9 @@ pub(crate) fn problem(problem: &Problem, files: &Excerpts<'_>) -> String {
 }
 
 pub(crate) fn warning(warning: &Warning, files: &Excerpts<'_>) -> String {
-    // The message ends with the position, for clients that show nothing else.
-    let position = warning.at.first();
-    let message = position.map_or(&*warning.message, |at| without_position(&warning.message, *at));
     finding(
         Level::WARNING,
-        [&warning.code, message, &warning.field, ""],
+        [&warning.code, &warning.message, &warning.field, ""],
         &warning.at,
         slice::from_ref(&warning.file),
         files,

@@ -76,7 +76,7 @@ impl SourceMap {
             return Err(vec![self.problem("SYNTAX", At::new(start), error.to_string())]);
         }
         let with_position = |found: switchyard_planner::problem::Problem| {
-            let mut problem = self.problem(found.kind.as_str(), found.at, found.message);
+            let mut problem = self.problem(found.code.as_str(), found.at, found.message);
             if self.line_at(found.at).contains("${{") {
                 problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ \
                                 vars.tag }}\"}."

@@ -124,18 +124,8 @@ impl Embedded {
     ///
     /// # Errors
     ///
-    /// Returns [`program::Error::Usage`] if a setting is invalid or names a file that cannot be
-    /// used.
-    pub async fn start(settings: Settings) -> Result<Self, program::Error> {
-        Ok(Self::try_start(settings).await?)
-    }
-
-    /// Does the same as [`start`](Self::start).
-    ///
-    /// # Errors
-    ///
-    /// The same, and tells those of the store from the others.
-    pub async fn try_start(settings: Settings) -> Result<Self, StartError> {
+    /// Fails if a setting is invalid, or names a file or a store that cannot be used.
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
         let Settings {
             kubeconfig,
             lock_namespace,
@@ -348,7 +338,7 @@ mod tests {
             path
         });
         let kubeconfig = Some(std::env::join_paths(paths).unwrap().into());
-        Embedded::start(Settings { kubeconfig, ..Settings::default() }).await
+        Ok(Embedded::start(Settings { kubeconfig, ..Settings::default() }).await?)
     }
 
     #[tokio::test]
@@ -403,7 +393,7 @@ mod tests {
                 "--adapter-ca /nonexistent",
             ),
         ] {
-            let error = Embedded::start(settings).await.unwrap_err();
+            let error = Embedded::start(settings).await.unwrap_err().into();
             assert!(
                 matches!(&error, program::Error::Usage(text) if text.starts_with(named)),
                 "{error}"

@@ -13,9 +13,10 @@ use switchyard_service::{
 use super::config::{self, RunLock};
 use crate::{clients::adapter::allow::AddressPattern, kubernetes::objects::contents::Place};
 
-/// The flags for serving, clusters, limits, helm and adapters. [`Flags`] has all of them.
+/// Executes deployment plans on Kubernetes clusters and streams the results.
 #[derive(Clone, Debug, clap::Parser)]
-pub struct Args {
+#[non_exhaustive]
+pub struct Flags {
     /// Flags that both programs have.
     #[command(flatten)]
     pub serve: ServeArgs,
@@ -133,22 +134,6 @@ pub struct Args {
         requires_all = ["adapter_ca", "adapter_cert"],
     )]
     pub adapter_key: Option<PathBuf>,
-}
-
-impl AsRef<ServeArgs> for Args {
-    fn as_ref(&self) -> &ServeArgs {
-        &self.serve
-    }
-}
-
-/// Executes deployment plans on Kubernetes clusters and streams the results.
-// All flags of the program.
-#[derive(Clone, Debug, clap::Parser)]
-#[non_exhaustive]
-pub struct Flags {
-    /// The flags for serving, clusters, limits, helm and adapters.
-    #[command(flatten)]
-    pub args: Args,
     /// YAML file with rules in CEL that say when objects of a kind are ready, in the shape of
     /// Flux's healthCheckExprs. They take precedence over the shipped rules. Read at the start.
     /// Default: none.
@@ -272,6 +257,6 @@ impl std::fmt::Debug for StoreUrl {
 
 impl AsRef<ServeArgs> for Flags {
     fn as_ref(&self) -> &ServeArgs {
-        &self.args.serve
+        &self.serve
     }
 }

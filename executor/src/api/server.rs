@@ -3,8 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use switchyard_service::{
-    auth::{Auth, AuthArgs},
-    config::duration,
+    auth::Auth,
     peers::Peers,
     program,
     serve::{Drained, Listener, Server},
@@ -15,7 +14,7 @@ use tonic::service::Routes;
 
 use super::{
     config::{self, RunLock},
-    flags::{Args, Flags},
+    flags::Flags,
     grpc,
 };
 use crate::{
@@ -84,44 +83,12 @@ const WITH_RULE: &[&str] = &[
     "/switchyard.v1.RolloutService/AbortRollout",
 ];
 
-/// Like [`run_with`], with the defaults of the other [`Flags`].
-///
-/// # Errors
-///
-/// As [`run_with`].
-pub async fn run(
-    args: Args,
-    listener: TcpListener,
-    shutdown: Shutdown,
-) -> Result<Drained, program::Error> {
-    let retention = duration(config::RETENTION).map_err(program::Error::usage)?;
-    let flags = Flags {
-        args,
-        health_rules: None,
-        prometheus_config: None,
-        webhooks: None,
-        store: None,
-        store_key_file: None,
-        retention,
-        restored_at: None,
-        planner: None,
-        planner_ca: None,
-        planner_cert: None,
-        planner_key: None,
-        planner_timeout: duration(config::PLANNER_TIMEOUT).map_err(program::Error::usage)?,
-        auth: AuthArgs::default(),
-        impersonate: None,
-        max_runs_per_caller: None,
-    };
-    run_with(flags, listener, shutdown).await
-}
-
 /// Serves on `listener` until `shutdown` is requested and the drain has ended.
 ///
 /// # Errors
 ///
 /// Returns an error if a file named by a flag cannot be used, or if serving fails.
-pub async fn run_with(
+pub async fn run(
     flags: Flags,
     listener: TcpListener,
     shutdown: Shutdown,
@@ -129,12 +96,12 @@ pub async fn run_with(
     serve(flags, listener.into(), None, None, shutdown).await
 }
 
-/// Like [`run_with`], with a planner on the same port, which Deploy then uses. `add_planner` adds
+/// Like [`run`], with a planner on the same port, which Deploy then uses. `add_planner` adds
 /// its services to the server, and returns them for calls within the process.
 ///
 /// # Errors
 ///
-/// As [`run_with`].
+/// As [`run`].
 #[doc(hidden)]
 pub async fn run_with_planner(
     flags: Flags,
@@ -145,12 +112,12 @@ pub async fn run_with_planner(
     serve(flags, listener.into(), None, Some(Box::new(add_planner)), shutdown).await
 }
 
-/// Like [`run_with`], but `clusters` opens the connections to API servers. With that and a listener
+/// Like [`run`], but `clusters` opens the connections to API servers. With that and a listener
 /// in memory, the executor uses no socket, and a test can pause its time.
 ///
 /// # Errors
 ///
-/// As [`run_with`].
+/// As [`run`].
 pub async fn run_with_connector(
     flags: Flags,
     listener: Listener,
@@ -187,24 +154,6 @@ async fn serve(
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
     let Flags {
-        args,
-        health_rules,
-        prometheus_config,
-        webhooks,
-        store,
-        store_key_file,
-        retention,
-        restored_at,
-        planner,
-        planner_ca,
-        planner_cert,
-        planner_key,
-        planner_timeout,
-        auth,
-        impersonate,
-        max_runs_per_caller,
-    } = flags;
-    let Args {
         serve,
         kubeconfig,
         deny_request_kubeconfigs,
@@ -221,7 +170,22 @@ async fn serve(
         adapter_ca,
         adapter_cert,
         adapter_key,
-    } = args;
+        health_rules,
+        prometheus_config,
+        webhooks,
+        store,
+        store_key_file,
+        retention,
+        restored_at,
+        planner,
+        planner_ca,
+        planner_cert,
+        planner_key,
+        planner_timeout,
+        auth,
+        impersonate,
+        max_runs_per_caller,
+    } = flags;
     let address = listener.address().map_err(program::Error::failed)?;
     let peers = Peers::of_executor(&serve, auth.auth_cluster.is_some(), address)
         .map_err(|error| program::Error::usage(error.to_string()))?;

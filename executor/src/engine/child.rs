@@ -14,8 +14,7 @@ use crate::{
 /// Label of a rollout's runs, with the name of their stage.
 pub(super) const STAGE: &str = "switchyard.dev/stage";
 /// Label of a run whose revision is not good before the cluster has passed its soak or its tests. A
-/// label outlasts a takeover, and an executor of an earlier release can still continue the run,
-/// which it could not with a new checkpoint or option.
+/// label outlasts a takeover.
 pub(super) const FOLLOWED_BY: &str = "switchyard.dev/followed-by";
 
 /// A run of a rollout, on one cluster.

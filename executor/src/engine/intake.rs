@@ -35,6 +35,7 @@ use switchyard_proto::{
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
 };
 use switchyard_service::{
+    VERSION,
     budget::{Exceeded, Share},
     wording::{self, Input, Wording, phrases::REMOVE_DEPENDENCIES},
 };
@@ -80,6 +81,11 @@ pub(crate) enum Error {
     /// Fields or values that were added to the contract after this executor was built.
     #[error("the plan uses fields or values that this executor does not know: {}", .0.join("; "))]
     TooNew(Vec<String>),
+    #[error(
+        "the plan was made by a planner of another release, and this executor has version \
+         {VERSION}; install the same release for both, and plan again"
+    )]
+    OtherRelease,
     #[error("the plan is too large: {0}")]
     TooLarge(String),
     /// Other requests leave no memory for the plan.
@@ -170,8 +176,6 @@ pub(crate) struct Intake {
     has_begun: bool,
     start: v1::Start,
     header: Option<(v1::PlanHeader, PlanDigest)>,
-    /// Digest of the plan with the fields that its client may have dropped.
-    restored: Option<PlanDigest>,
     /// Positions of the plan's clusters, by name.
     clusters: HashMap<String, ClusterIx>,
     steps: Steps<Step>,
@@ -243,7 +247,6 @@ impl Intake {
             has_begun: false,
             start: v1::Start::default(),
             header: None,
-            restored: None,
             clusters: HashMap::new(),
             steps: Steps::new(),
             further: variants::Further::default(),
@@ -294,8 +297,6 @@ impl Intake {
                 let digest = PlanDigest::new(&header);
                 self.keep_header(&header, || header.encode_to_vec())?;
                 self.header(header, digest)?;
-                self.restored =
-                    self.header.as_ref().and_then(|(header, _)| restore::digest(header));
             }
             Some(Part::Step(step)) => self.step(step, None)?,
             Some(Part::Encoded(part)) => return self.encoded(&part),
@@ -326,18 +327,15 @@ impl Intake {
                 invalid("stored", "this executor has no store; start it with --store")?
             }
             Some(Part::Cancel(_)) => return Err(Error::Cancelled),
-            Some(Part::Trailer(trailer)) => return self.trailer(&trailer).map(Some),
+            Some(Part::Trailer(trailer)) => {
+                // The version is empty if the client's protos lack the field.
+                if !trailer.planner_version.is_empty() {
+                    check_release(&trailer)?;
+                }
+                return self.trailer(&trailer).map(Some);
+            }
         }
         Ok(None)
-    }
-
-    /// Also accepts the plan if it had `has_stages` before a client with earlier protos dropped
-    /// that from the header which has just arrived.
-    fn restore_stages(&mut self) {
-        if let Some((header, _)) = self.header.as_ref().filter(|(header, _)| !header.has_stages) {
-            let header = v1::PlanHeader { has_stages: true, ..header.clone() };
-            self.restored.get_or_insert_with(|| PlanDigest::new(&header));
-        }
     }
 
     /// Returns what is known of the plan; `None` before its first step.
@@ -386,7 +384,9 @@ impl Intake {
                 Ok(None)
             }
             v1::PlanPartKind::Trailer => {
-                self.trailer(&decode("switchyard.v1.PlanTrailer", "trailer", bytes)?).map(Some)
+                let trailer = decode("switchyard.v1.PlanTrailer", "trailer", bytes)?;
+                check_release(&trailer)?;
+                self.trailer(&trailer).map(Some)
             }
         }
     }
@@ -432,15 +432,9 @@ impl Intake {
         }
         let field = format!("steps[{}]", self.steps.len() - usize::from(is_further_variant));
         bounds::check_step(&step, &field)?;
-        if self.restored.is_none() && !restore::dropped_hook_events(&step).is_empty() {
-            self.restored = Some(digest.clone());
-        }
         match encoded {
             Some(bytes) => digest.encoded_step(bytes),
             None => _ = digest.step(&step),
-        }
-        if let Some(restored) = &mut self.restored {
-            restore::add_step(restored, &mut step);
         }
         if step.variant.is_some() && !header.clusters_differ {
             return invalid(format!("{field}.variant"), "needs `clusters_differ` in the header");
@@ -606,9 +600,7 @@ impl Intake {
                 trailer.step_count
             )));
         }
-        let restored =
-            self.restored.take().map(PlanDigest::plan_id).filter(|id| *id == header.plan_id);
-        let found = restored.unwrap_or_else(|| digest.plan_id());
+        let found = digest.plan_id();
         for stated in [&header.plan_id, &trailer.plan_id] {
             if *stated != found {
                 return Err(Error::Digest { stated: stated.clone(), found });
@@ -738,6 +730,12 @@ impl Intake {
     }
 }
 
+/// Fails unless the planner has the version of this executor. A planner of another release could
+/// drop an option, and its plan would then delete objects that the option is meant to keep.
+fn check_release(trailer: &v1::PlanTrailer) -> Result<(), Error> {
+    if trailer.planner_version == VERSION { Ok(()) } else { Err(Error::OtherRelease) }
+}
+
 /// Decodes a part that was sent as bytes. Unknown fields are an error that names them.
 fn decode<M: Message + Default>(message: &str, field: &str, bytes: &[u8]) -> Result<M, Error> {
     let decoded = M::decode(bytes).or_else(|_| not_encoded(field))?;
@@ -853,7 +851,7 @@ fn object(
     };
     let identity = match identity {
         Some(identity) if !declared.is_null() => identity,
-        // The plans of older planners have no identity.
+        // Stored plans of earlier releases have no identity.
         _ => declared_identity(&declared),
     };
     let v1::ObjectIdentity { api_version, kind, namespace, name } = identity;

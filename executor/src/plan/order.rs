@@ -264,7 +264,7 @@ impl Step {
     }
 
     /// Reports whether the step was planned from a manifest. This is read from the step's id,
-    /// because a client with older protos cannot drop the id as it could drop a new field.
+    /// which every stored plan contains.
     pub(crate) fn is_manifest(&self) -> bool {
         self.first().object().is_some_and(|object| {
             let head = &object.head;

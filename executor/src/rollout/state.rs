@@ -48,8 +48,7 @@ pub(crate) enum RolloutPart {
     Stage(v1::RolloutStage),
     #[prost(message, tag = "5")]
     Cluster(RolloutClusterEntry),
-    /// An executor of a56267d would drop the checks from a `Stage`. It does not touch a log that
-    /// has a part which it does not know.
+    /// Only read: 406ff50 and 8315666e stored a stage that has checks under this tag.
     #[prost(message, tag = "6")]
     StageWithChecks(v1::RolloutStage),
 }
@@ -137,8 +136,7 @@ pub(crate) struct RolloutClusterEntry {
     /// cluster with the rollout's version.
     #[prost(bool, tag = "13")]
     pub(super) had_version: bool,
-    /// Whether its task is a recheck. Its state stays `Passed` meanwhile, so that callers of
-    /// earlier releases see what they expect.
+    /// Whether its task is a recheck. Its state stays `Passed` meanwhile.
     #[prost(bool, tag = "14")]
     pub(super) is_rechecked: bool,
     /// Since when its task has waited. It is stored, since another executor may make the next
@@ -379,15 +377,10 @@ impl Machine {
         let mut entries = Vec::new();
         for (ix, stage) in self.stages.iter().enumerate() {
             if before.stages.get(ix) != Some(stage) {
-                let part = if has_checks(stage) {
-                    RolloutPart::StageWithChecks
-                } else {
-                    RolloutPart::Stage
-                };
                 entries.push(RolloutLogEntry {
                     time,
                     position: ix as u32,
-                    part: Some(part(stage.clone())),
+                    part: Some(RolloutPart::Stage(stage.clone())),
                     consent: None,
                 });
             }
@@ -506,10 +499,6 @@ impl RolloutHead {
     pub(crate) fn is_checking(&self) -> bool {
         self.phase() == RolloutPhase::Checking
     }
-}
-
-pub(crate) fn has_checks(stage: &v1::RolloutStage) -> bool {
-    stage.settings.as_ref().is_some_and(|settings| !settings.checks.is_empty())
 }
 
 /// Returns the range of stages that has only this one.

@@ -714,35 +714,18 @@ fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
     assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
 }
 
-/// An executor of a56267d takes a log for damaged if an entry has none of the parts that it knows.
 #[test]
-fn only_a_rollout_with_checks_has_a_log_that_a56267d_cannot_read() {
+fn stage_with_checks_in_a_log_of_8315666e_is_read() {
     #[derive(prost::Message)]
     struct EntryOfRelease {
-        #[prost(bytes, optional, tag = "3")]
-        head: Option<Vec<u8>>,
-        #[prost(bytes, optional, tag = "4")]
-        stage: Option<Vec<u8>>,
-        #[prost(bytes, optional, tag = "5")]
-        cluster: Option<Vec<u8>>,
+        #[prost(message, optional, tag = "6")]
+        stage: Option<v1::RolloutStage>,
     }
-    let is_known = |entry: &RolloutLogEntry| {
-        let EntryOfRelease { head, stage, cluster } =
-            EntryOfRelease::decode(&*entry.encode_to_vec()).unwrap();
-        head.or(stage).or(cluster).is_some()
-    };
-    for checks in [Vec::new(), vec![v1::PlannedCheck::default()]] {
-        let is_readable = checks.is_empty();
-        let settings =
-            Some(v1::PlannedStage { clusters: vec!["a".into()], checks, ..Default::default() });
-        let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
-        let (_, entries) = Machine::begin(
-            Default::default(),
-            stages,
-            &BTreeMap::new(),
-            false,
-            SystemTime::UNIX_EPOCH,
-        );
-        assert_eq!(entries.iter().all(is_known), is_readable);
-    }
+    let settings = v1::PlannedStage { checks: vec![Default::default()], ..Default::default() };
+    let stage = v1::RolloutStage { settings: Some(settings), ..Default::default() };
+    let stored = EntryOfRelease { stage: Some(stage.clone()) }.encode_to_vec();
+
+    let mut machine = Machine::default();
+    machine.apply(&RolloutLogEntry::decode(&*stored).unwrap());
+    assert_eq!(machine.stages, [stage]);
 }

@@ -3,8 +3,8 @@
 //!
 //! The lookups are scalar subqueries, which no planner turns into joins over the whole history.
 //!
-//! Only `dry_run` has no index, since executors of earlier releases would not maintain it. The runs
-//! that meet all other conditions are read until the page is full.
+//! Only `dry_run` has no index. The runs that meet all other conditions are read until the page is
+//! full.
 
 use std::cmp::Reverse;
 

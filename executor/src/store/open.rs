@@ -28,25 +28,22 @@ struct Migration {
     sql: &'static str,
     /// What follows on SQLite, and on PostgreSQL.
     then: Option<[&'static str; 2]>,
-    /// The oldest version whose programs still work afterwards. A migration that only adds repeats
-    /// the one before.
-    readable_from: i64,
 }
 
 const MIGRATIONS: &[Migration] = &[
-    Migration { sql: include_str!("migrations/1.sql"), then: None, readable_from: 1 },
-    Migration { sql: include_str!("migrations/2.sql"), then: None, readable_from: 1 },
+    Migration { sql: include_str!("migrations/1.sql"), then: None },
+    Migration { sql: include_str!("migrations/2.sql"), then: None },
     Migration {
         sql: include_str!("migrations/3.sql"),
         then: Some([
             include_str!("migrations/3.sqlite.sql"),
             include_str!("migrations/3.postgres.sql"),
         ]),
-        readable_from: 1,
     },
-    Migration { sql: include_str!("migrations/4.sql"), then: None, readable_from: 1 },
-    Migration { sql: include_str!("migrations/5.sql"), then: None, readable_from: 1 },
-    Migration { sql: include_str!("migrations/6.sql"), then: None, readable_from: 1 },
+    Migration { sql: include_str!("migrations/4.sql"), then: None },
+    Migration { sql: include_str!("migrations/5.sql"), then: None },
+    Migration { sql: include_str!("migrations/6.sql"), then: None },
+    Migration { sql: include_str!("migrations/7.sql"), then: None },
 ];
 
 /// Time limit for a migration, and for waiting for that of another executor.
@@ -105,7 +102,7 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         use_wal(database).await?;
     }
     if let Some(keys) = keys
-        .filter(|keys| version >= MIGRATIONS.len() && ids.iter().any(|id| id == keys.first_id()))
+        .filter(|keys| version == MIGRATIONS.len() && ids.iter().any(|id| id == keys.first_id()))
     {
         return Ok(keys);
     }
@@ -116,6 +113,13 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         Keys::create(&file).map_err(|error| cannot_create(&file, &error))?;
     }
     let keys = matching(database, &file, &ids)?;
+    if (1..MIGRATIONS.len()).contains(&version) && is_in_use(location, &mut session).await? {
+        return Err(Error::Config(format!(
+            "the store {location} is in use by an earlier release of Switchyard, and cannot be \
+             migrated yet; stop the executors and commands that use it, and try again"
+        )));
+    }
+
     for (index, migration) in MIGRATIONS.iter().enumerate().skip(version) {
         session.script(migration.sql).await?;
         if let Some([sqlite, postgres]) = migration.then {
@@ -123,8 +127,9 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
                 .script(if matches!(location, Location::Sqlite(_)) { sqlite } else { postgres })
                 .await?;
         }
-        let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $2)";
-        session.execute(sql, &[Int(integer(index + 1)), Int(migration.readable_from)]).await?;
+        // Earlier releases refuse a store whose `readable_from` is higher than their version.
+        let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $1)";
+        session.execute(sql, &[Int(integer(index + 1))]).await?;
     }
     session
         .execute(
@@ -134,6 +139,26 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         .await?;
     session.commit().await?;
     Ok(keys)
+}
+
+/// Reports whether another program works with the store. Before the migration, that can only be a
+/// program of an earlier release.
+async fn is_in_use(location: &Location, session: &mut DatabaseSession<'_>) -> Result<bool, Error> {
+    let sql = match location {
+        // SQLite does not list its connections, so only a program with a run in progress is found.
+        Location::Sqlite(_) => {
+            "SELECT count(*) FROM runs WHERE owner IS NOT NULL AND expires > {now}"
+        }
+        // Even an idle executor reads `runs` every second, and so comes to wait for this lock.
+        Location::Postgres(_) => {
+            session.script("LOCK TABLE runs; SELECT pg_sleep(1.5)").await?;
+            "SELECT count(*) FROM pg_catalog.pg_locks WHERE NOT granted AND relation = \
+             'runs'::regclass AND database = (SELECT oid FROM pg_catalog.pg_database WHERE \
+             datname = current_database())"
+        }
+    };
+    let (users,) = session.row::<(i64,)>(sql, &[]).await?.unwrap_or_default();
+    Ok(users > 0)
 }
 
 /// Returns the version of the schema, 0 for an empty database, and the ids of the database's keys.
@@ -161,12 +186,11 @@ async fn state(
         }
         _ => {}
     }
-    let sql = "SELECT version, readable_from FROM switchyard_schema ORDER BY version DESC LIMIT 1";
-    let newest = session.row::<(i64, i64)>(sql, &[]).await?;
-    let (version, readable_from) =
-        newest.ok_or_else(|| database.damaged("its schema has no version"))?;
+    let sql = "SELECT version FROM switchyard_schema ORDER BY version DESC LIMIT 1";
+    let newest = session.row::<(i64,)>(sql, &[]).await?;
+    let (version,) = newest.ok_or_else(|| database.damaged("its schema has no version"))?;
     let known = MIGRATIONS.len();
-    if readable_from > integer(known) {
+    if version > integer(known) {
         return Err(Error::Config(format!(
             "the store {location} has schema version {version}, and this program knows only \
              version {known}; use a newer release of Switchyard"

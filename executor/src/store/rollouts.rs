@@ -64,7 +64,6 @@ pub(crate) struct RolloutCommit {
     pub(crate) info: v1::RolloutInfo,
     /// Whether servers leave its tasks alone.
     pub(crate) is_of_command: bool,
-    pub(crate) has_checks: bool,
     /// The clusters whose tasks have ended.
     pub(crate) ended: Vec<u32>,
     pub(crate) begun: Vec<NewTask>,
@@ -202,7 +201,6 @@ impl Store {
             )
             .await?;
         let queue = if change.is_of_command { number } else { OF_SERVERS };
-        let queue = if change.has_checks { tasks::with_checks(queue) } else { queue };
         let mut sql = tasks::replace(number, queue, &change.ended, &change.begun);
         if change.info.finished.is_some() {
             sql += &format!(

@@ -17,21 +17,14 @@ use super::{
 pub(crate) const OF_SERVERS: i64 = 0;
 const KEY: &str = "rollout, position, task";
 
-/// Returns the number under which a queue has the tasks of rollouts with checks. Executors of
-/// a56267d do not look there. They cannot read such a rollout, and would hold its tasks for ever.
-pub(super) fn with_checks(queue: i64) -> i64 {
-    -1 - queue
-}
-
 /// How an executor performs a task. Each kind has a limit of its own, so that long soaks cannot
 /// keep runs waiting.
 ///
-/// The numbers are stored, in the column `is_soak`.
+/// The numbers are stored, in the column `kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TaskKind {
     Run = 0,
     Soak = 1,
-    /// Executors of a56267d would hold such a task for ever if they took it for a soak.
     Recheck = 2,
 }
 
@@ -42,7 +35,6 @@ impl TaskKind {
         self as i64
     }
 
-    /// Returns `None` for a kind of a later release.
     fn of_stored(number: i64) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.stored() == number)
     }
@@ -129,7 +121,7 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
         let turn = if is_urgent { "0" } else { "{now}" };
         if !rows.is_empty() {
             statements.push(format!(
-                "INSERT INTO rollout_tasks ({KEY}, queue, is_soak, turn) SELECT {rollout}, \
+                "INSERT INTO rollout_tasks ({KEY}, queue, kind, turn) SELECT {rollout}, \
                  column1, column2, {queue}, column3, {turn} FROM (VALUES {}) AS begun",
                 rows.join(", ")
             ));
@@ -138,11 +130,10 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
     statements.join("; ")
 }
 
-/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` and `$3` are the
-/// numbers of their queue.
+/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` is their queue.
 fn claimable(kind: TaskKind) -> String {
     format!(
-        "FROM rollout_tasks WHERE queue IN ($2, $3) AND is_soak = {} AND expires <= {{now}}",
+        "FROM rollout_tasks WHERE queue = $2 AND kind = {} AND expires <= {{now}}",
         kind.stored()
     )
 }
@@ -165,18 +156,12 @@ impl Store {
                 continue;
             }
             let sql = format!(
-                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $4 \
+                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $3 \
                  {{skip_locked}}) UPDATE rollout_tasks SET owner = $1, turn = 0, expires = \
-                 {{now}} + $5 WHERE ({KEY}) IN (SELECT * FROM due) RETURNING {KEY}, is_soak",
+                 {{now}} + $4 WHERE ({KEY}) IN (SELECT * FROM due) RETURNING {KEY}, kind",
                 claimable(kind)
             );
-            let values = [
-                Text(owner),
-                Int(queue),
-                Int(with_checks(queue)),
-                Int(integer(room)),
-                Int(millis(term)),
-            ];
+            let values = [Text(owner), Int(queue), Int(integer(room)), Int(millis(term))];
             let claimed = self.database.writer().await?.rows::<TaskRow>(&sql, &values).await?;
             own.extend(claimed.into_iter().filter_map(StoredTask::of_row));
         }
@@ -192,14 +177,13 @@ impl Store {
         // Every executor asks this several times a second, so one statement answers both questions.
         // It adds a row for each kind that can be claimed, with a number that no rollout has.
         const NO_ROLLOUT: i64 = 0;
-        let mut sql = format!(
-            "SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue IN ($2, $3)"
-        );
+        let mut sql =
+            format!("SELECT {KEY}, kind FROM rollout_tasks WHERE owner = $1 AND queue = $2");
         for kind in TaskKind::ALL {
             let row = format!("{NO_ROLLOUT}, 0, 0, {}", kind.stored());
             sql += &format!(" UNION ALL SELECT {row} WHERE EXISTS (SELECT 1 {})", claimable(kind));
         }
-        let values = [Text(owner), Int(queue), Int(with_checks(queue))];
+        let values = [Text(owner), Int(queue)];
         let rows = self
             .database
             .session(ConnectionPurpose::Poll)
@@ -236,7 +220,7 @@ impl Store {
         let others = match whom {
             Deferred::Task => String::new(),
             Deferred::Rollout => {
-                format!("OR (is_soak = {} AND expires <= {{now}})", task.kind.stored())
+                format!("OR (kind = {} AND expires <= {{now}})", task.kind.stored())
             }
         };
         let sql = format!(

@@ -3,6 +3,7 @@
 mod deliveries;
 mod history;
 mod input;
+mod migrations;
 
 use std::{path::PathBuf, time::SystemTime};
 

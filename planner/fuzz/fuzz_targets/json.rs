@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use switchyard_planner::document::{fuzz, to_json};
-use switchyard_planner::problem::Kind;
+use switchyard_planner::problem::ProblemCode;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let theirs = serde_json::from_str::<Value>(text.strip_prefix('\u{feff}').unwrap_or(text));
@@ -22,7 +22,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
             assert!(error.to_string().starts_with("number out of range"), "{error}")
         }
         (None, Ok(_)) => {
-            assert_eq!(problems.last().map(|problem| problem.kind), Some(Kind::LimitExceeded))
+            assert_eq!(problems.last().map(|problem| problem.code), Some(ProblemCode::LimitExceeded))
         }
         (None, Err(_)) => assert!(!problems.is_empty()),
     }

@@ -3,22 +3,16 @@
 #![no_main]
 
 use serde_json::{Value, json};
-use switchyard_planner::document::Limits;
-use switchyard_planner::plan::{self, Operation, Plan, Refusal, Request, Selection, Source};
+use switchyard_planner::plan::{self, Plan, PlanOptions, Refusal};
 use switchyard_planner::registry::{Layers, Registry};
 
 fn plan(text: &str) -> Result<Plan, Refusal> {
-    let request = Request {
-        source: Source::Text(text),
-        operation: Operation::Deploy,
-        dry_run: false,
+    let options = PlanOptions {
         clusters: vec!["east".into()],
-        charts: false,
-        selection: Selection::default(),
         default_namespace: "default".into(),
-        limits: Limits::default(),
+        ..PlanOptions::default()
     };
-    plan::plan(request, Layers { request: None, own: &Registry::builtin() })
+    plan::plan(text, &options, Layers { request: None, own: &Registry::builtin() })
 }
 
 fn design(key: &str, value: &str) -> String {

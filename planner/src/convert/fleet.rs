@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source};
 
-use super::problems::problems_in;
+use super::problems::problems;
 use crate::budget::Budget;
 use crate::files::Origins;
 use crate::fleet::{Fleet, Invalid};
@@ -124,7 +124,7 @@ impl Invalid {
     /// Returns the problems as a response has them.
     pub fn into_problems(self) -> Vec<v1::Problem> {
         let (refusal, origins) = self.into_refusal();
-        problems_in(refusal, origins).collect()
+        problems(refusal, origins).collect()
     }
 }
 

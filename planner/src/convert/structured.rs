@@ -5,7 +5,7 @@ use prost_types::value::Kind as Proto;
 use prost_types::{ListValue, Struct, Value as ProtoValue};
 
 use crate::document::{At, Doubt, Entry, Limits, Map, Node, Path, Value};
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 
 /// Returns the tree, and a doubt for each number that a double may not represent exactly.
 pub(super) fn tree(
@@ -54,7 +54,12 @@ impl StructReader<'_> {
                 }
                 None => {
                     let message = "infinity and NaN cannot be sent to Kubernetes";
-                    return Err(Box::new(Problem::new(Kind::WrongType, path(), at, message)));
+                    return Err(Box::new(Problem::new(
+                        ProblemCode::WrongType,
+                        path(),
+                        at,
+                        message,
+                    )));
                 }
             },
             Some(Proto::StructValue(structured)) => return self.map(structured, depth + 1, path),
@@ -85,7 +90,12 @@ impl StructReader<'_> {
                     key.len(),
                     self.limits.key_bytes
                 );
-                return Err(Box::new(Problem::new(Kind::LimitExceeded, path(), at, message)));
+                return Err(Box::new(Problem::new(
+                    ProblemCode::LimitExceeded,
+                    path(),
+                    at,
+                    message,
+                )));
             }
             let node = self.node(value, depth, &|| path().key(&key))?;
             entries.push(Entry { key: key.into(), node });
@@ -109,7 +119,7 @@ impl StructReader<'_> {
         }
         let message =
             format!("maps and lists are nested more than {} levels deep", self.limits.depth);
-        Err(Box::new(Problem::new(Kind::LimitExceeded, path(), at, message)))
+        Err(Box::new(Problem::new(ProblemCode::LimitExceeded, path(), at, message)))
     }
 }
 
@@ -167,7 +177,7 @@ mod tests {
         }
         let structured = Struct { fields: [("a".to_owned(), value)].into() };
         let problem = tree(structured, &Limits::default()).expect_err("too deep");
-        assert_eq!(problem.kind, Kind::LimitExceeded);
+        assert_eq!(problem.code, ProblemCode::LimitExceeded);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::fields::{ComponentReader, Context, find, scalar};
 use super::reference::References;
 use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{Map, Node, Text, Value};
-use crate::problem::{Kind, Problem, Problems};
+use crate::problem::{Problem, ProblemCode, Problems};
 
 pub(super) const LAYOUT: Layout = Layout {
     depends_on: &["metadata", "dependsOn"],
@@ -32,7 +32,7 @@ pub(super) fn read<'t>(
                 None => {
                     let message =
                         format!("`{key}` is {}; it must be a string", node.value.type_name());
-                    problems.push(Problem::new(Kind::WrongType, key, node.at, message));
+                    problems.push(Problem::new(ProblemCode::WrongType, key, node.at, message));
                 }
             }
         }
@@ -52,7 +52,7 @@ pub(super) fn read<'t>(
         Some(Node { value: Value::List(list), .. }) => list,
         Some(node) => {
             let message = format!("`components` is {}; it must be a list", node.value.type_name());
-            problems.push(Problem::new(Kind::WrongType, "components", node.at, message));
+            problems.push(Problem::new(ProblemCode::WrongType, "components", node.at, message));
             Vec::new()
         }
     };
@@ -73,7 +73,7 @@ pub(super) fn component<'t>(
     let Value::Map(mut map) = node.value else {
         let path = position.path();
         let message = format!("`{path}` is {}; a component must be a map", node.value.type_name());
-        problems.push(Problem::new(Kind::WrongType, path, at, message));
+        problems.push(Problem::new(ProblemCode::WrongType, path, at, message));
         return None;
     };
     let given_id = context.plain(map.get("id"));

@@ -8,7 +8,7 @@ use super::keys::{self, Clash, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
 use crate::document::{At, Map, Node, Path, Text, Value, written};
-use crate::problem::{Kind, Problem, Problems, Subject};
+use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 /// The keys that lead from a component to one of its fields.
 pub type Keys = &'static [&'static str];
@@ -163,9 +163,15 @@ pub(super) struct ComponentReader<'r, 't> {
 
 impl<'t> ComponentReader<'_, 't> {
     /// Reports a problem of the component.
-    fn report(&mut self, kind: Kind, field: impl Into<String>, at: At, message: impl Into<String>) {
+    fn report(
+        &mut self,
+        code: ProblemCode,
+        field: impl Into<String>,
+        at: At,
+        message: impl Into<String>,
+    ) {
         self.problems
-            .push(Problem::new(kind, field, at, message).of(Subject::new(&self.id, &self.name)));
+            .push(Problem::new(code, field, at, message).of(Subject::new(&self.id, &self.name)));
     }
 
     /// Checks the id as it was given. Returns the one that is used.
@@ -175,7 +181,12 @@ impl<'t> ComponentReader<'_, 't> {
             let message =
                 format!("the id has {} bytes; the limit for an id is {MOST_ID}", given.len());
             let path = self.position.field(location.keys);
-            self.report(Kind::LimitExceeded, path, location.at.unwrap_or(At::START), message);
+            self.report(
+                ProblemCode::LimitExceeded,
+                path,
+                location.at.unwrap_or(At::START),
+                message,
+            );
         }
         Field::new(location, self.id.clone())
     }
@@ -236,7 +247,7 @@ impl<'t> ComponentReader<'_, 't> {
             Some(Err(why)) => {
                 let Self { id, name, problems, .. } = self;
                 problems.add(|| {
-                    Problem::new(why.kind(), path(), at, why.message()).of(Subject::new(id, name))
+                    Problem::new(why.code(), path(), at, why.message()).of(Subject::new(id, name))
                 });
                 None
             }
@@ -317,7 +328,7 @@ impl<'t> ComponentReader<'_, 't> {
                      the two",
                     crate::problem::quoted(key)
                 );
-                let problem = Problem::new(Kind::DuplicateKey, path(&below()), at, message);
+                let problem = Problem::new(ProblemCode::DuplicateKey, path(&below()), at, message);
                 problem.of(Subject::new(id, name)).repeats(earlier)
             });
         });
@@ -359,7 +370,7 @@ impl<'t> ComponentReader<'_, 't> {
     /// Reports a value of the wrong type. The message does not contain the value.
     fn wrong_type(&mut self, node: &Node<'_>, path: Path, wanted: &str) {
         let message = format!("`{path}` is {}; it must be {wanted}", node.value.type_name());
-        self.report(Kind::WrongType, path, node.at, message);
+        self.report(ProblemCode::WrongType, path, node.at, message);
     }
 
     /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused.
@@ -382,7 +393,7 @@ impl<'t> ComponentReader<'_, 't> {
                     "`dependsOn` is {}; it must be a list of component names{hint}",
                     value.type_name()
                 );
-                self.report(Kind::InvalidDependency, path(), node.at, message);
+                self.report(ProblemCode::InvalidDependency, path(), node.at, message);
                 return Vec::new();
             }
         };
@@ -410,7 +421,7 @@ impl<'t> ComponentReader<'_, 't> {
                     let Self { id, name, problems, .. } = self;
                     problems.add(|| {
                         let problem = Problem::new(
-                            Kind::InvalidDependency,
+                            ProblemCode::InvalidDependency,
                             path().index(index),
                             item.at,
                             message(),

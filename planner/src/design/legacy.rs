@@ -14,7 +14,7 @@ use super::{
     is_no_id,
 };
 use crate::document::{At, Entry, Map, Node, Text, Value};
-use crate::problem::{Kind, Problem, Problems, Subject};
+use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 pub(super) const LAYOUT: Layout = Layout {
     depends_on: &["dependsOn"],
@@ -45,7 +45,12 @@ pub(super) fn read<'t>(
         Some(Node { value: Value::Map(services), .. }) => services.0,
         Some(node) => {
             let message = format!("`services` is {}; it must be a map", node.value.type_name());
-            problems.push(Problem::new(Kind::WrongType, "services", at.max(node.at), message));
+            problems.push(Problem::new(
+                ProblemCode::WrongType,
+                "services",
+                at.max(node.at),
+                message,
+            ));
             Vec::new()
         }
         None => Vec::new(),
@@ -67,7 +72,7 @@ pub(super) fn component<'t>(
         let path = position.path();
         let message = format!("`{path}` is {}; a service must be a map", node.value.type_name());
         let subject = Subject::new(&derived_id(&context.design, &path.to_string()), &key);
-        problems.push(Problem::new(Kind::WrongType, path, at, message).of(subject));
+        problems.push(Problem::new(ProblemCode::WrongType, path, at, message).of(subject));
         return None;
     };
     let drawn_id = find(&map, &["traits", "meshmap", "id"]).and_then(Node::as_str);

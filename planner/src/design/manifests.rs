@@ -18,7 +18,7 @@ use super::{
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
 use crate::files::Origins;
-use crate::problem::{Kind, Problem, Problems, quoted};
+use crate::problem::{Problem, ProblemCode, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
 pub(crate) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
@@ -43,7 +43,7 @@ fn too_many_objects(at: At) -> Problem {
         "the input has more than {MAX_STEPS} objects, which is the limit; split it into several \
          deployments"
     );
-    Problem::new(Kind::LimitExceeded, "", at, message)
+    Problem::new(ProblemCode::LimitExceeded, "", at, message)
 }
 
 /// Reads the objects in some documents.
@@ -74,9 +74,12 @@ impl<'t> ManifestReader<'_, 't> {
         let mut objects = Vec::new();
         for document in documents {
             match foreign::among_manifests(&document, self.origins.name(document.at)) {
-                Some(message) => {
-                    self.problems.push(Problem::new(Kind::NotADesign, "", document.at, message))
-                }
+                Some(message) => self.problems.push(Problem::new(
+                    ProblemCode::NotADesign,
+                    "",
+                    document.at,
+                    message,
+                )),
                 None => self.flatten(document, &mut objects)?,
             }
         }
@@ -180,7 +183,7 @@ impl<'t> ManifestReader<'_, 't> {
                     value.type_name()
                 )
             };
-            self.problems.add(|| Problem::new(Kind::WrongType, "items", at, message()));
+            self.problems.add(|| Problem::new(ProblemCode::WrongType, "items", at, message()));
             return Ok(());
         };
         let Some(item_kind) = item_kind(&map) else {
@@ -193,7 +196,7 @@ impl<'t> ManifestReader<'_, 't> {
             Some(Node { value: Value::Null, .. }) | None => Vec::new(),
             Some(Node { at, value }) => {
                 let message = format!("`items` is {}; it must be a list", value.type_name());
-                self.problems.push(Problem::new(Kind::WrongType, "items", at, message));
+                self.problems.push(Problem::new(ProblemCode::WrongType, "items", at, message));
                 Vec::new()
             }
         };
@@ -231,7 +234,7 @@ impl<'t> ManifestReader<'_, 't> {
                 node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none())
             {
                 let message = format!("`{key}` is {}; it must be a string", node.value.type_name());
-                self.problems.push(Problem::new(Kind::WrongType, key, node.at, message));
+                self.problems.push(Problem::new(ProblemCode::WrongType, key, node.at, message));
                 return None;
             }
         }
@@ -244,7 +247,7 @@ impl<'t> ManifestReader<'_, 't> {
             None => field(&["metadata", "name"], name),
         };
         Some(Component {
-            position: Position::MANIFEST,
+            position: Position::Manifest,
             at,
             id: field(&[], None),
             name,
@@ -288,8 +291,8 @@ impl<'t> ManifestReader<'_, 't> {
         let Some(node) = super::fields::find(&object.configuration, LAYOUT.depends_on) else {
             return Ok(found);
         };
-        let problem = |kind, message: String| {
-            Problem::new(kind, Path::root().keys(LAYOUT.depends_on), node.at, message)
+        let problem = |code, message: String| {
+            Problem::new(code, Path::root().keys(LAYOUT.depends_on), node.at, message)
                 .of(object.subject())
         };
         const FORMS: &str = "write GROUP/namespaces/NAMESPACE/KIND/NAME, or GROUP/KIND/NAME for a \
@@ -300,7 +303,7 @@ impl<'t> ManifestReader<'_, 't> {
                 "`{DEPENDS_ON}` is {} and must be a string; {FORMS}",
                 node.value.type_name()
             );
-            self.problems.push(problem(Kind::InvalidDependency, message));
+            self.problems.push(problem(ProblemCode::InvalidDependency, message));
         }
         let own = identity::namespace(object);
         let entries = node
@@ -325,7 +328,7 @@ impl<'t> ManifestReader<'_, 't> {
                 ),
                 _ => {
                     let message = || format!("{} does not name an object; {FORMS}", quoted(entry));
-                    self.problems.add(|| problem(Kind::InvalidDependency, message()));
+                    self.problems.add(|| problem(ProblemCode::InvalidDependency, message()));
                     continue;
                 }
             };
@@ -341,7 +344,7 @@ impl<'t> ManifestReader<'_, 't> {
                          the object, or remove the entry if the object is deployed separately",
                         quoted(entry)
                     );
-                    problem(Kind::UnknownDependency, message)
+                    problem(ProblemCode::UnknownDependency, message)
                 }),
             }
         }

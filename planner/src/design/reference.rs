@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 use crate::budget::Budget;
 use crate::document::{Limits, Map, Node, Text, Value};
-use crate::problem::{Kind, quoted};
+use crate::problem::{ProblemCode, quoted};
 
 const REF: &str = "$(#ref.";
 const USE: &str = "$(#use ";
@@ -62,12 +62,12 @@ pub(super) enum Unresolved<'a> {
 }
 
 impl Unresolved<'_> {
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn code(&self) -> ProblemCode {
         match self {
             Self::Import | Self::Broken | Self::Surrounded | Self::Dead(..) => {
-                Kind::UnresolvedReference
+                ProblemCode::UnresolvedReference
             }
-            Self::TooMuch(_) => Kind::LimitExceeded,
+            Self::TooMuch(_) => ProblemCode::LimitExceeded,
         }
     }
 

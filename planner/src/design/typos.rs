@@ -10,7 +10,7 @@ use super::Keys;
 use super::fields::find;
 use super::manifests::DEPENDS_ON;
 use crate::document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space};
-use crate::problem::{Subcode, quoted};
+use crate::problem::quoted;
 
 /// A key that is most likely a mistake.
 pub(crate) struct Typo {
@@ -415,7 +415,7 @@ fn typo(
         before.windows(key.len().max(1)).rev().position(|window| window == key.as_bytes())
     });
     let at = back.map_or(node.at, |back| At::new(end - back - key.len()));
-    let message = Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)));
+    let message = format!("unknown key {}; {advice}", quoted(key));
     Typo { field: Path::root().keys(within).key(key), at, message, impact }
 }
 

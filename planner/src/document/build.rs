@@ -8,7 +8,7 @@ use super::path::Path;
 use super::tree::{Entry, Map, Node, Value};
 use super::write;
 use crate::budget::Budget;
-use crate::problem::{Kind, Problem, quoted};
+use crate::problem::{Problem, ProblemCode, quoted};
 use crate::text::At;
 
 /// Result of a reader. A problem ends the reading.
@@ -243,7 +243,8 @@ impl<'t, 'l> Builder<'t, 'l> {
                 "remove one of the two"
             };
             let message = format!("the key {} appears twice; {advice}", quoted(key));
-            let problem = Problem::new(Kind::DuplicateKey, field, at, message).repeats(earlier);
+            let problem =
+                Problem::new(ProblemCode::DuplicateKey, field, at, message).repeats(earlier);
             self.reported_bytes += problem.field.len() + problem.message.len();
             self.problems.push(problem);
         }
@@ -251,7 +252,7 @@ impl<'t, 'l> Builder<'t, 'l> {
     }
 
     fn limit(&self, at: At, message: String) -> Box<Problem> {
-        Box::new(Problem::new(Kind::LimitExceeded, self.path(), at, message))
+        Box::new(Problem::new(ProblemCode::LimitExceeded, self.path(), at, message))
     }
 
     /// Returns the path of the value that is being read.

@@ -2,7 +2,7 @@
 
 use switchyard_service::wording::phrases::USE_A_TEMPLATE;
 
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 use crate::text::At;
 
 /// Reports whether a character looks like a space, or like nothing, but is ordinary text to YAML.
@@ -27,7 +27,7 @@ pub(crate) fn false_space(c: char) -> String {
 /// error and the last line with content before it are searched.
 pub(super) fn explain(source: &str, problem: &mut Problem) {
     let Some((before, after)) = source.split_at_checked(problem.at.offset()) else { return };
-    if problem.kind != Kind::Syntax {
+    if problem.code != ProblemCode::Syntax {
         return;
     }
     let line_start = |text: &str| text.rfind('\n').map_or(0, |at| at + 1);

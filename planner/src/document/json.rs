@@ -10,7 +10,7 @@ use super::build::{Builder, Result};
 use super::limits::Limits;
 use super::tree::{Node, Value};
 use crate::budget::Budget;
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 use crate::text::{At, Text, printable_except};
 
 /// Reports whether a byte needs no special handling in a string.
@@ -314,7 +314,7 @@ impl<'t> JsonReader<'t, '_> {
             what
         };
         Box::new(Problem::new(
-            Kind::Syntax,
+            ProblemCode::Syntax,
             self.builder.path(),
             at,
             format!("not valid JSON: {what}"),
@@ -392,7 +392,7 @@ mod tests {
         ] {
             let problems = parse(text).expect_err(text);
             assert_eq!(problems.len(), 1, "{text}");
-            assert_eq!(problems[0].kind, Kind::Syntax, "{text}");
+            assert_eq!(problems[0].code, ProblemCode::Syntax, "{text}");
         }
     }
 

@@ -19,7 +19,7 @@ fn parse_within(text: &str, limits: &Limits) -> Result<String, Vec<String>> {
         Some(node) if problems.is_empty() => Ok(to_json(&node)),
         _ => Err(problems
             .iter()
-            .map(|problem| format!("{:?} {} {}", problem.kind, problem.field, problem.at.offset()))
+            .map(|problem| format!("{:?} {} {}", problem.code, problem.field, problem.at.offset()))
             .collect()),
     }
 }

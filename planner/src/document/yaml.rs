@@ -14,7 +14,7 @@ use super::limits::Limits;
 use super::scalar;
 use super::tree::{Entry, Map, Node, Value};
 use crate::budget::Budget;
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 use crate::text::{At, Text};
 
 /// The rules for what designs and manifests read differently.
@@ -290,7 +290,7 @@ impl<'t> YamlReader<'t, '_> {
         if self.document.is_some() {
             let message = "a second YAML document starts here; a design is one document, and \
                            manifests need `---` between them";
-            return Err(Box::new(Problem::new(Kind::NotADesign, "", node.at, message)));
+            return Err(Box::new(Problem::new(ProblemCode::NotADesign, "", node.at, message)));
         }
         self.document = Some(node);
         Ok(())
@@ -317,7 +317,7 @@ impl<'t> YamlReader<'t, '_> {
                 self.limits.depth
             );
             return Err(Box::new(Problem::new(
-                Kind::LimitExceeded,
+                ProblemCode::LimitExceeded,
                 self.builder.path(),
                 at,
                 message,
@@ -340,7 +340,7 @@ impl<'t> YamlReader<'t, '_> {
             "YAML aliases add more than {aliased_values} values or {expanded_bytes} bytes to the \
              document; write the values out instead"
         );
-        Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), at, message)))
+        Err(Box::new(Problem::new(ProblemCode::LimitExceeded, self.builder.path(), at, message)))
     }
 
     fn size(&self, node: &Node<'_>) -> Size {
@@ -395,7 +395,7 @@ impl<'t> YamlReader<'t, '_> {
                     let message =
                         format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
                     return Err(Box::new(Problem::new(
-                        Kind::LimitExceeded,
+                        ProblemCode::LimitExceeded,
                         self.builder.path(),
                         source.at,
                         message,
@@ -420,7 +420,7 @@ impl<'t> YamlReader<'t, '_> {
 
     fn wrong(&self, at: At, what: &str) -> Box<Problem> {
         Box::new(Problem::new(
-            Kind::Syntax,
+            ProblemCode::Syntax,
             self.builder.path(),
             at,
             format!("cannot be read as YAML: {what}"),
@@ -437,7 +437,7 @@ impl<'t> YamlReader<'t, '_> {
                     self.limits.depth
                 );
                 Box::new(Problem::new(
-                    Kind::LimitExceeded,
+                    ProblemCode::LimitExceeded,
                     self.builder.path(),
                     at(marker),
                     message,

@@ -12,7 +12,7 @@ use super::{MAX_PROBLEMS, problem};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Node};
 use crate::manifest;
-use crate::problem::{Kind, Problem, Problems, quoted};
+use crate::problem::{Problem, Problems, quoted};
 
 /// A patch or an image override.
 pub(super) struct OverrideChange {
@@ -144,7 +144,7 @@ impl<'f> Changes<'f> {
             return;
         }
         for Tried { change, advice, .. } in self.all.into_iter().filter(|tried| !tried.has_hit) {
-            problems.push(match &change.what {
+            let (field, message) = match &change.what {
                 What::Patch(patch) => {
                     let correction = if change.field.is_empty() {
                         "correct the kind and the name that it is for"
@@ -156,12 +156,7 @@ impl<'f> Changes<'f> {
                         "the patch for {} hits no object; {advice}",
                         patch.target.describe()
                     );
-                    Problem::new(
-                        Kind::UnresolvedReference,
-                        change.path("target"),
-                        change.at,
-                        message,
-                    )
+                    (change.path("target"), message)
                 }
                 What::Image(image) => {
                     let advice = advice
@@ -169,9 +164,10 @@ impl<'f> Changes<'f> {
                         .unwrap_or("write its name as the manifests have it, without the tag");
                     let message =
                         format!("no container has the image {}; {advice}", quoted(&image.name));
-                    Problem::new(Kind::UnresolvedReference, &change.field, change.at, message)
+                    (change.field.clone(), message)
                 }
-            });
+            };
+            problems.push(Problem { hits_nothing: true, ..problem(field, change.at, message) });
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::document::form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting};
 use crate::document::{self, At, Format, Limits, Node, Path, Stream, Value};
 use crate::encoding;
 use crate::files::FleetFile;
-use crate::problem::{Problem, Subcode, quoted};
+use crate::problem::{Problem, ProblemCode, quoted};
 
 const MAX_BYTES: usize = 1 << 20;
 const MAX_CLUSTERS: usize = 10_000;
@@ -141,7 +141,11 @@ impl<'b> FleetReader<'b> {
             self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum())
         });
         let mut problems = stream.problems.into_parts().0;
-        problems.extend(spent.err().map(|why| problem("", At::START, why.to_string())));
+        problems.extend(
+            spent.err().map(|why| {
+                Problem::new(ProblemCode::LimitExceeded, "", At::START, why.to_string())
+            }),
+        );
         if problems.is_empty() {
             return stream.documents.iter().map(|document| document.owned(moved)).collect();
         }
@@ -275,7 +279,8 @@ impl<'b> FleetReader<'b> {
         let mut values: [Option<&Node<'static>>; N] = [None; N];
         for entry in map.iter() {
             let name = quoted(&entry.key);
-            let why = match keys.iter().position(|key| is_spelling_of(key, &entry.key)) {
+            let spelling = keys.iter().position(|key| is_spelling_of(key, &entry.key));
+            let why = match spelling {
                 Some(position) if values[position].replace(&entry.node).is_none() => continue,
                 Some(position) => {
                     format!("{name} is `{}` once more; remove one of the two", keys[position])
@@ -285,16 +290,19 @@ impl<'b> FleetReader<'b> {
                 {
                     let advice = "within `{}`, YAML ends a value at a comma, so put a selector \
                                   with a comma in quotes";
-                    Subcode::UnknownKey
-                        .message(format_args!("{name}; {advice}. The keys here are {known}"))
+                    format!("unknown key {name}; {advice}. The keys here are {known}")
                 }
                 None => {
-                    Subcode::UnknownKey.message(format_args!("{name}; the keys here are {known}"))
+                    format!("unknown key {name}; the keys here are {known}")
                 }
             };
             if self.problems.len() < MAX_PROBLEMS {
                 let at = self.start_of_key(entry);
-                self.problems.push(problem(field.1.clone().key(&entry.key), at, why));
+                let path = field.1.clone().key(&entry.key);
+                self.problems.push(match spelling {
+                    Some(_) => problem(path, at, why),
+                    None => Problem::new(ProblemCode::UnknownKey, path, at, why),
+                });
             }
         }
         self.budget.check().ok()?;

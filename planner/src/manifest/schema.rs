@@ -10,7 +10,7 @@ use switchyard_service::removed_apis;
 
 use super::values;
 use crate::document::{self, At, Limits, Map, Node, Path, Text, Value};
-use crate::problem::{Subcode, quoted, shortened};
+use crate::problem::{ProblemCode, quoted, shortened};
 
 /// Version of Kubernetes whose kinds are known.
 const NEWEST: &str = "1.37";
@@ -61,6 +61,7 @@ impl BuiltIn {
 
 /// Something that an API server refuses.
 pub(crate) struct SchemaFinding {
+    pub(crate) code: ProblemCode,
     pub(crate) place: Place,
     pub(crate) message: String,
 }
@@ -74,7 +75,7 @@ pub(crate) enum Place {
 
 impl Place {
     fn finding(self, message: String) -> SchemaFinding {
-        SchemaFinding { place: self, message }
+        SchemaFinding { code: ProblemCode::WrongType, place: self, message }
     }
 }
 
@@ -193,6 +194,16 @@ struct Walk(Vec<SchemaFinding>);
 
 impl Walk {
     fn add(&mut self, here: LazyPath<'_>, at: At, message: impl FnOnce(&Path) -> String) {
+        self.add_as(ProblemCode::WrongType, here, at, message);
+    }
+
+    fn add_as(
+        &mut self,
+        code: ProblemCode,
+        here: LazyPath<'_>,
+        at: At,
+        message: impl FnOnce(&Path) -> String,
+    ) {
         if self.0.len() < MOST {
             let path = here();
             let is_reported = self.0.iter().any(
@@ -200,7 +211,7 @@ impl Walk {
             );
             if !is_reported {
                 let message = message(&path);
-                self.0.push(Place::Field(path, at).finding(message));
+                self.0.push(SchemaFinding { code, place: Place::Field(path, at), message });
             }
         }
     }
@@ -288,15 +299,17 @@ impl Walk {
             };
             match (of_entry, all_fields) {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
-                (None, Some(all_fields)) => self.add(here, entry.node.at, |_| {
-                    let similar =
-                        nearest(key, all_fields.iter().map(|property| property.key.as_ref()));
-                    let advice = similar
-                        .map_or("the schema has no such field here".into(), |suggestion| {
-                            format!("did you mean {}?", quoted(suggestion))
-                        });
-                    Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)))
-                }),
+                (None, Some(all_fields)) => {
+                    self.add_as(ProblemCode::UnknownKey, here, entry.node.at, |_| {
+                        let similar =
+                            nearest(key, all_fields.iter().map(|property| property.key.as_ref()));
+                        let advice = similar
+                            .map_or("the schema has no such field here".into(), |suggestion| {
+                                format!("did you mean {}?", quoted(suggestion))
+                            });
+                        format!("unknown key {}; {advice}", quoted(key))
+                    })
+                }
                 (None, None) => {}
             }
         }

@@ -8,7 +8,7 @@ use super::search::{self, TextPlace};
 use crate::design::Component;
 use crate::document::Node;
 use crate::files::Origins;
-use crate::problem::{Kind, Problem, Problems, Subcode};
+use crate::problem::{Problem, ProblemCode, Problems};
 
 /// Reports the first ciphertext of each object as a problem.
 pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut Problems) {
@@ -19,17 +19,22 @@ pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut
         let Some(place) = in_object(component) else { continue };
 
         problems.add(|| {
-            Problem::new(Kind::WrongType, place.field(component), place.at(component), message())
-                .of(component.subject())
+            Problem::new(
+                ProblemCode::ValueEncrypted,
+                place.field(component),
+                place.at(component),
+                message(),
+            )
+            .of(component.subject())
         });
     }
 }
 
 fn message() -> String {
-    Subcode::ValueEncrypted.message(format_args!(
-        "would reach the cluster as it is; if the application decrypts it, add the annotation \
-         `{ALLOW_CIPHERTEXT}: \"true\"`"
-    ))
+    format!(
+        "a value that SOPS has encrypted would reach the cluster as it is; if the application \
+         decrypts it, add the annotation `{ALLOW_CIPHERTEXT}: \"true\"`"
+    )
 }
 
 fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {

@@ -8,7 +8,9 @@ use std::sync::{Arc, LazyLock};
 
 use super::findings::{Rules, Severity};
 use super::models::Told;
-use super::{BadAddress, Code, SetAside, Warning, Warnings, hook_annotations, is_map_or_nothing};
+use super::{
+    BadAddress, SetAside, Warning, WarningCode, Warnings, hook_annotations, is_map_or_nothing,
+};
 
 use crate::budget::{Budget, Spent};
 use crate::design::{
@@ -20,7 +22,7 @@ use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
 use crate::fleet::patch::PatchObject;
 use crate::manifest::{self, Chosen, Effect, Identity, Rule};
-use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
+use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
 use crate::route::{self, Route, Unusable};
 
@@ -133,7 +135,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     budget.spend(2 * size_of::<Problem>() + 500)?;
                     twin = Some(
                         component
-                            .problem(Kind::DuplicateId, component.id.location, message)
+                            .problem(ProblemCode::DuplicateId, component.id.location, message)
                             .repeats(*at),
                     );
                 }
@@ -330,7 +332,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 );
                 draft.component.warning(
                     draft.component.model.location,
-                    Code::AddressUnusable,
+                    WarningCode::AddressUnusable,
                     message,
                 )
             });
@@ -359,7 +361,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     );
                     draft.component.warning(
                         draft.component.model.location,
-                        Code::ChartMissing,
+                        WarningCode::ChartMissing,
                         message,
                     )
                 });
@@ -384,7 +386,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     );
                     draft.component.warning(
                         draft.component.model.location,
-                        Code::ChartNamespaces,
+                        WarningCode::ChartNamespaces,
                         message,
                     )
                 });
@@ -406,7 +408,7 @@ fn report_typos(
         let within = owner.map_or(Path::root(), |owner| owner.position.path());
         let finding = Problem {
             component: owner.map(Component::subject),
-            ..Problem::new(Kind::NotADesign, within.join(&field.to_string()), at, message)
+            ..Problem::new(ProblemCode::UnknownKey, within.join(&field.to_string()), at, message)
         };
         let severity = match impact {
             TypoImpact::Empties => Severity::Mistake,
@@ -460,7 +462,7 @@ impl Draft<'_, '_> {
         } else {
             format!("is identical to {COMPONENT} {}; the two become one step", first.id)
         };
-        self.component.warning(self.component.name.location, Code::IdenticalCopy, message)
+        self.component.warning(self.component.name.location, WarningCode::IdenticalCopy, message)
     }
 
     fn same_object_as(
@@ -489,8 +491,11 @@ impl Draft<'_, '_> {
             )
         };
 
-        let problem =
-            self.component.problem(Kind::DuplicateObject, self.component.name.location, message);
+        let problem = self.component.problem(
+            ProblemCode::DuplicateObject,
+            self.component.name.location,
+            message,
+        );
         problem.repeats(first.at(first.name.location))
     }
 
@@ -530,7 +535,8 @@ impl<'t> Component<'t> {
                 "`{path}` is a text that is not one YAML map; correct it, or write the map itself"
             );
             let path = configuration.join(&path.to_string());
-            problems.push(Problem::new(Kind::WrongType, path, at, message).of(self.subject()));
+            problems
+                .push(Problem::new(ProblemCode::WrongType, path, at, message).of(self.subject()));
         }
         Ok(())
     }
@@ -574,13 +580,13 @@ impl<'t> Component<'t> {
     pub(super) fn warning(
         &self,
         field: impl Into<Location>,
-        code: Code,
+        code: WarningCode,
         message: String,
     ) -> Warning {
         self.warning_at(self.path(field), code, message)
     }
 
-    fn warning_at(&self, field: Path, code: Code, message: String) -> Warning {
+    fn warning_at(&self, field: Path, code: WarningCode, message: String) -> Warning {
         Warning {
             at: self.at,
             place: None,
@@ -609,7 +615,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         default_namespace: &'t str,
     ) -> (Cow<'t, str>, Option<Cow<'t, str>>, Route) {
         if self.component.kind.is_missing() {
-            self.missing(Kind::KindMissing, self.component.kind.location, "has no kind");
+            self.missing(ProblemCode::KindMissing, self.component.kind.location, "has no kind");
         }
 
         let route = match found.registrant {
@@ -619,7 +625,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 problems.add(|| {
                     let message =
                         route::no_registrant(near, &component.model, &component.model_version);
-                    component.problem(Kind::NoRegistrant, component.model.location, message)
+                    component.problem(ProblemCode::NoRegistrant, component.model.location, message)
                 });
                 Route::Direct
             }
@@ -646,21 +652,21 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         (name, namespace, route)
     }
 
-    fn report(&mut self, kind: Kind, field: Location, message: impl Into<String>) {
-        self.problems.push(self.component.problem(kind, field, message));
+    fn report(&mut self, code: ProblemCode, field: Location, message: impl Into<String>) {
+        self.problems.push(self.component.problem(code, field, message));
     }
 
-    fn missing(&mut self, kind: Kind, field: Location, what: &str) {
-        self.report(kind, field, format!("{what}; set `{}`", self.component.path(field)));
+    fn missing(&mut self, code: ProblemCode, field: Location, what: &str) {
+        self.report(code, field, format!("{what}; set `{}`", self.component.path(field)));
     }
 
-    fn warn(&mut self, field: impl Into<Location>, code: Code, message: String) {
+    fn warn(&mut self, field: impl Into<Location>, code: WarningCode, message: String) {
         self.warnings.add(|| self.component.warning(field, code, message));
     }
 
     /// Reports a value that every cluster refuses.
-    fn rejected(&mut self, field: impl Into<Location>, code: Code, message: String) {
-        let finding = self.component.problem(Kind::WrongType, field.into(), message);
+    fn rejected(&mut self, field: impl Into<Location>, code: WarningCode, message: String) {
+        let finding = self.component.problem(ProblemCode::WrongType, field.into(), message);
         self.rules.report(Severity::Rejected(code), finding, self.problems, self.warnings);
     }
 
@@ -680,7 +686,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             named.join(", ")
         );
         self.warnings
-            .add(|| self.component.warning_at(path.clone(), Code::ValueSuspicious, message));
+            .add(|| self.component.warning_at(path.clone(), WarningCode::ValueSuspicious, message));
     }
 
     /// Checks that `metadata`, labels and annotations are maps or missing, and that the namespace
@@ -721,7 +727,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         for (path, at, found, wanted) in wrong {
             let message = format!("`{path}` is {found}; it must be {wanted}");
             self.problems.push(
-                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()),
+                Problem::new(ProblemCode::WrongType, path, at, message)
+                    .of(self.component.subject()),
             );
         }
     }
@@ -732,7 +739,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let bare = bare.to_owned();
             let message =
                 format!("{} is read as {}", quoted(&self.component.api_version), quoted(&bare));
-            self.warn(self.component.api_version.location, Code::ValueSuspicious, message);
+            self.warn(self.component.api_version.location, WarningCode::ValueSuspicious, message);
             self.component.api_version.set(bare.into());
         }
 
@@ -748,13 +755,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 quoted(version),
                 shortened(&self.component.kind)
             );
-            self.rejected(version.location, Code::ValueSuspicious, message);
+            self.rejected(version.location, WarningCode::ValueSuspicious, message);
             return;
         }
 
         if version.is_missing() {
             self.missing(
-                Kind::ApiVersionMissing,
+                ProblemCode::ApiVersionMissing,
                 version.location,
                 "has no apiVersion, which Kubernetes requires",
             );
@@ -764,7 +771,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                  as apps/v1",
                 quoted(version)
             );
-            self.report(Kind::ApiVersionInvalid, version.location, message);
+            self.report(ProblemCode::ApiVersionInvalid, version.location, message);
         } else if let Some(versions) = manifest::instead_of(version) {
             let message = format!(
                 "{} was never served by any Kubernetes up to 1.37; the versions of its group are \
@@ -772,7 +779,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 quoted(version),
                 versions.join(", ")
             );
-            self.rejected(version.location, Code::ValueSuspicious, message);
+            self.rejected(version.location, WarningCode::ValueSuspicious, message);
         }
     }
 
@@ -788,7 +795,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 "{} is a list of objects, which cannot be applied; {advice}",
                 shortened(kind)
             );
-            self.report(Kind::ListKind, kind.location, message);
+            self.report(ProblemCode::ListKind, kind.location, message);
         }
     }
 
@@ -798,9 +805,9 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let path = position.field(position.layout().annotations).key(&key);
             let at = if at == At::START { self.component.at } else { at };
             let key = shortened(&key);
-            let message = Subcode::InvalidAnnotation.message(format_args!("`{key}`: {why}"));
-            let finding =
-                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject());
+            let message = format!("invalid annotation `{key}`: {why}");
+            let finding = Problem::new(ProblemCode::AnnotationInvalid, path, at, message)
+                .of(self.component.subject());
             self.rules.report(Severity::Mistake, finding, self.problems, self.warnings);
         }
     }
@@ -817,7 +824,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 format!("dropped fields that the API server sets: {}", server_fields.join(", "));
             self.warn(
                 self.component.position.layout().configuration,
-                Code::ServerFieldDropped,
+                WarningCode::ServerFieldDropped,
                 message,
             );
         }
@@ -825,7 +832,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let message = "dropped `generateName`: an object needs a fixed name to be applied";
             self.warn(
                 self.component.position.layout().configuration,
-                Code::GenerateNameDropped,
+                WarningCode::GenerateNameDropped,
                 message.into(),
             );
         }
@@ -847,13 +854,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let at = if at == At::START { self.component.at } else { at };
             let severity = match effect {
                 Effect::Harmless => Severity::Harmless,
-                Effect::Refused => Severity::Rejected(Code::ValueSuspicious),
+                Effect::Refused => Severity::Rejected(WarningCode::ValueSuspicious),
                 // Such a component is meant for an adapter, and has a problem that says more.
                 Effect::Wrong if self.component.api_version.is_empty() => Severity::Harmless,
                 Effect::Wrong => Severity::Mistake,
             };
-            let finding =
-                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject());
+            let finding = Problem::new(ProblemCode::WrongType, path, at, message)
+                .of(self.component.subject());
             self.rules.report(severity, finding, self.problems, self.warnings);
         }
         self.warnings.leave_out(more);
@@ -869,13 +876,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let manifest::repair::RepairFinding { path, at, message, conflicts_with } = finding;
             match conflicts_with {
                 Some(earlier) => self.problems.push(
-                    Problem::new(Kind::DuplicateKey, path, at, message)
+                    Problem::new(ProblemCode::DuplicateKey, path, at, message)
                         .repeats(earlier)
                         .of(self.component.subject()),
                 ),
                 None => self.warnings.add(|| Warning {
                     at,
-                    ..self.component.warning_at(path, Code::ValueSuspicious, message)
+                    ..self.component.warning_at(path, WarningCode::ValueSuspicious, message)
                 }),
             }
         }
@@ -909,7 +916,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             );
             self.warn(
                 self.component.position.layout().configuration,
-                Code::ValueSuspicious,
+                WarningCode::ValueSuspicious,
                 message,
             );
         }
@@ -930,7 +937,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 } else {
                     "has no name"
                 };
-                self.missing(Kind::NameMissing, self.component.name.location, what);
+                self.missing(ProblemCode::NameMissing, self.component.name.location, what);
             }
             return Cow::Borrowed("");
         };
@@ -938,7 +945,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let warning = match chosen {
             Chosen::Plain(_) => None,
             Chosen::Over(name, other) => Some((
-                Code::NameChosen,
+                WarningCode::NameChosen,
                 format!(
                     "the object is named {} after the component; the name {} in the configuration \
                      is ignored",
@@ -947,7 +954,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 ),
             )),
             Chosen::Doubtful(name) => Some((
-                Code::NameNotValid,
+                WarningCode::NameNotValid,
                 format!(
                     "{} is not a valid {} name, so the API server will most likely refuse it; use \
                      {rule}",
@@ -964,7 +971,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         };
         let location = self.component.name.location;
         if direct && let Some((code, message)) = warning {
-            if code == Code::NameNotValid {
+            if code == WarningCode::NameNotValid {
                 self.rejected(location, code, message);
             } else {
                 self.warn(location, code, message);
@@ -992,7 +999,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             );
             self.rejected(
                 self.component.position.layout().namespace,
-                Code::ValueSuspicious,
+                WarningCode::ValueSuspicious,
                 message,
             );
         }

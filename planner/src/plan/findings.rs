@@ -3,9 +3,9 @@
 //! A mistake that leads to a wrong result refuses the plan. An object that the clusters reject
 //! needs no such protection, because the run reports its failure.
 
-use super::{Code, PlanOptions, Warning, Warnings};
+use super::{PlanOptions, Warning, WarningCode, Warnings};
 use crate::files::Origins;
-use crate::problem::{Problem, Problems};
+use crate::problem::{Problem, ProblemCode, Problems};
 
 /// How serious a finding is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum Severity {
     /// The same, but Helm accepts it, and the user of a chart often cannot correct it.
     MistakeUnlessRendered,
     /// Every cluster refuses the object. Holds the warning code for a deploy.
-    Rejected(Code),
+    Rejected(WarningCode),
     /// The result is most likely right.
     Doubt,
     /// The result is right.
@@ -55,8 +55,11 @@ impl<'o> Rules<'o> {
             return problems.push(finding);
         }
 
-        let code =
-            if let Severity::Rejected(code) = severity { code } else { Code::ValueSuspicious };
+        let code = match severity {
+            _ if finding.code == ProblemCode::UnknownKey => WarningCode::UnknownKey,
+            Severity::Rejected(code) => code,
+            _ => WarningCode::ValueSuspicious,
+        };
         let Problem { component, field, at, message, .. } = finding;
         let component = component.map(|subject| subject.id).unwrap_or_default();
         warnings.add(|| Warning { at, place: None, component, field, code, message });

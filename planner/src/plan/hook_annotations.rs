@@ -6,7 +6,7 @@ use switchyard_proto::hooks::{self, ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
 use super::findings::Severity;
 use crate::design::{Component, manifests::annotation, resembles};
 use crate::document::Path;
-use crate::problem::{Kind, Problem, Subcode, quoted};
+use crate::problem::{Problem, ProblemCode, quoted};
 
 /// Returns the mistakes in the annotations of a manifest.
 pub(super) fn mistakes(object: &Component<'_>) -> Vec<(Severity, Problem)> {
@@ -45,8 +45,13 @@ fn problem(object: &Component<'_>, key: &str, why: &str) -> Problem {
     let metadata = object.configuration.get("metadata");
     let value = metadata.and_then(|metadata| metadata.get(&["annotations", key]));
     let path = Path::root().keys(&["metadata", "annotations", key]);
-    let message = Subcode::InvalidAnnotation.message(format_args!("`{key}`: {why}"));
+    let message = format!("invalid annotation `{key}`: {why}");
 
-    Problem::new(Kind::WrongType, path, value.map_or(object.at, |value| value.at), message)
-        .of(object.subject())
+    Problem::new(
+        ProblemCode::AnnotationInvalid,
+        path,
+        value.map_or(object.at, |value| value.at),
+        message,
+    )
+    .of(object.subject())
 }

@@ -5,12 +5,12 @@ use switchyard_proto::hooks::{Phase, Role};
 use switchyard_service::wording::phrases::SET_NAME;
 
 use super::findings::Rules;
-use super::{Code, Operation, PlanOptions, Warning, Warnings, hook_annotations};
+use super::{Operation, PlanOptions, Warning, WarningCode, Warnings, hook_annotations};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
 use crate::files::{Joined, Origins};
-use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
+use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The documents of a request as they were read.
 pub(super) struct ParsedInput<'t> {
@@ -245,8 +245,10 @@ pub(super) fn of_manifests<'t>(
         });
 
     if has_objects && options.name.is_empty() {
-        let message = Subcode::NameMissing.message(SET_NAME);
-        reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
+        let message = format!(
+            "Kubernetes manifests need a name, by which their objects are found again; {SET_NAME}"
+        );
+        reader.problems.push(Problem::new(ProblemCode::DesignNameMissing, "", At::START, message));
         return Ok(None);
     }
 
@@ -258,7 +260,7 @@ pub(super) fn of_manifests<'t>(
             "the input has no objects apart from hooks that a deployment does not run"
         };
         let message = format!("{reason}; check the files, or the command that wrote them");
-        reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
+        reader.problems.push(Problem::new(ProblemCode::NotADesign, "", At::START, message));
     }
 
     for object in repeated {
@@ -269,7 +271,7 @@ pub(super) fn of_manifests<'t>(
                 shortened(&object.kind),
                 quoted(&object.name),
             );
-            object.warning(&["metadata", "name"][..], Code::ComponentsIgnored, message)
+            object.warning(&["metadata", "name"][..], WarningCode::ComponentsIgnored, message)
         });
     }
 
@@ -298,7 +300,7 @@ pub(super) fn of_manifests<'t>(
                 keys[2],
                 quoted(manifests::annotation(&hook, keys[2]).unwrap_or_default())
             );
-            hook.warning(keys, Code::ComponentsIgnored, message)
+            hook.warning(keys, WarningCode::HookLeftOut, message)
         });
     }
 

@@ -8,7 +8,7 @@ use super::draft::Draft;
 use super::search::{self, TextPlace};
 use crate::design::Component;
 use crate::document::{Map, Node};
-use crate::problem::{Kind, Problem, Problems, Subcode};
+use crate::problem::{Problem, ProblemCode, Problems};
 
 /// Reports the first mask of each object.
 pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
@@ -16,12 +16,17 @@ pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
         let Some(place) = in_object(component) else { continue };
 
         problems.add(|| {
-            let message = Subcode::ValueMasked.message(format_args!(
-                "{MASK} would be deployed in place of a secret value; if that text is intended, \
-                 add the annotation `{ALLOW_MASK}: \"true\"`"
-            ));
-            Problem::new(Kind::WrongType, place.field(component), place.at(component), message)
-                .of(component.subject())
+            let message = format!(
+                "the mask {MASK} would be deployed in place of a secret value; if that text is \
+                 intended, add the annotation `{ALLOW_MASK}: \"true\"`"
+            );
+            Problem::new(
+                ProblemCode::ValueMasked,
+                place.field(component),
+                place.at(component),
+                message,
+            )
+            .of(component.subject())
         });
     }
 }

@@ -5,10 +5,10 @@ use std::collections::HashSet;
 
 use serde_json::json;
 
-use super::{Code, Warnings};
+use super::{WarningCode, Warnings};
 use crate::design::Component;
 use crate::document::Node;
-use crate::problem::{Subcode, quoted};
+use crate::problem::quoted;
 use crate::registry::meshery::is_chart;
 use crate::registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning};
 
@@ -67,7 +67,12 @@ impl Told {
             }
         };
 
-        self.add(component, Code::ValueSuspicious, Subcode::ModelChosen.message(rest), warnings);
+        self.add(
+            component,
+            WarningCode::ModelChosen,
+            format!("the registry lists {rest}"),
+            warnings,
+        );
     }
 
     /// Warns that the design names a chart which the registry does not have. A design cannot choose
@@ -118,13 +123,13 @@ impl Told {
              registrant: {registrant}, chart: {{url: {url}}}}}",
             quoted(&component.model)
         );
-        self.add(component, Code::ChartMissing, message, warnings);
+        self.add(component, WarningCode::ChartMissing, message, warnings);
     }
 
     fn add(
         &mut self,
         component: &Component<'_>,
-        code: Code,
+        code: WarningCode,
         message: String,
         warnings: &mut Warnings,
     ) {

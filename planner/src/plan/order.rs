@@ -5,13 +5,13 @@ use std::collections::{HashMap, HashSet};
 use switchyard_service::wording::phrases::COMPONENT;
 
 use super::draft::{Draft, Drafts};
-use super::{Code, Warning, Warnings};
+use super::{Warning, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::{At, Map, Node};
 use crate::graph::{self, Candidate, Cycle, Graph, Names, NearMisses, Resolution};
 use crate::manifest;
-use crate::problem::{Kind, Problem, Problems, quoted, shortened};
+use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The edges between the components of a design.
 pub(super) struct Edges {
@@ -47,7 +47,7 @@ pub(super) fn edges(
             let message = format!("there are {more} more cycles; fix the listed ones first");
             let last = &drafts.semantic[last as usize].component;
             let field = last.position.layout().depends_on;
-            problems.push(last.problem(Kind::DependencyCycle, field, message));
+            problems.push(last.problem(ProblemCode::DependencyCycle, field, message));
         }
     }
 
@@ -126,10 +126,11 @@ fn declared(
 
             problems.add(|| {
                 let (kind, message) = match resolution {
-                    Resolution::Ambiguous(several) => {
-                        (Kind::AmbiguousDependency, ambiguous(&dependency.name, several, semantic))
-                    }
-                    _ => (Kind::UnknownDependency, unknown(&dependency.name, &mut near)),
+                    Resolution::Ambiguous(several) => (
+                        ProblemCode::AmbiguousDependency,
+                        ambiguous(&dependency.name, several, semantic),
+                    ),
+                    _ => (ProblemCode::UnknownDependency, unknown(&dependency.name, &mut near)),
                 };
                 let field =
                     component.path(component.position.layout().depends_on).index(dependency.index);
@@ -201,7 +202,7 @@ fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Pr
 
     let (field, at) = declarations.find(from, to);
     let subject = semantic[from as usize].component.subject();
-    Problem::new(Kind::DependencyCycle, field, at, message).of(subject)
+    Problem::new(ProblemCode::DependencyCycle, field, at, message).of(subject)
 }
 
 fn name_of<'d>(semantic: &'d [Draft<'_, '_>], number: u32) -> &'d str {
@@ -314,7 +315,7 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
         place: None,
         component: user.id.to_string(),
         field: user.position.path().into(),
-        code: Code::OrderNotKept,
+        code: WarningCode::OrderNotKept,
         message,
     }
 }

@@ -7,12 +7,12 @@ use switchyard_service::wording::phrases::{A_COMPONENT, COMPONENT, DESIGN};
 
 use super::draft::{Draft, Drafts};
 use super::order::{Edges, names};
-use super::{Code, Operation, Warnings};
+use super::{Operation, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::document::At;
 use crate::graph::{Graph, Names, Resolution, Slips};
 use crate::manifest;
-use crate::problem::{Kind, Problem, Problems, quoted, shortened};
+use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The part of a design to plan. Components are given by id or name; an id takes precedence.
 #[derive(Debug, Clone, Default)]
@@ -85,7 +85,7 @@ impl Selection {
                         quoted(&drafts.semantic[number as usize].component.name)
                     );
                     problems.push(Problem::new(
-                        Kind::SelectionInvalid,
+                        ProblemCode::SelectionInvalid,
                         format!("{field}[{entry}]"),
                         At::START,
                         message,
@@ -165,7 +165,7 @@ impl<'a> Table<'a> {
                 Ok(number) => numbers.extend(number.map(|number| (index, number))),
                 Err(message) => {
                     problems.push(Problem::new(
-                        Kind::SelectionInvalid,
+                        ProblemCode::SelectionInvalid,
                         format!("{field}[{index}]"),
                         At::START,
                         message,
@@ -317,7 +317,7 @@ fn warn(
                 format!("is removed although {other}, which is left out of the plan, needs it")
             };
             let component = &semantic[stays as usize].component;
-            component.warning(component.name.location, Code::DependencyLeftOut, message)
+            component.warning(component.name.location, WarningCode::DependencyLeftOut, message)
         });
     }
 }

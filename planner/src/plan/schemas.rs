@@ -6,12 +6,12 @@ use switchyard_service::removed_apis;
 
 use super::draft::Draft;
 use super::findings::{Rules, Severity};
-use super::{Code, Warnings};
+use super::{WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::{At, Text, form};
 use crate::manifest::schema::{Place, SchemaFinding, Schemas};
-use crate::problem::{Kind, Problem, Problems, Subcode};
+use crate::problem::{Problem, ProblemCode, Problems};
 use crate::route::Route;
 
 /// Checks the objects that the executor applies itself. Components of adapters are not checked,
@@ -44,7 +44,7 @@ pub(super) fn check(
     for draft in drafts.iter().filter(has_schema) {
         let component = &draft.component;
         budget.check()?;
-        for SchemaFinding { place, message } in
+        for SchemaFinding { code, place, message } in
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
             let severity = severity(draft, &place);
@@ -65,16 +65,11 @@ pub(super) fn check(
                 continue;
             }
 
-            let kind = if Subcode::of(&message) == Some(Subcode::UnknownKey) {
-                Kind::NotADesign
-            } else {
-                Kind::WrongType
-            };
             let at = match text {
-                Some(text) if kind == Kind::NotADesign => start_of_key(text, &field, at),
+                Some(text) if code == ProblemCode::UnknownKey => start_of_key(text, &field, at),
                 _ => at,
             };
-            let finding = Problem::new(kind, field, at, message).of(component.subject());
+            let finding = Problem::new(code, field, at, message).of(component.subject());
             rules.report(severity, finding, problems, warnings);
         }
     }
@@ -92,7 +87,7 @@ fn severity(draft: &Draft<'_, '_>, place: &Place) -> Severity {
         // unknown fields out of its hooks.
         Severity::MistakeUnlessRendered
     } else {
-        Severity::Rejected(Code::ValueSuspicious)
+        Severity::Rejected(WarningCode::ValueSuspicious)
     }
 }
 

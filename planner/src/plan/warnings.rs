@@ -1,6 +1,6 @@
 //! A list of warnings, which is bounded because all warnings travel in one message, the header.
 
-use super::{Code, Warning};
+use super::{Warning, WarningCode};
 use crate::document::Text;
 use crate::files::Origins;
 
@@ -48,7 +48,7 @@ impl Warnings {
 
         if left_out > 0 {
             let message = format!("{left_out} more warnings are not listed");
-            warnings.push(Warning::of_design("", Code::MoreWarnings, message));
+            warnings.push(Warning::of_design("", WarningCode::MoreWarnings, message));
         }
         warnings
     }

@@ -75,14 +75,15 @@ impl From<Vec<Problem>> for Problems {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problem::Kind;
+    use crate::problem::ProblemCode;
     use crate::text::At;
 
     #[test]
     fn what_nobody_could_read_is_counted() {
         let mut problems = Problems::default();
         for _ in 0..100 {
-            problems.add(|| Problem::new(Kind::WrongType, "x".repeat(1 << 20), At::START, ""));
+            problems
+                .add(|| Problem::new(ProblemCode::WrongType, "x".repeat(1 << 20), At::START, ""));
         }
         assert_eq!(problems.count(), 100);
         let (kept, left_out) = problems.into_parts();

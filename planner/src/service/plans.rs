@@ -19,7 +19,7 @@ use crate::document::{At, Limits};
 use crate::files::Origins;
 use crate::fleet::{Common, Fleet, Invalid, Variant};
 use crate::plan;
-use crate::problem::{Kind, Problem};
+use crate::problem::{Problem, ProblemCode};
 use crate::registry::{Layers, Registry};
 
 /// What planning a request needs.
@@ -61,7 +61,7 @@ impl Planning<'_> {
         let source = request.design.as_ref().and_then(|design| design.source.as_ref());
         if request.fleet.is_none() && !matches!(source, Some(Source::FilesByCluster(_))) {
             let mut intake = self.intake(request)?;
-            intake.variant = Some(Variant { common, fleet: None });
+            intake.plan_options.variant = Some(Variant { common, fleet: None });
             return Ok((None, self.sendable(self.plan(intake)?)?));
         }
         convert::check_clusters(&request.clusters).map_err(unfit)?;
@@ -96,7 +96,7 @@ impl Planning<'_> {
         } else {
             None
         };
-        // A dry run writes nothing, so an executor that knows no `has_stages` may still do it.
+        // A dry run writes nothing, so it needs no stages.
         let has_stages = strategy.is_some() && !request.dry_run;
 
         let plan = self.one_plan(request, files.as_ref(), groups.collect())?;
@@ -154,8 +154,8 @@ impl Planning<'_> {
                 of_group.design = Some(files.design_of(&group.clusters[0]));
             }
             let mut intake = self.intake(of_group)?;
-            intake.clusters = group.clusters;
-            intake.variant = Some(group.variant);
+            intake.plan_options.clusters = group.clusters;
+            intake.plan_options.variant = Some(group.variant);
             let messages = self.plan(intake)?;
             if is_one_group {
                 return Ok(messages);
@@ -169,7 +169,7 @@ impl Planning<'_> {
     }
 
     fn intake(&self, request: PlanRequest) -> Result<Intake, Refused> {
-        Intake::within(request, self.limits, self.budget).map_err(unfit)
+        Intake::new(request, self.limits, self.budget).map_err(unfit)
     }
 
     fn plan(&self, mut intake: Intake) -> Result<Messages, Refused> {
@@ -236,7 +236,7 @@ fn conflict(conflict: Conflict) -> Refused {
     let message = conflict.to_string();
     unfit(match conflict {
         Conflict::Cycle(_) => {
-            Unfit::Design(Problem::new(Kind::DependencyCycle, "", At::START, message).into())
+            Unfit::Design(Problem::new(ProblemCode::DependencyCycle, "", At::START, message).into())
         }
         _ => Unfit::Mistakes(vec![Mistake { field: "clusters".into(), message }]),
     })

@@ -12,7 +12,7 @@ use crate::budget::{Budget, Spent};
 use crate::convert::{Largest, Mistake, Unfit, sentence};
 use crate::files::Origins;
 use crate::plan::{self, BadAddress};
-use crate::problem::{Problem, quoted, shortened};
+use crate::problem::{Problem, ProblemCode, quoted, shortened};
 use crate::registry;
 
 /// Refuses a request that cannot be planned.
@@ -129,21 +129,21 @@ fn design(
     addresses: &[BadAddress],
     origins: &Origins,
 ) -> Refusal {
-    let mut kinds: BTreeMap<_, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<ProblemCode, usize> = BTreeMap::new();
     for problem in problems {
-        *kinds.entry((problem.reported_kind(), problem.code_and_hint().0)).or_default() += 1;
+        *counts.entry(problem.code).or_default() += 1;
     }
     let count = problems.len() + left_out;
     tracing::info!(
         problems = count,
-        kinds = ?kinds.iter().map(|((_, code), count)| (code, count)).collect::<BTreeMap<_, _>>(),
+        kinds = ?counts.iter().map(|(code, count)| (code.as_str(), count)).collect::<BTreeMap<_, _>>(),
         "design refused",
     );
     let text = match problems {
         [only] => format!("the {INPUT} has a problem: {}", origins.describe(only)),
         _ => {
             let kinds: Vec<_> =
-                kinds.iter().map(|((_, code), count)| format!("{count} {code}")).collect();
+                counts.iter().map(|(code, count)| format!("{count} {}", code.as_str())).collect();
             let more = if left_out > 0 {
                 format!(", and {left_out} more that are not listed")
             } else {
@@ -176,7 +176,7 @@ fn violations<'p>(
     let mut first: HashMap<&str, usize> = HashMap::new();
     for problem in problems {
         let known = if alike { first.get(problem.message.as_str()).copied() } else { None };
-        match known.filter(|&index| groups[index].0.kind == problem.kind) {
+        match known.filter(|&index| groups[index].0.code == problem.code) {
             Some(index) => groups[index].1.push(problem),
             None => {
                 first.insert(&problem.message, groups.len());
@@ -187,11 +187,7 @@ fn violations<'p>(
     groups
         .into_iter()
         .map(|(problem, others)| {
-            (
-                problem.field.as_str(),
-                problem.code_and_hint().0,
-                described(problem, &others, origins),
-            )
+            (problem.field.as_str(), problem.code.as_str(), described(problem, &others, origins))
         })
         .collect()
 }

@@ -8,8 +8,7 @@ use std::{
 };
 
 use switchyard_planner::{
-    document::Limits,
-    plan::{Operation, Plan, Refusal, Request, Selection, Source, plan},
+    plan::{Operation, Plan, PlanOptions, Refusal, plan},
     registry::{Form, Layers, Registrant, Registry},
 };
 
@@ -44,17 +43,8 @@ pub(crate) fn planned_with(
     registries: Layers<'_>,
     operation: Operation,
 ) -> Result<Plan, Refusal> {
-    let request = Request {
-        source: Source::Text(text),
-        operation,
-        dry_run: false,
-        clusters: vec!["east".into(), "west".into()],
-        charts: false,
-        selection: Selection::default(),
-        default_namespace: "default".into(),
-        limits: Limits::default(),
-    };
-    plan(request, registries)
+    let clusters = vec!["east".into(), "west".into()];
+    plan(text, &PlanOptions { operation, clusters, ..super::options() }, registries)
 }
 
 pub(crate) fn kinds(refusal: &Refusal) -> String {
@@ -63,7 +53,7 @@ pub(crate) fn kinds(refusal: &Refusal) -> String {
     };
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     for problem in problems {
-        *kinds.entry(problem.kind.as_str()).or_default() += 1;
+        *kinds.entry(problem.code.as_str()).or_default() += 1;
     }
     kinds.iter().map(|(kind, count)| format!("{kind}*{count}")).collect::<Vec<_>>().join(" ")
 }

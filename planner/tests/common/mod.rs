@@ -5,8 +5,7 @@ pub(crate) mod designs;
 pub(crate) mod server;
 
 use serde_json::{Value, json};
-use switchyard_planner::document::Limits;
-use switchyard_planner::plan::{self, Operation, Plan, Refusal, Request, Selection, Source};
+use switchyard_planner::plan::{self, Plan, PlanOptions, Refusal};
 use switchyard_planner::problem::Problem;
 use switchyard_planner::registry::{Address, Form, Layers, Registrant, Registry, form::Model};
 
@@ -62,16 +61,11 @@ pub(crate) fn design(components: impl Into<Vec<Value>>) -> String {
     .to_string()
 }
 
-pub(crate) fn request(text: &str) -> Request<'_> {
-    Request {
-        source: Source::Text(text),
-        operation: Operation::Deploy,
-        dry_run: false,
+pub(crate) fn options() -> PlanOptions {
+    PlanOptions {
         clusters: vec!["east".into()],
-        charts: false,
-        selection: Selection::default(),
         default_namespace: "default".into(),
-        limits: Limits::default(),
+        ..PlanOptions::default()
     }
 }
 
@@ -104,7 +98,7 @@ pub(crate) fn registry(models: &[(&str, Option<(&str, u16)>)]) -> Registry {
 }
 
 pub(crate) fn try_plan(text: &str) -> Result<Plan, Refusal> {
-    plan::plan(request(text), Layers { request: None, own: &Registry::builtin() })
+    plan::plan(text, &options(), Layers { request: None, own: &Registry::builtin() })
 }
 
 pub(crate) fn plan(text: &str) -> Plan {
@@ -120,7 +114,10 @@ pub(crate) fn problems(text: &str) -> Vec<Problem> {
 
 /// Returns the problems that the design is refused for, as `KIND field`.
 pub(crate) fn refused_for(text: &str) -> Vec<String> {
-    problems(text).iter().map(|problem| format!("{} {}", problem.kind, problem.field)).collect()
+    problems(text)
+        .iter()
+        .map(|problem| format!("{} {}", problem.code.as_str(), problem.field))
+        .collect()
 }
 
 /// Returns the steps by name, as `name < depends_on ~ runs_after`.

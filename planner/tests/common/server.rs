@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use switchyard_planner::{Args, run};
+use switchyard_planner::{Flags, run};
 use switchyard_proto::v1;
 use switchyard_proto::v1::planner_service_client::PlannerServiceClient;
 use switchyard_service::program::{self, Program};
@@ -30,11 +30,11 @@ impl Server {
             .iter()
             .chain(flags)
             .map(OsString::from);
-        let args: Args = program::parse_from(&PROGRAM, line).unwrap();
+        let flags: Flags = program::parse_from(&PROGRAM, line).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let shutdown = Shutdown::new();
-        let running = tokio::spawn(run(args, listener, shutdown.clone()));
+        let running = tokio::spawn(run(flags, listener, shutdown.clone()));
         let client = PlannerServiceClient::connect(address.clone()).await.unwrap();
         Self { client, address, shutdown, running }
     }

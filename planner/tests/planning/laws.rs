@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::common::*;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use switchyard_planner::convert::Intake;
+use switchyard_planner::budget::Budget;
+use switchyard_planner::convert::{Intake, Parts};
 use switchyard_planner::document::Limits;
 use switchyard_planner::plan::{self, Operation, Plan, Refusal};
 use switchyard_planner::registry::{Layers, Registry};
@@ -79,9 +80,8 @@ impl Shape {
 }
 
 fn planned(text: &str, operation: Operation) -> Result<Plan, Refusal> {
-    let mut request = request(text);
-    request.operation = operation;
-    plan::plan(request, Layers { request: None, own: &Registry::builtin() })
+    let options = plan::PlanOptions { operation, ..options() };
+    plan::plan(text, &options, Layers { request: None, own: &Registry::builtin() })
 }
 
 fn pairs(plan: &Plan, of: impl Fn(&plan::Step) -> &Vec<String>) -> Vec<(String, String)> {
@@ -190,7 +190,7 @@ proptest! {
             Err(Refusal::Design { problems, .. }) => {
                 prop_assert!(!left.is_empty());
                 prop_assert!(
-                    problems.iter().all(|problem| problem.kind.as_str() == "DEPENDENCY_CYCLE")
+                    problems.iter().all(|problem| problem.code.as_str() == "DEPENDENCY_CYCLE")
                 );
             }
             Err(other) => prop_assert!(false, "{other}"),
@@ -207,11 +207,11 @@ proptest! {
                 clusters: vec!["east".into()],
                 ..Default::default()
             };
-            let mut intake = Intake::new(request, Limits::default()).unwrap();
-            let plan =
-                plan::plan(intake.request(), Layers { request: None, own: &Registry::builtin() })
-                    .unwrap();
-            let parts = intake.parts(plan, String::new());
+            let budget = Budget::of_document(request.encoded_len());
+            let mut intake = Intake::new(request, Limits::default(), &budget).unwrap();
+            let registries = Layers { request: None, own: &Registry::builtin() };
+            let plan = intake.plan(registries, &budget).unwrap();
+            let parts = Parts::new(intake.messages(plan), String::new());
             assert_eq!(
                 parts.header.plan_id,
                 switchyard_proto::digest::plan_id(&parts.header, &parts.steps),

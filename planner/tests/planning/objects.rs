@@ -4,14 +4,14 @@
 use crate::common;
 use crate::common::*;
 use serde_json::{Value, json};
-use switchyard_planner::plan::{self, Plan, Refusal, Request};
+use switchyard_planner::plan::{self, Plan, PlanOptions, Refusal};
 use switchyard_planner::registry::{
     Address, Chart, Form, Layers, Port, Registrant, Registry, form::Model,
 };
 use switchyard_planner::route::Route;
 
 fn with(own: &Registry, text: &str) -> Result<Plan, Refusal> {
-    plan::plan(request(text), Layers { request: None, own })
+    plan::plan(text, &options(), Layers { request: None, own })
 }
 
 #[test]
@@ -126,14 +126,13 @@ fn a_component_without_a_name_of_its_own_is_called_like_its_object() {
 
 #[test]
 fn a_namespace_is_the_designs_then_the_requests() {
-    let mut request_ = request("");
     let text = design([
         component("a"),
         configured(component("b"), json!({"metadata": {"namespace": "own"}})),
     ]);
-    request_.source = switchyard_planner::plan::Source::Text(&text);
-    request_.default_namespace = "team".into();
-    let plan = plan::plan(request_, Layers { request: None, own: &Registry::builtin() }).unwrap();
+    let options = PlanOptions { default_namespace: "team".into(), ..options() };
+    let plan =
+        plan::plan(&text, &options, Layers { request: None, own: &Registry::builtin() }).unwrap();
     let namespaces: Vec<_> = plan
         .steps
         .iter()
@@ -250,11 +249,11 @@ fn the_registry_routes_and_the_design_does_not() {
     let refusal = with(&registry(&[("istio", None)]), &text).unwrap_err();
     assert!(matches!(
         refusal,
-        Refusal::Design { problems, .. } if problems[0].kind.as_str() == "API_VERSION_MISSING",
+        Refusal::Design { problems, .. } if problems[0].code.as_str() == "API_VERSION_MISSING",
     ));
     let refusal = with(&Registry::builtin(), &text).unwrap_err();
     let Refusal::Design { problems, .. } = refusal else { panic!("refused") };
-    assert_eq!(problems[0].kind.as_str(), "NO_REGISTRANT");
+    assert_eq!(problems[0].code.as_str(), "NO_REGISTRANT");
     assert!(
         problems[0].to_string().contains("\"mesh\"")
             && problems[0].to_string().contains("\"istio\"")
@@ -306,9 +305,8 @@ fn an_unusable_address_refuses_a_run_and_warns_a_dry_one() {
         (addresses[0].model.as_str(), addresses[0].unusable.registrant.as_str()),
         ("istio", "r")
     );
-    let mut dry = request(&text);
-    dry.dry_run = true;
-    let plan = plan::plan(dry, Layers { request: None, own: &own }).unwrap();
+    let dry = PlanOptions { dry_run: true, ..options() };
+    let plan = plan::plan(&text, &dry, Layers { request: None, own: &own }).unwrap();
     assert_eq!(
         warned(&plan),
         ["ADDRESS_UNUSABLE components[0].model", "ADDRESS_UNUSABLE components[1].model"]
@@ -437,9 +435,12 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     ]);
     let warnings = |chart, charts| {
         let own = Registry::from_form(form(chart), None).unwrap();
-        let plan =
-            plan::plan(Request { charts, ..request(&text) }, Layers { request: None, own: &own })
-                .unwrap();
+        let plan = plan::plan(
+            &text,
+            &PlanOptions { charts, ..options() },
+            Layers { request: None, own: &own },
+        )
+        .unwrap();
         plan.warnings
             .into_iter()
             .map(|warning| (warning.component, warning.code.as_str(), warning.message))
@@ -461,9 +462,12 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     assert_eq!(found.len(), 4);
     assert!(found.iter().all(|(_, code, _)| *code == "CHART_MISSING"), "{found:?}");
     let own = Registry::from_form(form(nowhere), None).unwrap();
-    let plan =
-        plan::plan(Request { charts: true, ..request(&text) }, Layers { request: None, own: &own })
-            .unwrap();
+    let plan = plan::plan(
+        &text,
+        &PlanOptions { charts: true, ..options() },
+        Layers { request: None, own: &own },
+    )
+    .unwrap();
     assert!(plan.steps.iter().all(|step| step.chart.is_none()));
 }
 
@@ -761,10 +765,10 @@ fn charts_travel_when_they_are_wanted() {
     let own = Registry::from_form(form, None).unwrap();
     let text = design([component("a")]);
     for (charts, expected) in [(false, None), (true, Some(chart))] {
-        let mut request = request(&text);
-        request.charts = charts;
+        let options = PlanOptions { charts, ..options() };
         assert_eq!(
-            plan::plan(request, Layers { request: None, own: &own }).unwrap().steps[0].chart,
+            plan::plan(&text, &options, Layers { request: None, own: &own }).unwrap().steps[0]
+                .chart,
             expected
         );
     }
@@ -782,7 +786,7 @@ fn a_document_as_deep_as_may_be_fits_a_small_stack() {
     let plan = move || {
         let problems = problems(&text);
         assert_eq!(problems.len(), 1);
-        assert_eq!(problems[0].kind.as_str(), "UNRESOLVED_REFERENCE");
+        assert_eq!(problems[0].code.as_str(), "UNRESOLVED_REFERENCE");
         let object = manifest(&plan(&text.replace("nowhere", "name")));
         assert!(object["spec"][0]["spacedkey"][0]["spacedkey"].is_array());
     };

@@ -184,7 +184,7 @@ fn every_problem_is_reported_at_once_in_document_order() {
         .iter()
         .map(|problem| {
             let place = problem.place.unwrap();
-            format!("{} {} {}:{}", problem.kind, problem.field, place.line, place.column)
+            format!("{} {} {}:{}", problem.code.as_str(), problem.field, place.line, place.column)
         })
         .collect();
     assert_eq!(
@@ -278,9 +278,9 @@ fn an_undeploy_has_every_edge_turned_round() {
     let namespace = kind(component("shop"), "v1", "Namespace");
     let config = configured(component("config"), json!({"metadata": {"namespace": "shop"}}));
     let text = design([namespace, config, dependent("api", &["config"])]);
-    let mut request = request(&text);
-    request.operation = Operation::Undeploy;
-    let plan = plan::plan(request, Layers { request: None, own: &Registry::builtin() }).unwrap();
+    let options = plan::PlanOptions { operation: Operation::Undeploy, ..options() };
+    let plan =
+        plan::plan(&text, &options, Layers { request: None, own: &Registry::builtin() }).unwrap();
     assert_eq!(edges(&plan), ["api", "config < api", "shop ~ config"]);
 }
 
@@ -300,8 +300,9 @@ fn a_long_chain_of_components_is_planned_on_a_small_stack() {
     let components = (0..length).rev().map(component).collect::<Vec<_>>().join(",");
     let text = format!("{{\"name\":\"x\",\"components\":[{components}]}}");
     let plan = move || {
-        let plan = plan::plan(request(&text), Layers { request: None, own: &Registry::builtin() })
-            .unwrap();
+        let plan =
+            plan::plan(&text, &options(), Layers { request: None, own: &Registry::builtin() })
+                .unwrap();
         assert_eq!(plan.steps.last().unwrap().wave as usize, length - 1);
     };
     std::thread::Builder::new().stack_size(256 << 10).spawn(plan).unwrap().join().unwrap();

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::common::{
-    component, configured, dependent, design, drawing, edges, kind, of_model, request, warned,
+    component, configured, dependent, design, drawing, edges, kind, of_model, options, warned,
 };
 use serde_json::json;
-use switchyard_planner::plan::{self, Operation, Placement, Plan, Refusal, Request, Selection};
+use switchyard_planner::plan::{self, Operation, Placement, Plan, PlanOptions, Refusal, Selection};
 use switchyard_planner::registry::{
     Address, Form, Layers, Port, Registrant, Registry, form::Model,
 };
@@ -34,9 +34,9 @@ fn only(names: &[&str]) -> Selection {
 }
 
 fn plan_of(text: &str, operation: Operation, selection: Selection) -> Result<Plan, Refusal> {
-    let request =
-        Request { operation, selection, clusters: texts(&["east", "west"]), ..request(text) };
-    plan::plan(request, Layers { request: None, own: &Registry::builtin() })
+    let clusters = texts(&["east", "west"]);
+    let options = PlanOptions { operation, selection, clusters, ..options() };
+    plan::plan(text, &options, Layers { request: None, own: &Registry::builtin() })
 }
 
 fn deploys(selection: Selection) -> Plan {
@@ -105,8 +105,10 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
     };
     let refused = plan_of(&text, Operation::Deploy, selection.clone()).unwrap_err();
     let Refusal::Design { problems, .. } = refused else { panic!("{refused}") };
-    let found: Vec<_> =
-        problems.iter().map(|problem| format!("{} {}", problem.kind, problem.field)).collect();
+    let found: Vec<_> = problems
+        .iter()
+        .map(|problem| format!("{} {}", problem.code.as_str(), problem.field))
+        .collect();
     let wanted =
         ["only[0]", "except[0]", "placements[0].components[1]", "placements[1].components[0]"];
     assert_eq!(found, wanted.map(|field| format!("SELECTION_INVALID {field}")));
@@ -145,8 +147,12 @@ fn the_address_of_an_adapter_that_is_not_needed_does_not_matter() {
     };
     let own = Registry::from_form(form, None).unwrap();
     let selected = |selection| {
-        plan::plan(Request { selection, ..request(&text) }, Layers { request: None, own: &own })
-            .map(|plan| edges(&plan))
+        plan::plan(
+            &text,
+            &PlanOptions { selection, ..options() },
+            Layers { request: None, own: &own },
+        )
+        .map(|plan| edges(&plan))
     };
     assert!(matches!(selected(Selection::default()), Err(Refusal::Addresses(_))));
     assert_eq!(selected(only(&["db"])).unwrap(), ["db"]);

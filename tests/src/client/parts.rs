@@ -74,6 +74,7 @@ impl PlanParts {
         self.trailer = PlanTrailer {
             plan_id: self.header.plan_id.clone(),
             step_count: self.header.step_count,
+            planner_version: switchyard_service::VERSION.into(),
         };
         self
     }

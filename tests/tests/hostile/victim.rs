@@ -127,7 +127,11 @@ pub(super) fn plan(clusters: &[&str], steps: Vec<PlanStep>) -> (Vec<Part>, usize
         ..PlanHeader::default()
     };
     header.plan_id = switchyard_proto::digest::plan_id(&header, &steps);
-    let trailer = PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
+    let trailer = PlanTrailer {
+        plan_id: header.plan_id.clone(),
+        step_count: header.step_count,
+        planner_version: switchyard_service::VERSION.into(),
+    };
     let mut parts = vec![Part::Header(header)];
     parts.extend(steps.into_iter().map(Part::Step));
     parts.push(Part::Trailer(trailer));

@@ -1,6 +1,5 @@
 //! Fleets: selectors and patches beside kubectl, mistakes, and deployments with overrides.
 
-mod old_planner;
 mod one_run;
 mod patches;
 

@@ -4,8 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::Value;
 use switchyard_planner::{
-    document::Limits,
-    plan::{self, Operation, Plan, Request, Selection, Source},
+    plan::{self, Plan, PlanOptions},
     registry::{self, Layers, Registry},
     route::Route,
 };
@@ -300,19 +299,14 @@ fn loaded(text: &str) -> Registry {
 
 /// Plans a design, which must give steps and no warnings.
 fn planned(design: &str, registry: &Registry) -> Plan {
-    let request = Request {
-        source: Source::Text(design),
-        operation: Operation::Deploy,
-        dry_run: false,
+    let options = PlanOptions {
         clusters: vec!["east".into()],
-        charts: false,
-        selection: Selection::default(),
         default_namespace: "default".into(),
-        limits: Limits::default(),
+        ..PlanOptions::default()
     };
     let layers = Layers { request: None, own: registry };
-    let plan =
-        plan::plan(request, layers).unwrap_or_else(|refusal| panic!("{design}\n{refusal:#?}"));
+    let plan = plan::plan(design, &options, layers)
+        .unwrap_or_else(|refusal| panic!("{design}\n{refusal:#?}"));
     assert!(!plan.steps.is_empty() && plan.warnings.is_empty(), "{design}\n{plan:#?}");
     plan
 }

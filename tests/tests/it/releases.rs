@@ -3,6 +3,7 @@
 
 mod command;
 mod follow_ups;
+mod mixed;
 mod project;
 pub(crate) mod recorded;
 mod records;

@@ -33,7 +33,7 @@ use crate::world::LIMIT;
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
 /// The schema that this version writes.
-const SCHEMA: u32 = 6;
+const SCHEMA: u32 = 7;
 
 /// The components of the fixtures' run in progress. Each depends on those before it.
 const IN_PROGRESS: [&str; 3] = ["first", "second", "third"];
@@ -337,6 +337,27 @@ async fn databases_of_every_schema_are_read_and_written() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn postgres_is_not_migrated_while_an_earlier_release_uses_it() {
+    let Some(store) = Store::postgres().await else { return };
+    let postgres = store.postgres.unwrap();
+    postgres.sql(&store.url, &fs::read_to_string(store.fixture(6)).unwrap()).await.unwrap();
+
+    // An idle executor looks for runs to take over.
+    let idle_executor = async {
+        loop {
+            postgres.sql(&store.url, "SELECT count(*) FROM runs").await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = idle_executor => {}
+        () = assert_refused(store.executor(&[FIXTURE_KEY]), "in use by an earlier release") => {}
+    }
+
+    let version = "SELECT max(version) FROM switchyard_schema";
+    assert_eq!(postgres.sql(&store.url, version).await.unwrap(), "6");
 }
 
 /// Only a takeover reads a run's plan and checkpoints. Both databases hold the same bytes of them.

@@ -18,8 +18,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use switchyard_planner::document::{self, Limits, Node, Text, to_json};
-use switchyard_planner::plan::{self, Operation, Request, Selection, Source};
-use switchyard_planner::problem::{Kind, Problem};
+use switchyard_planner::plan::{self, PlanOptions};
+use switchyard_planner::problem::{Problem, ProblemCode};
 use switchyard_planner::registry::{Layers, Registry};
 use switchyard_tests::sandbox::{Tool, Toolbox};
 
@@ -125,7 +125,7 @@ fn wrong(met: &mut Met, document: &str, way: &str, go: &Judgement) -> Option<Str
         }
         (Err(problem), Some(_)) if met.refused(document, &problem, go) => None,
         (Err(problem), Some(_)) => {
-            Some(format!("refused by us alone: {} {}", problem.kind.as_str(), problem.message))
+            Some(format!("refused by us alone: {} {}", problem.code.as_str(), problem.message))
         }
     }
 }
@@ -296,9 +296,12 @@ async fn what_the_planner_writes_is_read_by_go_as_what_was_meant() {
         }
         meant.push((format!("c{number}"), data));
     }
-    let plan =
-        plan::plan(request(&design(&meant)), Layers { request: None, own: &Registry::builtin() })
-            .unwrap();
+    let plan = plan::plan(
+        &design(&meant),
+        &options(),
+        Layers { request: None, own: &Registry::builtin() },
+    )
+    .unwrap();
     let manifests: Vec<String> = plan.steps.into_iter().map(|step| step.payload.0).collect();
     assert_eq!(manifests.len(), meant.len());
     for ((manifest, go), (name, data)) in manifests.iter().zip(judged(&manifests).await).zip(&meant)
@@ -318,15 +321,16 @@ async fn keys_that_no_api_server_takes_are_refused() {
         let longer = format!("{key}x");
         let meant = vec![("a".to_owned(), json!({&longer: "long"}))];
         let refused = plan::plan(
-            request(&design(&meant)),
+            &design(&meant),
+            &options(),
             Layers { request: None, own: &Registry::builtin() },
         );
         let Err(plan::Refusal::Design { problems, .. }) = refused else {
             panic!("{} bytes are read", longer.len())
         };
         assert_eq!(
-            problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(),
-            [Kind::LimitExceeded]
+            problems.iter().map(|problem| problem.code).collect::<Vec<_>>(),
+            [ProblemCode::LimitExceeded]
         );
         // In the planner's own notation.
         let written = serde_json::to_string(&longer).unwrap().replace('\u{85}', "\\u0085");
@@ -352,15 +356,10 @@ fn design(data: &[(String, Value)]) -> String {
     json!({"name": "x", "components": components}).to_string()
 }
 
-fn request(document: &str) -> Request<'_> {
-    Request {
-        source: Source::Text(document),
-        operation: Operation::Deploy,
-        dry_run: false,
+fn options() -> PlanOptions {
+    PlanOptions {
         clusters: vec!["east".into()],
-        charts: false,
-        selection: Selection::default(),
         default_namespace: "default".into(),
-        limits: Limits::default(),
+        ..PlanOptions::default()
     }
 }

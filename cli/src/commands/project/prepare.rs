@@ -17,15 +17,11 @@ use super::{
 };
 use crate::{
     args::Offline,
-    commands::{
-        rollout::Staged,
-        session::{Recording, refuse_old_executor},
-    },
+    commands::{rollout::Staged, session::Recording},
     connect::{Executor, Planner},
     deployment::{Calls, Inputs, origin::Origin, refuse_releases},
     error::{Error, Exit},
     plan::Plan,
-    records,
     render::{Screen, problems::show_problems},
     sources::{
         chart::{Questions, is_failure_of_a_template, output::Api},
@@ -247,7 +243,7 @@ impl<'a> Preparer<'a> {
         let mut staged = None;
         if let RenderTarget::Clusters(online) = self.target {
             staged = self.stages(&mut inputs, assumed.unplanned, online)?;
-            find_by_name(task, &mut inputs, self.planner, online).await?;
+            find_by_name(task, &mut inputs, online).await?;
             if let DeploymentSource::Chart(chart) = &mut inputs.source {
                 let listed = online.records.listed(task.place(), &inputs.request.clusters);
                 chart.records = if assumed.has_current_records { listed } else { None };
@@ -283,9 +279,7 @@ impl<'a> Preparer<'a> {
                 if staged.is_none() {
                     online.recording.apply(&mut origin);
                 }
-                let plan = origin.plan(online.dry_run, self.is_json, &task.screen).await?;
-                refuse_old_executor(online.executor, &plan).await?;
-                plan
+                origin.plan(online.dry_run, self.is_json, &task.screen).await?
             }
         };
         Ok(Prepared { origin, plan, staged, questions, misses })
@@ -424,7 +418,6 @@ async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
 async fn find_by_name(
     task: &DeploymentTask,
     inputs: &mut Inputs,
-    planner: &Planner,
     Online { executor, records, .. }: Online<'_>,
 ) -> Result<(), Error> {
     if !matches!(inputs.source, DeploymentSource::Name) {
@@ -440,7 +433,6 @@ async fn find_by_name(
         recorded.clone().find(|(_, deployment)| deployment.design_id != derived::id(&task.name, ""))
     {
         request.name.clone_from(&design.design_id);
-        records::resolve_for_older_servers(planner, executor, request).await?;
     }
 
     // A server looks for the release itself.

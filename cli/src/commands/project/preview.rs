@@ -136,12 +136,8 @@ impl ProjectContext<'_> {
             }
         }
 
-        if sources != before && self.online.executor.knows("provided").await {
+        if sources != before {
             plan.sources = grouped(sources);
-        } else if sources != before {
-            let why = "the server of --executor is too old to preview a deployment with the CRDs \
-                       and Namespaces of its needs";
-            self.preparer.screen.say_once(why);
         }
 
         // Whether its left-overs are deleted is known only once all deployments have a preview.
@@ -373,7 +369,6 @@ fn keep(left_over: &mut LeftOver, message: String) {
 fn delete_once_empty(left_over: &mut LeftOver) {
     let contents = left_over.kept.take().unwrap_or_default().contents;
     let mut message = "only if it is empty once the other deployments are done".to_owned();
-    // An executor of an earlier release does not list them.
     if !contents.is_empty() {
         message += &format!("; now it holds {contents}");
     }

@@ -20,12 +20,7 @@ use super::{
 };
 use crate::{
     args::{self, Format},
-    commands::{
-        deploy::{SERVER_IS_TOO_OLD, Subcommand, takes_charts},
-        rollout::Staged,
-        runs::ReportFile,
-        session::Mode,
-    },
+    commands::{deploy::Subcommand, rollout::Staged, runs::ReportFile, session::Mode},
     connect::{self, Executor},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -72,16 +67,6 @@ pub(super) async fn run(
     let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
 
     let planner = interruptible(stop, connect::planner(input)).await?;
-    for (feature, is_needed) in
-        [("one_plan", needs_files), ("keep_objects", subcommand.remove.keep_objects)]
-    {
-        if is_needed && !interruptible(stop, planner.has_feature(feature)).await? {
-            return Err(Error::Usage(
-                "the server of --planner is too old for this; upgrade it, or leave --planner out"
-                    .into(),
-            ));
-        }
-    }
 
     let rolls_out = subcommand.deploys() && project.fleet().has_stages();
     if rolls_out {
@@ -107,8 +92,7 @@ pub(super) async fn run(
             interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
         let has_follow_ups = subcommand.deploys()
             && (run.prune || subcommand.apply.is_atomic())
-            && interruptible(stop, executor.has_feature("follow_up")).await?
-            && interruptible(stop, planner.has_feature("follow_up")).await?;
+            && interruptible(stop, executor.has_feature("store")).await?;
         let command = ProjectCommand {
             subcommand,
             project: &project,
@@ -159,19 +143,10 @@ fn may_have_adapters(input: &args::Input) -> bool {
 impl ProjectCommand<'_> {
     /// Reads the input of all deployments. No cluster is contacted.
     async fn read_tasks(&self, files: &mut ProjectFiles<'_>) -> Result<Vec<DeploymentTask>, Error> {
-        let Self { project, executor, .. } = self;
+        let project = self.project;
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;
         self.warn_of_order(&chosen);
-        if let Some(chart) = chosen.iter().find(|selected| selected.declared.has_chart())
-            && !self.undeploys()
-            && !takes_charts(executor).await?
-        {
-            return Err(Error::Usage(format!(
-                "{} is a chart, and {SERVER_IS_TOO_OLD}",
-                chart.declared.name
-            )));
-        }
 
         let fleet_name = if self.undeploys() { None } else { project.fleet_name() };
         let tasks = self
@@ -325,8 +300,7 @@ impl ProjectCommand<'_> {
         let mut outcome = self.outcome(&mode);
         let left_over = self.set_scope(&mut tasks, &ownership, &mode, &mut outcome)?;
 
-        let recording =
-            subcommand.session(executor, screen, stop).recording(has_report, &mode).await;
+        let recording = subcommand.session(executor, screen, stop).recording(has_report, &mode);
         let dry_run = matches!(mode, Mode::DryRun | Mode::Ask(_));
         let online = Online {
             executor,
@@ -379,7 +353,6 @@ impl ProjectCommand<'_> {
             likenesses: &likenesses,
             attempt,
             has_follow_ups: self.has_follow_ups,
-            knows_needs: executor.knows("needs").await,
             preparations: preparations.into(),
             plans: plans.into(),
             outcome: outcome.into(),

@@ -13,7 +13,6 @@ use crate::{
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    records::refused,
     render::{self, Screen, project::Status},
     sources::{
         project::{
@@ -167,5 +166,5 @@ pub(super) async fn get(
     };
     let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
     let responses = executor.deployments.clone().get_status(request).await;
-    responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)
+    responses.map_err(Error::Refused)?.into_inner().try_collect().await.map_err(Error::Refused)
 }

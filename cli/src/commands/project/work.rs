@@ -60,8 +60,6 @@ pub(super) struct ProjectContext<'a> {
     pub(super) has_follow_ups: bool,
     /// Whether the command shows what a run without an approval would do.
     pub(super) is_dry_run: bool,
-    /// Whether the executor can be told that a deployment has needs.
-    pub(super) knows_needs: bool,
     /// Each task takes its preparation out when it starts. A task that was refused or deferred has
     /// none.
     pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
@@ -178,8 +176,7 @@ impl<'a> ProjectContext<'a> {
 
         // Nothing has to wait for the pods of a deployment whose needs stay.
         let mut needs = self.needs[position].iter();
-        session.has_needs = self.knows_needs
-            && needs.any(|&need| !self.undeploys(position) || self.undeploys(need));
+        session.has_needs = needs.any(|&need| !self.undeploys(position) || self.undeploys(need));
         session
     }
 
@@ -255,7 +252,7 @@ impl<'a> ProjectContext<'a> {
             Some(_) => Hold::to_tokens(&seen),
         };
         if was_repeated && preview.is_some() {
-            session.check_hold(&plan, &hold).await?;
+            crate::commands::session::check_hold(&plan, &hold)?;
         }
 
         let ran = session.run(&origin, &plan, hold).await;

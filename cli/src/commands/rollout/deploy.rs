@@ -98,20 +98,14 @@ impl Staged {
         named: &[String],
         executor: &Executor,
     ) -> Result<(), Error> {
-        if !executor.has_feature("rollouts").await? {
+        if !executor.has_feature("store").await? {
             let advice = if executor.is_server() {
-                "the server of --executor has none, or is too old"
+                "the server of --executor has none"
             } else {
                 "name one with --store"
             };
             return Err(Error::Usage(format!(
                 "the fleet has stages, and a rollout needs a store; {advice}"
-            )));
-        }
-        if strategy.has_checks() && !executor.has_feature("checks").await? {
-            let advice = "upgrade it, or leave --executor out";
-            return Err(Error::Usage(format!(
-                "the fleet has checks, and the server of --executor is too old for them; {advice}"
             )));
         }
         check_exist(
@@ -173,7 +167,7 @@ impl Staged {
         stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
-        let hold = session.hold_of_flag(&origin).await?;
+        let hold = session.hold_of_flag(&origin)?;
         let (started, plan) = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
         let mut follower =
@@ -244,7 +238,7 @@ impl Staged {
         let mut parts =
             vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
-        if !mode.only_shows() && executor.has_feature("join").await? {
+        if !mode.only_shows() {
             // A chart may render differently once the rollout has begun, or each time, so its plans
             // cannot be compared.
             let chart =
@@ -259,7 +253,7 @@ impl Staged {
         }
         // A rollout shows its clusters and not their events, so a terminal is no reason to record
         // logs.
-        origin.set_logs(session.logs(false).await);
+        origin.set_logs(Some(session.logs(false)));
         if shows_diff {
             origin.record_diff();
         }

@@ -51,8 +51,6 @@ struct EncodedPlanResponse {
     problem: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "10")]
     strategy: Option<Bytes>,
-    #[prost(bool, tag = "100")]
-    all_fields_known: bool,
 }
 
 enum PlannerPlace {
@@ -77,8 +75,6 @@ struct PlanCall {
     timeout: Duration,
     deadline: Instant,
     span: Span,
-    /// Whether the planner has said that it knows all fields of the request.
-    is_confirmed: bool,
 }
 
 impl PlannerClient {
@@ -174,7 +170,6 @@ impl PlanCall {
             timeout,
             deadline: Instant::now() + timeout,
             span,
-            is_confirmed: false,
         }
     }
 
@@ -186,14 +181,6 @@ impl PlanCall {
         while let Some(response) = self.wait(responses.try_next()).await? {
             if let Some(problem) = response.problem {
                 return Ok(Some(PlannerMessage::Problem(problem)));
-            }
-
-            self.is_confirmed |= response.all_fields_known;
-            // An older planner drops the options that it does not know. Without `keep_objects`, for
-            // example, its plan would delete what is to be kept.
-            if !self.is_confirmed {
-                let why = format!("{} is older than Deploy; upgrade it", self.planner);
-                return Err(self.recorded(refuse::planner_unusable(&why)));
             }
 
             // The stream is not read to its end before the run has started, and the span must not

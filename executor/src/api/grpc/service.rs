@@ -113,7 +113,7 @@ impl Executor {
     ) -> ExecutorServiceServer<Self> {
         let with_store: &[&str] = if engine.has_store() { &WITH_STORE } else { &[] };
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: switchyard_service::VERSION.into(),
             features: FEATURES
                 .into_iter()
                 .chain(with_store.iter().copied())

@@ -54,8 +54,7 @@ impl Whole {
             );
         }
 
-        // These two are about one call. Earlier releases would refuse a revision or the plan of a
-        // rollout that had them.
+        // These two are about one call.
         header.has_stages = false;
         header.options.iter_mut().for_each(|options| options.revertible = false);
 

@@ -23,6 +23,7 @@ impl Error {
                     refusal.precondition("PLAN", what, advice)
                 })
             }
+            Self::OtherRelease => refusal(ErrorReason::PlannerUnusable, text),
             // Without a retry time: the same plan will never fit.
             Self::TooLarge(what) => refusal(ErrorReason::MessageTooLarge, text).quota("plan", what),
             Self::NoRoom(_) => status::too_busy("max-held-bytes", text),

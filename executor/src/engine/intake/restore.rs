@@ -1,7 +1,9 @@
-//! Computes the digest that a plan had before a client with the protos of an earlier release
-//! dropped the fields that it does not know. Only defaults and derived fields are restored, so a
-//! plan that lost anything else still does not match its id.
+//! Computes the digest of a stored plan whose client dropped fields that its protos lacked.
+//! Releases up to 8315666e accepted and stored such plans. Only defaults and derived fields are
+//! restored, so a plan that lost anything else still does not match its id.
 
+use bytes::Bytes;
+use prost::Message as _;
 use serde::Deserialize;
 use switchyard_proto::{
     derived,
@@ -12,42 +14,26 @@ use switchyard_proto::{
 
 use crate::plan::ManifestHead;
 
-/// Starts the digest with the restored header. Returns `None` if the header has lost nothing: the
-/// planner always fills in the defaults, so such a client is recognised by their absence.
-pub(super) fn digest(header: &v1::PlanHeader) -> Option<PlanDigest> {
-    let mut options = header.options.clone()?;
-    derived::fill_defaults(&mut options);
-    if Some(&options) == header.options.as_ref() {
-        return None;
-    }
-    let mut header = v1::PlanHeader { options: Some(options), ..header.clone() };
+/// Returns the digest that the planner computed; `None` if a step cannot be decoded.
+pub(super) fn digest(header: &v1::PlanHeader, steps: &[Bytes]) -> Option<PlanDigest> {
+    let mut header = header.clone();
+    header.options.iter_mut().for_each(derived::fill_defaults);
     for warning in header.warnings.iter_mut().filter(|warning| warning.at.is_empty()) {
-        warning.at.extend(derived::position_in(&warning.message));
+        warning.at.extend(position_in(&warning.message));
     }
-    Some(PlanDigest::new(&header))
-}
 
-/// Adds the restored step to the digest, and leaves the step as it was received.
-pub(super) fn add_step(digest: &mut PlanDigest, step: &mut v1::PlanStep) {
-    let received = step.object.clone();
-    if received.is_none() {
-        step.object = identity(step);
-    }
-    let had = step.hook_events.len();
-    step.hook_events.extend(dropped_hook_events(step));
-    digest.step(step);
-    step.hook_events.truncate(had);
-    step.object = received;
-}
-
-/// Returns the events of a hook's step that has none.
-pub(super) fn dropped_hook_events(step: &v1::PlanStep) -> Vec<String> {
-    match &step.route {
-        Some(Route::Direct(route)) if step.hook_events.is_empty() => {
-            hooks::event_names(&step.id, &route.manifest)
+    let mut digest = PlanDigest::new(&header);
+    for step in steps {
+        let mut step = v1::PlanStep::decode(step.clone()).ok()?;
+        if step.object.is_none() {
+            step.object = identity(&step);
         }
-        _ => Vec::new(),
+        if let Some(Route::Direct(route)) = &step.route {
+            step.hook_events = hooks::event_names(&step.id, &route.manifest);
+        }
+        digest.step(&step);
     }
+    Some(digest)
 }
 
 #[derive(Deserialize)]
@@ -87,4 +73,11 @@ fn identity(step: &v1::PlanStep) -> Option<v1::ObjectIdentity> {
         namespace: namespace.unwrap_or_default(),
         name,
     })
+}
+
+/// Returns the position that planners up to 8315666e appended to the message of a warning.
+fn position_in(message: &str) -> Option<v1::Position> {
+    let (_, position) = message.strip_suffix(')')?.rsplit_once(" (at line ")?;
+    let (line, column) = position.split_once(", column ")?;
+    Some(v1::Position { line: line.parse().ok()?, column: column.parse().ok()? })
 }

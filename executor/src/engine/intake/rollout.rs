@@ -155,13 +155,7 @@ impl PartialRolloutRequest {
         let intake = self
             .intake
             .get_or_insert_with(|| Intake::new(self.budget.share(self.max_bytes)).keeping());
-        let is_decoded_header = matches!(part, OfPlan::Header(_));
-        let Some(accepted) = intake.take(Some(part))? else {
-            if is_decoded_header {
-                intake.restore_stages();
-            }
-            return Ok(());
-        };
+        let Some(accepted) = intake.take(Some(part))? else { return Ok(()) };
         self.intake = None;
         let plan = &accepted.plan;
         if !plan.deploys() {

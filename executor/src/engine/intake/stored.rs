@@ -173,8 +173,6 @@ pub(crate) fn restore(
     let (mut head, header, steps) = read(head, steps)?;
     let mut intake = Intake::new(share);
     intake.take(encoded(v1::PlanPartKind::Header, std::mem::take(&mut head.header)))?;
-    // The id of a plan from a client with old protos covers fields that the client has dropped.
-    intake.restored = restore::digest(&header);
     for access in StoredKubeconfigs::decode(secrets).or_else(|_| damaged())?.kubeconfigs {
         intake.take(Some(Part::Cluster(access)))?;
     }
@@ -307,9 +305,17 @@ impl Intake {
         for step in steps {
             self.take(encoded(v1::PlanPartKind::Step, step.to_vec()))?;
         }
+
+        if let Some((_, digest)) = &mut self.header
+            && digest.clone().plan_id() != header.plan_id
+            && let Some(restored) = restore::digest(header, steps)
+        {
+            *digest = restored;
+        }
         self.trailer(&v1::PlanTrailer {
             plan_id: header.plan_id.clone(),
             step_count: header.step_count,
+            ..Default::default()
         })
     }
 }
@@ -607,14 +613,17 @@ mod tests {
     }
 
     #[test]
-    fn plan_of_a_client_that_dropped_fields_is_restored() {
+    fn stored_plan_of_a_client_that_dropped_fields_is_restored() {
         let mut options = v1::RunOptions::default();
         derived::fill_defaults(&mut options);
-        let mut parts = plan(|header| header.options = Some(options));
-        let Part::Header(header) = &mut parts[0] else { unreachable!() };
+        let kept = keep(plan(|header| header.options = Some(options)));
+
+        let mut head = StoredPlanHead::decode(kept.head.clone()).unwrap();
+        let mut header = v1::PlanHeader::decode(&*head.header).unwrap();
         header.options.as_mut().unwrap().prune = 0;
-        let id = header.plan_id.clone();
-        assert_eq!(restored(&keep(parts)).unwrap().plan.id, id);
+        head.header = header.encode_to_vec();
+        let stored = Parts { head: head.encode_to_vec().into(), ..kept };
+        assert_eq!(restored(&stored).unwrap().plan.id, header.plan_id);
     }
 
     #[test]

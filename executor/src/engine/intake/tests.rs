@@ -35,8 +35,11 @@ pub(crate) fn plan_with(
     };
     change(&mut header);
     header.plan_id = digest::plan_id(&header, &steps);
-    let trailer =
-        v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
+    let trailer = v1::PlanTrailer {
+        plan_id: header.plan_id.clone(),
+        step_count: header.step_count,
+        planner_version: VERSION.into(),
+    };
     let mut parts = vec![Part::Header(header)];
     parts.extend(steps.into_iter().map(Part::Step));
     parts.push(Part::Trailer(trailer));
@@ -62,6 +65,29 @@ pub(super) fn assert_invalid(result: Result<Accepted, Error>, wanted: &str) {
     match result {
         Err(Error::Invalid { field, .. }) => assert_eq!(field, wanted),
         other => panic!("expected {wanted} to be refused, got {other:?}"),
+    }
+}
+
+#[test]
+fn plan_of_another_release_is_refused() {
+    for (version, is_encoded, is_accepted) in [
+        (VERSION, true, true),
+        (VERSION, false, true),
+        ("0.1.0", true, false),
+        ("0.1.0", false, false),
+        // The trailer of 8315666e, and one that a client with its protos passes on.
+        ("", true, false),
+        ("", false, true),
+    ] {
+        let mut parts = plan(vec![step("a", &[])]);
+        let Some(Part::Trailer(mut trailer)) = parts.pop() else { unreachable!() };
+        trailer.planner_version = version.into();
+        let kind = v1::PlanPartKind::Trailer.into();
+        let encoded = Part::Encoded(v1::EncodedPart { kind, bytes: trailer.encode_to_vec() });
+        parts.push(if is_encoded { encoded } else { Part::Trailer(trailer) });
+
+        let expected = if is_accepted { None } else { Some(Error::OtherRelease) };
+        assert_eq!(feed(parts).err(), expected, "{version:?}, encoded: {is_encoded}");
     }
 }
 

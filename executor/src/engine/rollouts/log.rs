@@ -30,7 +30,7 @@ use crate::{
     rollout::{
         Machine, Purpose, RolloutCommand, RolloutLogEntry,
         notice::may_have_notice,
-        state::{ClusterTask, RolloutClusterEntry, RolloutPart, has_checks},
+        state::{ClusterTask, RolloutClusterEntry, RolloutPart},
         timeline::{Period, Timeline},
     },
     store::{
@@ -131,7 +131,6 @@ pub(super) fn change(
         entries: RolloutLogRow { entries: entries.to_vec() }.encode_to_vec(),
         info: after.head.info.clone(),
         is_of_command,
-        has_checks: after.stages.iter().any(has_checks),
         ended,
         begun,
         subscribers: subscribers(history, before, entries, is_of_command),

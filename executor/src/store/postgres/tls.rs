@@ -190,10 +190,6 @@ impl File {
     /// Unlike in libpq, a named file must exist: a slip in its name would turn a check off.
     fn read(&self) -> Result<Option<Vec<u8>>, String> {
         let path = match &self.named {
-            // Released programs take the content in place of a path.
-            Some(text) if text.trim_start().starts_with("-----BEGIN") => {
-                return Ok(Some(text.clone().into()));
-            }
             Some(path) => Some(path.into()),
             None => in_home(self.by_default).filter(|path| path.exists()),
         };

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, str::FromStr};
 use percent_encoding::percent_decode_str;
 
 /// The parameters that are understood, each with its variable.
-const KNOWN: [(&str, &str); 39] = [
+const KNOWN: [(&str, &str); 38] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -48,9 +48,6 @@ const KNOWN: [(&str, &str); 39] = [
     ("sslpassword", ""),
     ("sslkeylogfile", ""),
     ("max_protocol_version", ""),
-    // Not one of libpq's. Released programs accept it; it has no effect, since no statement is kept
-    // prepared.
-    ("statement-cache-capacity", ""),
 ];
 
 /// Parameters with which libpq may refuse a server that would be accepted without them.
@@ -181,8 +178,6 @@ fn of_query(parameter: &str) -> Result<(&'static str, String), String> {
     let unknown =
         || format!("it has an unknown parameter; the known ones are {}", names.join(", "));
     match names.into_iter().find(|known| *known == name).ok_or_else(unknown)? {
-        // Released programs read a + as a space. Here no server would take it for anything else.
-        "options" => Ok(("options", decode(&value.replace("-c+", "-c ").replace("+-", " -"))?)),
         name if value.contains('=') && !name.ends_with("password") => Err(malformed()),
         name => Ok((name, decode(value)?)),
     }

@@ -20,7 +20,6 @@ async fn store_ended(store: &Store, id: &str) {
         entries: Vec::new(),
         info,
         is_of_command: false,
-        has_checks: false,
         ended: Vec::new(),
         begun: Vec::new(),
         subscribers: vec![WEBHOOK],

@@ -156,17 +156,10 @@ async fn an_unusable_key_file_is_refused_and_never_replaced() {
 }
 
 #[tokio::test]
-async fn a_newer_schema_is_accepted_if_it_only_adds() {
+async fn a_newer_schema_is_refused() {
     let files = Files::new();
-    let store = files.open().await;
-    sql(
-        &store,
-        "ALTER TABLE runs ADD COLUMN added TEXT; INSERT INTO switchyard_schema VALUES (100, 1)",
-    )
-    .await;
-    finish(&files.open().await, &new_run("a")).await;
-    sql(&store, "INSERT INTO switchyard_schema VALUES (101, 101)").await;
-    assert_config(Store::open(&files.url(), None).await, "schema version 101");
+    sql(&files.open().await, "INSERT INTO switchyard_schema VALUES (100, 100)").await;
+    assert_config(Store::open(&files.url(), None).await, "schema version 100");
 }
 
 #[tokio::test]

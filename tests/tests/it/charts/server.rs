@@ -1,21 +1,13 @@
 //! Charts with `--executor`.
 
-use futures::stream::Empty;
-use switchyard_proto::v1::{
-    self,
-    deployment_service_client::DeploymentServiceClient,
-    executor_service_server::{ExecutorService, ExecutorServiceServer},
-};
+use switchyard_proto::v1::{self, deployment_service_client::DeploymentServiceClient};
 use switchyard_tests::{
     chart::widget_crd,
     fault::{Canned, Fault, Rule},
     programs::{Program, Running},
     sandbox::Tool,
 };
-use tonic::{
-    Code, Request, Response, Status, Streaming,
-    transport::{Server, server::TcpIncoming},
-};
+use tonic::{Code, Response, Status};
 
 use super::{
     case::{Case, WEB, hook, when},
@@ -265,84 +257,4 @@ async fn cluster_is_described_by_its_name_or_a_kubeconfig() {
         assert_eq!(info.unwrap().server, cluster.proxy().url());
         assert!(api_versions.is_sorted() && api_versions.contains(&"v1/ConfigMap".into()));
     }
-}
-
-/// An executor that has no features and serves nothing else.
-struct OldExecutor;
-
-type Served<T> = Result<Response<T>, Status>;
-
-#[tonic::async_trait]
-impl ExecutorService for OldExecutor {
-    type ExecuteStream = Empty<Result<v1::ExecuteResponse, Status>>;
-    type CompareStream = Self::ExecuteStream;
-    type WatchRunStream = Empty<Result<v1::WatchRunResponse, Status>>;
-
-    type DeployStream = Empty<Result<v1::DeployResponse, Status>>;
-
-    async fn deploy(&self, _: Request<v1::DeployRequest>) -> Served<Self::DeployStream> {
-        Err(Status::unimplemented("Deploy"))
-    }
-
-    async fn get_capabilities(
-        &self,
-        _: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
-    ) -> Served<v1::ExecutorServiceGetCapabilitiesResponse> {
-        let contexts = vec!["east".into()];
-        Ok(Response::new(v1::ExecutorServiceGetCapabilitiesResponse {
-            contexts,
-            ..Default::default()
-        }))
-    }
-
-    async fn execute(
-        &self,
-        _: Request<Streaming<v1::ExecuteRequest>>,
-    ) -> Served<Self::ExecuteStream> {
-        Err(Status::unimplemented("Execute"))
-    }
-
-    async fn compare(
-        &self,
-        _: Request<Streaming<v1::ExecuteRequest>>,
-    ) -> Served<Self::CompareStream> {
-        Err(Status::unimplemented("Compare"))
-    }
-
-    async fn watch_run(&self, _: Request<v1::WatchRunRequest>) -> Served<Self::WatchRunStream> {
-        Err(Status::unimplemented("WatchRun"))
-    }
-
-    async fn list_runs(&self, _: Request<v1::ListRunsRequest>) -> Served<v1::ListRunsResponse> {
-        Err(Status::unimplemented("ListRuns"))
-    }
-
-    async fn get_run(&self, _: Request<v1::GetRunRequest>) -> Served<v1::GetRunResponse> {
-        Err(Status::unimplemented("GetRun"))
-    }
-
-    async fn cancel_run(&self, _: Request<v1::CancelRunRequest>) -> Served<v1::CancelRunResponse> {
-        Err(Status::unimplemented("CancelRun"))
-    }
-}
-
-#[tokio::test]
-async fn executor_that_cannot_describe_its_clusters_gets_no_chart() {
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let address = incoming.local_addr().unwrap();
-    let service = ExecutorServiceServer::new(OldExecutor);
-    let serving = tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
-    let user = User::new("");
-    user.chart(&[]);
-    user.write(
-        "switchyard.yaml",
-        "name: team\nenvironments: {prod: {clusters: [{name: east}]}}\n\
-         deployments: [{name: a, namespace: shop, chart: chart}]\n",
-    );
-
-    for input in ["a --chart chart --context east", "-e prod"] {
-        let ran = user.run(&format!("switchyard deploy -y {input} --executor {address}")).await;
-        ran.ends(2, &[]).notes(&["upgrade that server"]);
-    }
-    serving.abort();
 }

@@ -351,7 +351,11 @@ async fn what_breaks_the_protocol_is_refused() {
     altered.component.as_mut().unwrap().name = "altered".into();
     let mut routeless = plan.steps[1].clone();
     routeless.route = None;
-    let other = Part::Trailer(v1::PlanTrailer { plan_id: "0".repeat(64), step_count: 2 });
+    let other = Part::Trailer(v1::PlanTrailer {
+        plan_id: "0".repeat(64),
+        step_count: 2,
+        ..Default::default()
+    });
     let cases = [
         ("a step first", vec![step(0)], ErrorReason::PlanInvalid),
         ("the trailer first", vec![trailer.clone()], ErrorReason::PlanIncomplete),

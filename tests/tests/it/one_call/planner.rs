@@ -1,4 +1,4 @@
-//! The executor's planner is down, slow, older or protected.
+//! The executor's planner is down, slow, protected, or of another release.
 
 use std::sync::{Arc, Mutex};
 
@@ -29,8 +29,8 @@ use crate::pair::ScriptedPair;
 #[derive(Clone, Copy)]
 enum Behaviour {
     Correct,
-    /// Drops the field with which it would be asked to check the others.
-    Older,
+    /// Sends a trailer without a version, as 8315666e does.
+    OfAnotherRelease,
     SilentBeforeTheTrailer,
     FailsBeforeTheTrailer,
 }
@@ -58,6 +58,16 @@ impl StandIn {
     }
 }
 
+fn without_version(mut response: PlanResponse) -> PlanResponse {
+    let Some(v1::plan_response::Part::Encoded(part)) = &mut response.part else {
+        panic!("{response:?}")
+    };
+    let mut trailer = v1::PlanTrailer::decode(&*part.bytes).unwrap();
+    trailer.planner_version.clear();
+    part.bytes = trailer.encode_to_vec();
+    response
+}
+
 #[tonic::async_trait]
 impl PlannerService for StandIn {
     type PlanStream = BoxStream<'static, Result<PlanResponse, Status>>;
@@ -69,14 +79,15 @@ impl PlannerService for StandIn {
         let token = request.metadata().get("authorization");
         self.tokens.lock().unwrap().extend(token.map(|token| token.to_str().unwrap().to_owned()));
         let behaviour = *self.behaviour.lock().unwrap();
-        let mut request = request.into_inner();
-        request.refuse_unknown_fields &= !matches!(behaviour, Behaviour::Older);
 
-        let parts = self.real.planner().plan(request).await?.into_inner();
+        let parts = self.real.planner().plan(request.into_inner()).await?.into_inner();
         let mut parts: Vec<_> = parts.try_collect().await?;
         let trailer = parts.pop();
         let end = match behaviour {
-            Behaviour::Correct | Behaviour::Older => stream::iter(trailer).map(Ok).boxed(),
+            Behaviour::Correct => stream::iter(trailer).map(Ok).boxed(),
+            Behaviour::OfAnotherRelease => {
+                stream::iter(trailer).map(without_version).map(Ok).boxed()
+            }
             Behaviour::SilentBeforeTheTrailer => stream::pending().boxed(),
             Behaviour::FailsBeforeTheTrailer => stream::iter([Err(Status::unknown("cut"))]).boxed(),
         };
@@ -113,7 +124,7 @@ async fn planner_that_gives_no_usable_plan_is_named_and_nothing_is_written() {
     }
 
     for (behaviour, timeout, reason, words) in [
-        (Behaviour::Older, "2m", "PLANNER_UNUSABLE", "is older than Deploy"),
+        (Behaviour::OfAnotherRelease, "2m", "PLANNER_UNUSABLE", "a planner of another release"),
         (Behaviour::FailsBeforeTheTrailer, "2m", "PLANNER_UNAVAILABLE", "is not available: cut"),
         (Behaviour::SilentBeforeTheTrailer, "1s", "PLANNER_UNAVAILABLE", "1s (--planner-timeout)"),
     ] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use switchyard_planner::problem::{Kind, Problem};
+use switchyard_planner::problem::{Problem, ProblemCode};
 
 use super::Judgement;
 
@@ -105,10 +105,10 @@ impl Met {
 
     /// Reports whether it is decided that we refuse a document which Go accepts.
     pub(super) fn refused(&mut self, document: &str, problem: &Problem, go: &Judgement) -> bool {
-        let row = match problem.kind {
-            Kind::DuplicateKey if go.repeats => TWICE,
+        let row = match problem.code {
+            ProblemCode::DuplicateKey if go.repeats => TWICE,
             _ if go.more => SECOND,
-            Kind::Syntax if reported(document, &problem.message) => REFUSED,
+            ProblemCode::Syntax if reported(document, &problem.message) => REFUSED,
             _ => return false,
         };
         self.row(row)

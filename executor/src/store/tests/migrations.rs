@@ -1,0 +1,64 @@
+//! Migrating a store of schema 6.
+
+use super::*;
+use crate::store::{
+    rollouts::{NewRollout, RolloutCommit},
+    tasks::{NewTask, OF_SERVERS, TaskKind},
+};
+
+const BACK_TO_6: &str = "ALTER TABLE rollout_tasks RENAME COLUMN kind TO is_soak; DELETE FROM \
+                         switchyard_schema WHERE version > 6";
+
+/// Stores a rollout that has a soak on one cluster.
+async fn store_soaking(store: &Store, id: &str, is_of_command: bool) {
+    let first = RolloutCommit {
+        entries: Vec::new(),
+        info: v1::RolloutInfo { rollout_id: id.into(), ..Default::default() },
+        is_of_command,
+        ended: Vec::new(),
+        begun: vec![NewTask { cluster: 0, number: 1, kind: TaskKind::Soak, is_urgent: false }],
+        subscribers: Vec::new(),
+    };
+    let new = NewRollout {
+        request_id: String::new(),
+        parts: Vec::new(),
+        design: id.into(),
+        reserves: [].into(),
+        first,
+    };
+    store.create_rollout(&new).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn tasks_of_rollouts_with_checks_move_to_the_ordinary_queues() {
+    let files = Files::new();
+    let store = files.open().await;
+    store_soaking(&store, "with checks", false).await;
+    store_soaking(&store, "of a command, with checks", true).await;
+    sql(&store, "UPDATE rollout_tasks SET queue = -1 - queue").await;
+    store_soaking(&store, "without checks", false).await;
+    sql(&store, BACK_TO_6).await;
+
+    let store = files.open().await;
+    for (queue, rollouts) in [(OF_SERVERS, vec![1, 3]), (2, vec![2])] {
+        let mut tasks = store.claim_tasks("owner", queue, |_| 9, LONG).await.unwrap();
+        tasks.sort();
+        assert!(tasks.iter().all(|task| task.kind == TaskKind::Soak), "{tasks:?}");
+        assert_eq!(tasks.iter().map(|task| task.rollout).collect::<Vec<_>>(), rollouts);
+    }
+}
+
+#[tokio::test]
+async fn store_is_not_migrated_while_an_earlier_release_has_a_run() {
+    let files = Files::new();
+    let earlier = files.open().await;
+    start(&earlier, &new_run("a")).await;
+    sql(&earlier, BACK_TO_6).await;
+
+    let refused = Store::open(&files.url(), None).await.err().unwrap().to_string();
+    assert!(refused.contains("in use by an earlier release"), "{refused}");
+    assert_eq!(count(&earlier, "switchyard_schema").await, 6);
+
+    sql(&earlier, "UPDATE runs SET expires = 0").await;
+    assert!(files.open().await.get("a").await.unwrap().is_some());
+}
