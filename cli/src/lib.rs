@@ -27,8 +27,7 @@ mod sources;
 mod store;
 mod token;
 
-pub mod picture;
-#[doc(hidden)]
+mod picture;
 pub mod reference;
 pub mod render;
 pub mod report;

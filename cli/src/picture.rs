@@ -10,7 +10,7 @@ const LEGEND: &str = "An arrow leads to what comes later. Solid: it depends on t
                       it only runs after it.";
 
 /// Returns the steps and their order as a Mermaid flowchart.
-pub fn mermaid(steps: &[PlanStep]) -> String {
+pub(crate) fn mermaid(steps: &[PlanStep]) -> String {
     let mut text = format!("flowchart LR\n  %% {LEGEND}\n");
     for (ix, step) in steps.iter().enumerate() {
         text += &format!("  n{ix}[\"{}\"]\n", label(step, mermaid_text, "<br>"));
@@ -22,7 +22,7 @@ pub fn mermaid(steps: &[PlanStep]) -> String {
 }
 
 /// Returns the steps and their order as a graph in the DOT language of Graphviz.
-pub fn dot(steps: &[PlanStep]) -> String {
+pub(crate) fn dot(steps: &[PlanStep]) -> String {
     let mut text = format!("digraph plan {{\n  // {LEGEND}\n  rankdir=LR;\n");
     text += "  node [shape=box, style=rounded, fontname=\"Helvetica\"];\n";
     for (ix, step) in steps.iter().enumerate() {

@@ -23,7 +23,6 @@ mod together;
 mod wire;
 
 /// What a test needs to replace the connections to API servers. It is not part of the API.
-#[doc(hidden)]
 pub mod transport {
     pub use crate::{
         api::server::run_with_connector,
@@ -31,16 +30,11 @@ pub mod transport {
     };
 }
 
-#[doc(hidden)]
+pub use crate::api::config::RunLock;
+pub use crate::api::embedded;
+pub use crate::api::flags::Flags;
+pub use crate::api::server::run;
 pub use crate::api::server::run_with_planner;
-pub use crate::{
-    api::{
-        config::RunLock,
-        embedded,
-        flags::{Flags, StoreUrl},
-        server::run,
-    },
-    clients::{adapter::allow::AddressPattern, helm::become_helm},
-    kubernetes::objects::contents::Place,
-    policy::proof,
-};
+pub use crate::clients::adapter::allow::AddressPattern;
+pub use crate::clients::helm::become_helm;
+pub use crate::policy::proof;

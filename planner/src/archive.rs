@@ -23,7 +23,6 @@ const BLOCK: usize = 512;
 
 /// A file of an archive.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     /// The path in the archive. Empty if the archive is a single compressed file.
     pub name: String,
@@ -40,7 +39,6 @@ impl std::fmt::Debug for Entry {
 
 /// Reason why an archive cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The unpacked size exceeds this number of bytes.
     #[error(
@@ -91,7 +89,7 @@ pub enum Error {
 
 impl Error {
     /// Reports whether the archive exceeds a limit, as opposed to being invalid.
-    pub fn is_limit(&self) -> bool {
+    pub(crate) fn is_limit(&self) -> bool {
         matches!(self, Self::TooLarge(_) | Self::TooManyEntries | Self::TooDeep)
     }
 }

@@ -68,7 +68,7 @@ impl Budget {
     /// Creates the budget of a request whose size is `bytes`. Up to three copies of it are held: as
     /// received, as the decoded message, and as texts with their escapes resolved. If there is no
     /// room for them, the budget is spent from the start.
-    pub fn of_request(bytes: usize, all: &budget::Budget) -> Self {
+    pub(crate) fn of_request(bytes: usize, all: &budget::Budget) -> Self {
         // At most half, or the request could not be served even alone.
         let share = all.share((all.total() / 2).saturating_sub(CHUNK as usize));
         let of_document = Self::of_document(bytes);
@@ -91,7 +91,7 @@ impl Budget {
     }
 
     /// Creates a budget without a limit, for documents that the operator supplies.
-    pub fn unlimited() -> Self {
+    pub(crate) fn unlimited() -> Self {
         Self::new(u64::MAX)
     }
 
@@ -113,7 +113,7 @@ impl Budget {
     ///
     /// Fails if they are not available, and from then on always.
     // Only one thread at a time spends. Another one may only stop the budget.
-    pub fn spend(&self, bytes: usize) -> Result<(), Spent> {
+    pub(crate) fn spend(&self, bytes: usize) -> Result<(), Spent> {
         let used = self.used.load(Relaxed).saturating_add(bytes as u64);
         self.used.store(used, Relaxed);
         if used <= self.drawn.load(Relaxed) && !self.stop.load(Relaxed) {
@@ -136,7 +136,7 @@ impl Budget {
     /// false if that exceeds the limit: a mistake in the design, which can write the values out
     /// instead.
     #[must_use]
-    pub fn expand(&self, bytes: usize, limit: usize) -> bool {
+    pub(crate) fn expand(&self, bytes: usize, limit: usize) -> bool {
         self.expanded.fetch_add(bytes as u64, Relaxed).saturating_add(bytes as u64) <= limit as u64
     }
 
@@ -146,13 +146,13 @@ impl Budget {
     }
 
     /// Returns the number of bytes spent so far, for [`Self::back_to`].
-    pub fn taken(&self) -> u64 {
+    pub(crate) fn taken(&self) -> u64 {
         self.used.load(Relaxed)
     }
 
     /// Returns to an earlier result of [`Self::taken`], because what was allocated since then has
     /// been freed.
-    pub fn back_to(&self, taken: u64) {
+    pub(crate) fn back_to(&self, taken: u64) {
         self.used.fetch_min(taken, Relaxed);
     }
 

@@ -9,7 +9,6 @@ mod structured;
 
 pub(crate) use files_by_cluster::FilesByCluster;
 pub(crate) use fleet::fleet;
-#[doc(hidden)]
 pub use fleet::on_clusters;
 pub(crate) use problems::{problems, sentence};
 

@@ -22,7 +22,7 @@ use std::fmt;
 use std::iter::Enumerate;
 use std::vec;
 
-pub use self::fields::{Field, Keys, Location};
+pub(crate) use self::fields::{Field, Keys, Location};
 use self::typos::ComponentFormat;
 pub(crate) use self::typos::{Typo, TypoImpact, resembles};
 
@@ -33,7 +33,7 @@ use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 /// A design.
-pub struct Design<'t> {
+pub(crate) struct Design<'t> {
     /// The id as given; empty if there is none.
     pub id: Cow<'t, str>,
     /// The name; may be empty.
@@ -47,7 +47,7 @@ pub struct Design<'t> {
 }
 
 /// Components in a format that does not match the document's generation.
-pub struct Ignored {
+pub(crate) struct Ignored {
     /// The ignored key.
     pub field: &'static str,
     /// Number of components under it.
@@ -56,7 +56,7 @@ pub struct Ignored {
 
 /// The components of a design in document order. Each is read only when it is requested, so that
 /// its unused parts are freed before the next one is read.
-pub struct Components<'t> {
+pub(crate) struct Components<'t> {
     listed: Unread<'t>,
     context: fields::Context<'t>,
     /// The typos in the component that was read last; before the first, those at the top of the
@@ -72,7 +72,7 @@ enum Unread<'t> {
 
 /// A component of a design.
 #[derive(Clone)]
-pub struct Component<'t> {
+pub(crate) struct Component<'t> {
     /// Its place in the document, and the generation.
     pub position: Position<'t>,
     /// The position where it starts.
@@ -103,7 +103,7 @@ pub struct Component<'t> {
 
 /// Keys whose spaces were removed: the first few, and the total number.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Renamed {
+pub(crate) struct Renamed {
     /// The new paths of the first few, and the keys as they were written.
     pub first: Vec<(Path, String)>,
     /// The total number.
@@ -123,7 +123,7 @@ impl Renamed {
 
 /// One entry of a `dependsOn`.
 #[derive(Clone, PartialEq)]
-pub struct Dependency<'t> {
+pub(crate) struct Dependency<'t> {
     /// The name of the component that it refers to.
     pub name: Cow<'t, str>,
     /// Its index in the list.
@@ -135,7 +135,7 @@ pub struct Dependency<'t> {
 /// Place of a component in its document. It includes the generation, because each has its fields
 /// under different keys.
 #[derive(Clone, PartialEq)]
-pub enum Position<'t> {
+pub(crate) enum Position<'t> {
     /// Index in `components`.
     Current(usize),
     /// Key in `services`.
@@ -145,7 +145,7 @@ pub enum Position<'t> {
 }
 
 /// The keys of those fields of a component that hold no text, in one generation of the format.
-pub struct Layout {
+pub(crate) struct Layout {
     /// Its dependencies.
     pub depends_on: Keys,
     /// The user's settings.
@@ -176,7 +176,7 @@ impl<'t> Components<'t> {
 
     /// Returns the next component and reports its problems. Entries that are not components are
     /// reported and skipped.
-    pub fn next(&mut self, problems: &mut Problems) -> Option<Component<'t>> {
+    pub(crate) fn next(&mut self, problems: &mut Problems) -> Option<Component<'t>> {
         let Self { listed, context, typos } = self;
         let mut check = |map: Option<&Map<'t>>, format| {
             *typos =
@@ -198,7 +198,7 @@ impl<'t> Components<'t> {
     }
 
     /// Returns the number of entries left.
-    pub fn left(&self) -> usize {
+    pub(crate) fn left(&self) -> usize {
         match &self.listed {
             Unread::Current(nodes) => nodes.len(),
             Unread::Legacy(services) => services.len(),
@@ -209,7 +209,7 @@ impl<'t> Components<'t> {
 
 impl Position<'_> {
     /// Returns the path of the component.
-    pub fn path(&self) -> Path {
+    pub(crate) fn path(&self) -> Path {
         match self {
             Self::Manifest => Path::root(),
             Self::Current(index) => Path::root().key("components").index(*index),
@@ -218,12 +218,12 @@ impl Position<'_> {
     }
 
     /// Returns the path of one of its fields.
-    pub fn field(&self, keys: Keys) -> Path {
+    pub(crate) fn field(&self, keys: Keys) -> Path {
         self.path().keys(keys)
     }
 
     /// Returns where the component has its fields.
-    pub fn layout(&self) -> &'static Layout {
+    pub(crate) fn layout(&self) -> &'static Layout {
         match self {
             Self::Manifest => &manifests::LAYOUT,
             Self::Current(_) => &current::LAYOUT,
@@ -233,7 +233,7 @@ impl Position<'_> {
 
     /// Returns the component's key in a legacy file. Dependencies there refer to keys first, then
     /// to names.
-    pub fn key(&self) -> Option<&str> {
+    pub(crate) fn key(&self) -> Option<&str> {
         match self {
             Self::Current(_) | Self::Manifest => None,
             Self::Legacy(key) => Some(key),
@@ -248,22 +248,22 @@ impl Component<'_> {
     }
 
     /// Returns the component as problems refer to it.
-    pub fn subject(&self) -> Subject {
+    pub(crate) fn subject(&self) -> Subject {
         Subject::new(&self.id, &self.name)
     }
 
     /// Returns the position of a field, or that of the component if the field is missing.
-    pub fn at(&self, field: impl Into<Location>) -> At {
+    pub(crate) fn at(&self, field: impl Into<Location>) -> At {
         field.into().at.unwrap_or(self.at)
     }
 
     /// Returns the path of a field.
-    pub fn path(&self, field: impl Into<Location>) -> Path {
+    pub(crate) fn path(&self, field: impl Into<Location>) -> Path {
         self.position.field(field.into().keys)
     }
 
     /// Creates a problem with one of its fields.
-    pub fn problem(
+    pub(crate) fn problem(
         &self,
         code: ProblemCode,
         field: impl Into<Location>,
@@ -293,7 +293,7 @@ impl fmt::Debug for Component<'_> {
 ///
 /// `text` is the text that the tree was read from, if any. It is faster to search for references
 /// than the tree.
-pub fn read<'t>(
+pub(crate) fn read<'t>(
     root: Node<'t>,
     text: Option<&Text<'t>>,
     limits: &Limits,
@@ -386,7 +386,7 @@ fn not_a_design(root: &Node<'_>) -> Problem {
 }
 
 /// Derives an id from a design and a position in it. The same input always gives the same id.
-pub fn derived_id(design: &str, position: &str) -> String {
+pub(crate) fn derived_id(design: &str, position: &str) -> String {
     switchyard_proto::derived::id(design, position)
 }
 

@@ -10,7 +10,6 @@ mod build;
 mod cause;
 mod dialect;
 pub mod form;
-#[doc(hidden)]
 pub mod fuzz;
 mod json;
 mod limits;
@@ -21,23 +20,26 @@ mod tree;
 mod write;
 mod yaml;
 
-pub use crate::text::{At, Place, Text};
+pub(crate) use crate::text::Place;
+pub use crate::text::{At, Text};
 pub(crate) use cause::{false_space, is_false_space};
 pub use limits::Limits;
 pub use path::Path;
 pub use scalar::written;
-#[doc(hidden)]
 pub use stream::Format;
 pub(crate) use stream::Stream;
 pub use tree::{Entry, Map, Node, Value};
-pub use write::{entries_to_json, map_to_json, to_json};
+pub(crate) use write::entries_to_json;
+#[cfg(test)]
+pub(crate) use write::map_to_json;
+pub use write::to_json;
 
 use crate::budget::Budget;
 use crate::problem::{Problem, ProblemCode};
 
 /// A value that may have been meant differently from how it was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Doubt {
+pub(crate) struct Doubt {
     /// The position.
     pub at: At,
     /// The path.
@@ -62,7 +64,7 @@ pub fn read<'t>(text: Text<'t>, limits: &Limits) -> (Option<Node<'t>>, Vec<Probl
 ///
 /// A text that starts like JSON but is YAML comes with a doubt at the position of the first JSON
 /// error: a missing comma can join two values into one string.
-pub fn read_within<'t>(
+pub(crate) fn read_within<'t>(
     text: Text<'t>,
     limits: &Limits,
     budget: &Budget,
@@ -111,7 +113,6 @@ pub fn read_within<'t>(
 
 /// Reads the documents of a file as kubectl does, with the differences of its format. Positions
 /// count from `start`.
-#[doc(hidden)]
 pub fn read_as_kubectl(
     text: &str,
     start: usize,

@@ -21,7 +21,6 @@ const MAX_PLANNING_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Settings of an embedded planner.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// Registry file, model archive, or folder of them; read once. `None`: only the model
     /// `kubernetes` is known.

@@ -16,7 +16,6 @@ use switchyard_proto::v1;
 use wildmatch::WildMatchPattern;
 
 use self::change::{Changes, OverrideChange};
-#[doc(hidden)]
 pub use self::image::parse_image;
 use self::selector::Selector;
 use self::stage::Stage;
@@ -29,6 +28,7 @@ const MAX_PROBLEMS: usize = 100;
 /// Names of contexts may have a `?`, so only `*` is special.
 type Pattern = WildMatchPattern<'*', '\0'>;
 
+/// The clusters, overrides and stages of a fleet file.
 pub struct Fleet {
     pub(crate) file: Arc<FleetFile>,
     entries: Vec<ClusterEntry>,

@@ -7,13 +7,15 @@
 mod implicit;
 mod names;
 
-pub use implicit::{Candidate, accept};
+pub(crate) use implicit::Candidate;
+pub(crate) use implicit::accept;
+pub(crate) use names::Names;
 pub(crate) use names::Slips;
-pub use names::{Names, NearMisses, Resolution};
+pub(crate) use names::{NearMisses, Resolution};
 
 /// For every component, the components before it, sorted and without duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Graph {
+pub(crate) struct Graph {
     /// The components before component `n` are `before[starts[n]..starts[n + 1]]`.
     starts: Vec<usize>,
     before: Vec<u32>,
@@ -21,7 +23,7 @@ pub struct Graph {
 
 /// A cycle of declared dependencies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cycle {
+pub(crate) struct Cycle {
     /// The components on the cycle, each depending on the next and the last on the first. For a
     /// long cycle, only the first few and the last few.
     pub shown: Vec<u32>,
@@ -35,14 +37,14 @@ pub struct Cycle {
 
 impl Cycle {
     /// Number of components of a long cycle that are shown before the gap.
-    pub const HEAD: usize = 8;
+    pub(crate) const HEAD: usize = 8;
     const TAIL: usize = 4;
 }
 
 impl Graph {
     /// Creates a graph of `size` components. In each edge, the first component comes before the
     /// second.
-    pub fn new(size: usize, edges: impl IntoIterator<Item = (u32, u32)>) -> Self {
+    pub(crate) fn new(size: usize, edges: impl IntoIterator<Item = (u32, u32)>) -> Self {
         let edges: Vec<(u32, u32)> = edges.into_iter().collect();
         // First the number of components before each one, then the start of each list, then, once
         // it is filled, its end.
@@ -81,23 +83,18 @@ impl Graph {
     }
 
     /// Returns the number of components.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.starts.len() - 1
     }
 
-    /// Reports whether there are no components.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Returns the components before a component.
-    pub fn before(&self, component: u32) -> &[u32] {
+    pub(crate) fn before(&self, component: u32) -> &[u32] {
         let component = component as usize;
         &self.before[self.starts[component]..self.starts[component + 1]]
     }
 
     /// Returns all edges; in each, the first component comes before the second.
-    pub fn edges(&self) -> impl Iterator<Item = (u32, u32)> {
+    pub(crate) fn edges(&self) -> impl Iterator<Item = (u32, u32)> {
         (0..self.len() as u32)
             .flat_map(|second| self.before(second).iter().map(move |&first| (first, second)))
     }
@@ -105,7 +102,7 @@ impl Graph {
     /// Returns the graph of the components for which `kept` is true, numbered anew in the same
     /// order.
     #[must_use]
-    pub fn within(&self, kept: &[bool]) -> Self {
+    pub(crate) fn within(&self, kept: &[bool]) -> Self {
         let mut numbers = vec![None; kept.len()];
         let kept = (0..kept.len()).filter(|&component| kept[component]).zip(0..);
         let size = kept.map(|(component, number)| numbers[component] = Some(number)).count();
@@ -116,7 +113,7 @@ impl Graph {
 
     /// Returns the graph with every edge reversed.
     #[must_use]
-    pub fn reversed(&self) -> Self {
+    pub(crate) fn reversed(&self) -> Self {
         Self::new(self.len(), self.edges().map(|(first, second)| (second, first)))
     }
 
@@ -125,7 +122,7 @@ impl Graph {
     ///
     /// Walks depth-first in document order. Each edge back to a component on the current path
     /// closes one cycle.
-    pub fn cycles(&self, most: usize) -> (Vec<Cycle>, usize) {
+    pub(crate) fn cycles(&self, most: usize) -> (Vec<Cycle>, usize) {
         #[derive(Clone, Copy, PartialEq)]
         enum VisitState {
             Never,
@@ -167,7 +164,7 @@ impl Graph {
 
     /// Returns, for every component, the length of the longest chain before it. The graph must have
     /// no cycle.
-    pub fn waves(&self) -> Vec<u32> {
+    pub(crate) fn waves(&self) -> Vec<u32> {
         let after = self.reversed();
         let mut waiting: Vec<usize> =
             self.starts.windows(2).map(|pair| pair[1] - pair[0]).collect();
@@ -192,7 +189,7 @@ impl Graph {
 }
 
 /// Returns all components in an order that respects every edge: by wave, then as in the document.
-pub fn order(waves: &[u32]) -> Vec<u32> {
+pub(crate) fn order(waves: &[u32]) -> Vec<u32> {
     let mut order: Vec<u32> = (0..waves.len() as u32).collect();
     order.sort_by_key(|&component| waves[component as usize]);
     order

@@ -37,6 +37,7 @@ impl Import {
         ));
     }
 
+    /// Returns the imported models as the text of a registry file.
     pub fn text(&self) -> String {
         export::text(&self.0)
     }

@@ -9,24 +9,22 @@
 pub mod archive;
 pub mod budget;
 pub mod convert;
-pub mod design;
+mod design;
 pub mod document;
 pub mod embedded;
 pub mod encoding;
 mod files;
-#[doc(hidden)]
 pub mod fleet;
-pub mod graph;
-#[doc(hidden)]
+mod graph;
 pub mod import;
-pub mod manifest;
+mod manifest;
 pub mod plan;
 pub mod problem;
 mod registration;
 pub mod registry;
 pub mod route;
-pub mod service;
-pub mod text;
+mod service;
+mod text;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,7 +40,7 @@ use tonic::service::Routes;
 
 use crate::document::Limits;
 use crate::registration::Endpoint;
-pub use crate::registration::RegisterArgs;
+pub(crate) use crate::registration::RegisterArgs;
 use crate::registry::Registry;
 use crate::registry::file::Paths;
 use crate::registry::watch::{self, Shared, Watch};
@@ -60,7 +58,6 @@ const METHODS: &[&str] = &[
 /// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
 /// Connects to no cluster but that of --auth-cluster.
 #[derive(Debug, Parser)]
-#[non_exhaustive]
 pub struct Flags {
     /// Flags that every Switchyard program has.
     #[command(flatten)]
@@ -128,8 +125,6 @@ pub async fn run(
 }
 
 /// The planner's services before they have a server, which the executor's may share.
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct Services {
     registry: Shared,
     /// `None` if the registry has no files.

@@ -15,18 +15,19 @@ mod versions;
 pub(crate) mod yaml_text;
 
 pub(crate) use clean::clean_manifest;
-pub use clean::{Cleaned, Effect, Suspicion, clean};
-pub use marks::Marks;
-pub use name::{Chosen, Rule, choose, is_label};
-pub use versions::instead_of;
+pub(crate) use clean::{Cleaned, Effect, Suspicion, clean};
+pub(crate) use marks::Marks;
+pub(crate) use name::choose;
+pub(crate) use name::{Chosen, Rule, is_label};
+pub(crate) use versions::instead_of;
 pub(crate) use versions::is_custom;
 
 use std::borrow::Cow;
 
 use crate::budget::{Budget, Spent};
 pub(crate) use crate::design::identity::Scopes;
-pub use crate::design::identity::{Identity, group, namespace};
-pub use crate::design::kinds::{is_cluster_scoped, is_list};
+pub(crate) use crate::design::identity::{Identity, group, namespace};
+pub(crate) use crate::design::kinds::{is_cluster_scoped, is_list};
 use crate::design::{Component, Position};
 use crate::document::{At, Entry, Map, Node, Value, entries_to_json};
 
@@ -35,7 +36,7 @@ use crate::document::{At, Entry, Map, Node, Value, entries_to_json};
 /// The namespace is always written, even the default one, except for kinds known to be
 /// cluster-scoped. For other kinds only the cluster knows, and the executor removes a namespace
 /// that does not belong there.
-pub fn object<'a>(
+pub(crate) fn object<'a>(
     component: Component<'a>,
     name: Cow<'a, str>,
     namespace: Option<Cow<'a, str>>,
@@ -72,7 +73,7 @@ pub fn object<'a>(
 ///
 /// As on the direct path, `displayName` is the name of the object and the namespace is always
 /// written: existing adapters have no default, and some of them panic without one.
-pub fn declaration<'a>(
+pub(crate) fn declaration<'a>(
     component: Component<'a>,
     name: Cow<'a, str>,
     namespace: Option<Cow<'a, str>>,

@@ -106,7 +106,7 @@ pub struct Plan {
     /// Its name; may be empty.
     pub design_name: String,
     /// Its version; may be empty.
-    pub design_version: String,
+    pub(crate) design_version: String,
     /// The selected clusters.
     pub clusters: Vec<String>,
     /// The drawings, which are listed and never sent anywhere.

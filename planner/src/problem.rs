@@ -43,7 +43,7 @@ pub(crate) fn cut(text: &str, most: usize) -> &str {
 }
 
 /// Returns the name, shortened if it is too long to be read.
-pub fn shortened(name: &str) -> String {
+pub(crate) fn shortened(name: &str) -> String {
     let short = cut(name, MOST_NAME);
     if short.len() == name.len() { name.into() } else { format!("{short}…") }
 }
@@ -139,7 +139,7 @@ impl fmt::Display for Problem {
 }
 
 /// Sorts problems by position and, if the document is text, looks up their lines and columns.
-pub fn settle(problems: &mut [Problem], text: Option<&Text<'_>>) {
+pub(crate) fn settle(problems: &mut [Problem], text: Option<&Text<'_>>) {
     problems.sort_by_key(|problem| problem.at);
     let Some(text) = text else { return };
     let mut asked: Vec<(At, &mut Option<Place>)> = Vec::with_capacity(problems.len());

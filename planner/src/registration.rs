@@ -45,7 +45,6 @@ const MAX_LINES: usize = 50;
 /// The flags for registration.
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Registration of adapters")]
-#[non_exhaustive]
 pub struct RegisterArgs {
     /// Address on which Meshery's adapters register, in plain HTTP, such as 127.0.0.1:9081. Other
     /// users and other machines can register only with --insecure-listen. Default: none.
@@ -55,7 +54,7 @@ pub struct RegisterArgs {
         value_name = "ADDRESS",
         requires = "register_allow"
     )]
-    pub register_listen: Option<SocketAddr>,
+    pub(crate) register_listen: Option<SocketAddr>,
 
     /// Addresses that adapters may register, such as *.meshery.svc:*, separated by commas. Default:
     /// none.
@@ -65,12 +64,12 @@ pub struct RegisterArgs {
         value_name = "HOST:PORT",
         value_delimiter = ','
     )]
-    pub register_allow: Vec<AddressPattern>,
+    pub(crate) register_allow: Vec<AddressPattern>,
 
     /// Folder in which registrations are kept, and which is read as a part of the registry.
     /// Replicas must share it. Default: `registrations` in the folder of --registry.
     #[arg(long, env = "SWITCHYARD_REGISTER_FOLDER", value_name = "PATH")]
-    pub register_folder: Option<PathBuf>,
+    pub(crate) register_folder: Option<PathBuf>,
 }
 
 /// The open port.

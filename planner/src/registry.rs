@@ -458,13 +458,13 @@ impl<'r> Layers<'r> {
     }
 
     /// Returns a search for similar model names.
-    pub fn near_misses(self) -> NearMisses<'r> {
+    pub(crate) fn near_misses(self) -> NearMisses<'r> {
         NearMisses { registries: self, search: None, found: HashMap::new() }
     }
 }
 
 /// Searches for the model that was most likely meant, once for each wrong name.
-pub struct NearMisses<'r> {
+pub(crate) struct NearMisses<'r> {
     /// The registries to search.
     pub registries: Layers<'r>,
     search: Option<graph::Slips<'r>>,
@@ -473,7 +473,7 @@ pub struct NearMisses<'r> {
 
 impl<'r> NearMisses<'r> {
     /// Returns a model with a similar name.
-    pub fn find(&mut self, wrong: &str) -> Option<&'r str> {
+    pub(crate) fn find(&mut self, wrong: &str) -> Option<&'r str> {
         if let Some(meant) = self.found.get(wrong) {
             return *meant;
         }

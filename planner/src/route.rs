@@ -68,7 +68,7 @@ impl Route {
 }
 
 /// Returns the message for a model without a registrant, with what to do.
-pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
+pub(crate) fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
     if model.is_empty() {
         return format!(
             "has no model, so no registrant can be found for it; set its `model`, or \

@@ -22,7 +22,7 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 use tracing::Span;
 
-pub use self::door::Door;
+pub(crate) use self::door::Door;
 use self::lanes::Lanes;
 pub(crate) use self::models::Models;
 use self::plans::{Planning, Refused};
@@ -33,7 +33,7 @@ use crate::registry::watch::Shared;
 
 /// Limits for requests.
 #[derive(Debug, Clone, Copy)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     /// Limits for the size and depth of a document.
     pub limits: Limits,
     /// Time limit for planning one request, and for its wait before planning starts.
@@ -41,7 +41,7 @@ pub struct Bounds {
 }
 
 /// The planner behind its [`Door`].
-pub struct Planner {
+pub(crate) struct Planner {
     pub(crate) registry: Shared,
     bounds: Bounds,
     all_requests: budget::Budget,
@@ -50,7 +50,7 @@ pub struct Planner {
 
 impl Planner {
     /// Creates a planner. The memory that requests take is drawn from `all_requests`.
-    pub fn new(registry: Shared, bounds: Bounds, all_requests: budget::Budget) -> Self {
+    pub(crate) fn new(registry: Shared, bounds: Bounds, all_requests: budget::Budget) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self { registry, bounds, all_requests, lanes: Lanes::new(processors, bounds.time) }
     }
@@ -196,7 +196,7 @@ impl Drop for StopOnDrop {
 }
 
 /// The parts of a plan in order.
-pub type PlanStream = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
+pub(crate) type PlanStream = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
 
 fn part(problem: v1::Problem) -> PlanResponse {
     PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), ..Default::default() }

@@ -22,7 +22,7 @@ impl At {
         Self(u32::try_from(offset).unwrap_or(u32::MAX))
     }
 
-    #[doc(hidden)]
+    /// Returns the offset in bytes.
     pub fn offset(self) -> usize {
         self.0 as usize
     }

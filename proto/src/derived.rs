@@ -27,7 +27,6 @@ pub fn instance_id(design: &str, instance: &str) -> String {
 /// Returns the id of a manifest's step, such as `Deployment.apps/shop/web` or `Namespace/shop`.
 /// Clusters store it, so it can never change. An id that would be too long or ambiguous ends with a
 /// digest.
-#[doc(hidden)]
 pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> String {
     const LONGEST: usize = 253;
     let dot = if group.is_empty() { "" } else { "." };

@@ -32,8 +32,8 @@ const KINDS: &str = "PriorityClass Namespace NetworkPolicy ResourceQuota LimitRa
                      MutatingWebhookConfiguration ValidatingWebhookConfiguration";
 
 /// When a hook runs.
+#[expect(missing_docs, reason = "the variants are Helm's hook events, by their names")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Event {
     PreInstall,
     PreUpgrade,
@@ -50,7 +50,6 @@ pub enum Event {
 
 /// The place of a hook in a plan. The events of one phase never come in the same run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Phase {
     /// Before the other objects of a deployment.
     Pre,
@@ -68,7 +67,6 @@ pub enum Phase {
 
 /// What an object is to a deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Role {
     /// No hook.
     Ordinary,
@@ -80,7 +78,6 @@ pub enum Role {
 
 /// How a hook runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hook {
     /// At least one, sorted and without repeats.
     pub events: Vec<Event>,
@@ -300,7 +297,6 @@ pub fn event_names(id: &str, manifest: &str) -> Vec<String> {
 
 /// Returns the clusters and the manifest or declaration of each object of a plan. A hook is listed
 /// once, although it may have a step before the other objects and another after them.
-#[doc(hidden)]
 pub fn each_object_once(steps: impl IntoIterator<Item = PlanStep>) -> Vec<(Vec<String>, String)> {
     let mut hooks = HashSet::new();
     let mut objects = Vec::new();

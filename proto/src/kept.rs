@@ -32,7 +32,6 @@ pub struct KeptWatchRunResponse {
 /// `StartRolloutRequest` whose strategy stays encoded. Decoding would drop the settings of a later
 /// version without a trace.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct KeptStartRolloutRequest {
     /// The encoded `Strategy`, if the request has one.
     pub strategy: Option<Bytes>,
@@ -82,7 +81,6 @@ impl Message for KeptStartRolloutRequest {
 /// `DeployRequest` whose plan request stays encoded, so that the planner gets the fields of a later
 /// version too.
 #[derive(Clone, Default, PartialEq)]
-#[non_exhaustive]
 pub struct KeptDeployRequest {
     /// The encoded `PlanRequest`, if the request has one.
     pub plan: Option<Bytes>,
@@ -142,7 +140,6 @@ impl Message for KeptDeployRequest {
 
 /// `DeployResponse` with a [`Kept`] event or problem. Set one field.
 #[derive(Clone, PartialEq, Message)]
-#[non_exhaustive]
 pub struct KeptDeployResponse {
     /// An event of the run.
     #[prost(message, optional, tag = "1")]

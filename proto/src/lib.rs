@@ -9,15 +9,11 @@ mod codes;
 mod comments;
 pub mod derived;
 pub mod digest;
-#[doc(hidden)]
 pub mod hooks;
 mod kept;
-#[doc(hidden)]
 pub mod mask;
-#[doc(hidden)]
 pub mod merge;
 mod redact;
-#[doc(hidden)]
 pub mod references;
 mod unknown;
 

@@ -40,7 +40,6 @@ pub struct Merge {
 
 /// Why clusters cannot share a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Conflict {
     /// The plans declare contrary orders. Each of these steps depends on the next, and the last on
     /// the first.

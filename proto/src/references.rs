@@ -24,7 +24,6 @@ pub trait Tree {
 /// A kind whose objects are referred to by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "each is named like its kind")]
-#[non_exhaustive]
 pub enum Kind {
     ServiceAccount,
     ConfigMap,
@@ -40,7 +39,6 @@ pub enum Kind {
 
 /// An object that another one uses. If its kind is namespaced, it is in the namespace of its user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Reference<'a> {
     /// Its kind.
     pub kind: Kind,
@@ -52,7 +50,6 @@ pub struct Reference<'a> {
 
 /// All that an object uses.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Uses<'a> {
     /// Sorted, with one entry for each object.
     pub references: Vec<Reference<'a>>,
@@ -62,7 +59,6 @@ pub struct Uses<'a> {
 
 /// Who a binding gives rights to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Subject<'a> {
     /// A ServiceAccount, by namespace and name.
     Account(&'a str, &'a str),

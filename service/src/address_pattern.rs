@@ -56,7 +56,6 @@ fn is_of_a_host(c: char) -> bool {
 
 /// Returns a host in the form in which hosts are compared: lower case, without the brackets of an
 /// IPv6 address and the dot of the root.
-#[doc(hidden)]
 pub fn normal(host: &str) -> String {
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()

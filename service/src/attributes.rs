@@ -4,7 +4,7 @@
 //! macros they are used as `info_span!("…", { attributes::RPC_METHOD } = method)`.
 
 /// Name of the meter that creates all instruments.
-pub const METER: &str = "switchyard";
+pub(crate) const METER: &str = "switchyard";
 /// The remote procedure call system: always [`GRPC`] here.
 pub const RPC_SYSTEM: &str = "rpc.system";
 /// The full name of the called service, package included.
@@ -17,14 +17,6 @@ pub const RPC_GRPC_STATUS_CODE: &str = "rpc.grpc.status_code";
 pub const SERVER_ADDRESS: &str = "server.address";
 /// The port that a client calls.
 pub const SERVER_PORT: &str = "server.port";
-/// The address of the peer of a connection.
-pub const NETWORK_PEER_ADDRESS: &str = "network.peer.address";
-/// The method of an HTTP request.
-pub const HTTP_REQUEST_METHOD: &str = "http.request.method";
-/// The status code of an HTTP response.
-pub const HTTP_RESPONSE_STATUS_CODE: &str = "http.response.status_code";
-/// The number of times that an HTTP request was resent.
-pub const HTTP_REQUEST_RESEND_COUNT: &str = "http.request.resend_count";
 /// The class of error that ended an operation: a code, never a message.
 pub const ERROR_TYPE: &str = "error.type";
 /// The name of the authenticated caller.
@@ -32,9 +24,9 @@ pub const CALLER: &str = "enduser.id";
 /// The name of the program.
 pub const SERVICE_NAME: &str = "service.name";
 /// The version of the program.
-pub const SERVICE_VERSION: &str = "service.version";
+pub(crate) const SERVICE_VERSION: &str = "service.version";
 /// A unique id of this process.
-pub const SERVICE_INSTANCE_ID: &str = "service.instance.id";
+pub(crate) const SERVICE_INSTANCE_ID: &str = "service.instance.id";
 
 /// The span name for OpenTelemetry, if it differs from the name in the source.
 pub const OTEL_NAME: &str = "otel.name";

@@ -43,7 +43,6 @@ const REVIEWS_PER_CALL: usize = 4;
 
 /// The flags for authentication. The default is none.
 #[derive(Clone, Debug, clap::Args)]
-#[non_exhaustive]
 pub struct AuthArgs {
     /// Cluster that checks the tokens and permissions of callers: a context of --kubeconfig, or
     /// in-cluster. If set, every call but health checks needs a bearer token, or a client
@@ -60,13 +59,13 @@ pub struct AuthArgs {
         requires = "auth_cluster",
         value_parser = NonEmptyStringValueParser::new(),
     )]
-    pub auth_audience: Vec<String>,
+    pub(crate) auth_audience: Vec<String>,
 
     /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or
     /// permission can still work. A denial is reused for at most 5s, except in lists. 0s: no cache.
     #[arg(long, env = "SWITCHYARD_AUTH_CACHE", value_name = "DURATION", help_heading = "Callers")]
     #[arg(default_value = "30s", requires = "auth_cluster", value_parser = config::duration)]
-    pub auth_cache: Duration,
+    pub(crate) auth_cache: Duration,
 }
 
 impl Default for AuthArgs {
@@ -77,7 +76,6 @@ impl Default for AuthArgs {
 
 /// An authenticated caller, as Kubernetes describes a user.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Identity {
     /// The user name, such as `system:serviceaccount:shop:deployer`.
     pub name: String,
@@ -105,7 +103,6 @@ impl Identity {
 
 /// Reason why a caller is not permitted to go on.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The caller lacks permissions.
     #[error(
@@ -167,7 +164,6 @@ pub struct Auth {
 /// Why the context of `--auth-cluster` cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("--auth-cluster {context}: {why}")]
-#[non_exhaustive]
 pub struct UnusableContext {
     context: String,
     why: String,

@@ -48,7 +48,7 @@ pub struct ServeArgs {
     /// PEM file with the certificate authorities for client certificates. If set, clients must
     /// present a certificate (mutual TLS). Reloaded when it changes. Default: none.
     #[arg(long, env = "SWITCHYARD_TLS_CLIENT_CA", value_name = "PATH", requires = "tls_cert")]
-    pub tls_client_ca: Option<PathBuf>,
+    pub(crate) tls_client_ca: Option<PathBuf>,
 
     /// Serves everybody who can connect, on any address, even without TLS or authentication.
     /// Anybody who reaches such an executor can deploy with its credentials. It does not turn off
@@ -76,7 +76,7 @@ pub struct ServeArgs {
         value_name = "ADDR:PORT",
         value_parser = address,
     )]
-    pub metrics_listen: Option<SocketAddr>,
+    pub(crate) metrics_listen: Option<SocketAddr>,
 
     /// Maximum size of a received message, in bytes or with a unit such as 16MiB.
     #[arg(long, env = "SWITCHYARD_MAX_MESSAGE_BYTES", value_name = "BYTES", default_value_t)]
@@ -103,7 +103,7 @@ pub struct ServeArgs {
         value_delimiter = ',',
         value_parser = origin,
     )]
-    pub grpc_web_origins: Vec<HeaderValue>,
+    pub(crate) grpc_web_origins: Vec<HeaderValue>,
 
     /// Maximum number of open connections. Default: half of the process's limit for open files, at
     /// most 4096.
@@ -123,7 +123,7 @@ pub struct ServeArgs {
         value_name = "N",
         value_parser = clap::value_parser!(u16).range(1..),
     )]
-    pub max_connections_per_peer: Option<u16>,
+    pub(crate) max_connections_per_peer: Option<u16>,
 
     /// Time without open calls after which a connection is closed; 0s: no limit.
     #[arg(
@@ -133,7 +133,7 @@ pub struct ServeArgs {
         default_value = "30m",
         value_parser = duration,
     )]
-    pub max_connection_idle: Duration,
+    pub(crate) max_connection_idle: Duration,
 
     /// Age at which a connection is closed; open calls can still end. 0s: no limit.
     #[arg(
@@ -143,7 +143,7 @@ pub struct ServeArgs {
         default_value = "2h",
         value_parser = duration,
     )]
-    pub max_connection_age: Duration,
+    pub(crate) max_connection_age: Duration,
 }
 
 impl ServeArgs {
@@ -362,15 +362,6 @@ fn origin(text: &str) -> Result<HeaderValue, &'static str> {
 /// If the text is not a duration, or has no unit.
 pub fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| error.to_string())
-}
-
-/// Parses a number of bytes such as `16MiB` or `4096`, as a `value_parser` for clap.
-///
-/// # Errors
-///
-/// If the text is not a whole number of bytes, or is zero.
-pub fn byte_size(text: &str) -> Result<ByteSize, String> {
-    text.parse()
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 /// Reason why a file is not text. The message never repeats the content, which may be secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} {what}; save the file as UTF-8")]
-#[non_exhaustive]
 pub struct Error {
     /// The line of the first byte that cannot be decoded, counted from 1.
     pub line: usize,

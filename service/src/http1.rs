@@ -20,7 +20,9 @@ const HEAD_LIMIT: Duration = Duration::from_secs(5);
 /// Time limit for a whole connection.
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// A request whose body has not been read.
 pub type Request = http::Request<Incoming>;
+/// A response whose body is complete.
 pub type Response = http::Response<Full<Bytes>>;
 
 /// Serves the `peers` for as long as it is polled. `respond` also gets the client's address.
@@ -36,7 +38,6 @@ where
 }
 
 /// Like [`serve`], with another maximum number of open connections.
-#[doc(hidden)]
 pub async fn serve_up_to<F>(
     listener: TcpListener,
     peers: Peers,

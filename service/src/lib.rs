@@ -10,25 +10,17 @@ pub mod address_pattern;
 pub mod attributes;
 pub mod auth;
 pub mod budget;
-#[doc(hidden)]
 pub mod checks;
-#[doc(hidden)]
 pub mod ciphertext;
-#[doc(hidden)]
 pub mod cluster;
 pub mod config;
 mod connection;
-#[doc(hidden)]
 pub mod dial;
-#[doc(hidden)]
 pub mod encoding;
-#[doc(hidden)]
 pub mod file;
 mod greeting;
 mod guard;
-#[doc(hidden)]
 pub mod http1;
-#[doc(hidden)]
 pub mod instruments;
 pub mod listen;
 pub mod metrics;
@@ -36,16 +28,13 @@ pub mod peers;
 mod places;
 pub mod program;
 pub mod received;
-#[doc(hidden)]
 pub mod removed_apis;
-#[doc(hidden)]
 pub mod rollout;
 pub mod rpc;
 pub mod serve;
 pub mod shutdown;
 pub mod status;
 pub mod telemetry;
-#[doc(hidden)]
 pub mod text;
 pub mod tls;
 pub mod trace;

@@ -29,9 +29,6 @@ use prometheus::{Encoder, Registry, TextEncoder};
 use tokio::net::TcpListener;
 use tonic::Code;
 
-pub use crate::attributes::METER;
-#[doc(inline)]
-pub use crate::instruments::SECONDS;
 use crate::{
     attributes,
     http1::{self, Request, Response, plain},

@@ -124,7 +124,6 @@ where
 }
 
 /// Like [`main`], with another command line than that of the process.
-#[doc(hidden)]
 pub fn main_from<A, F, R>(program: &Program, line: Vec<OsString>, run: F) -> ExitCode
 where
     A: Parser + AsRef<ServeArgs>,

@@ -23,7 +23,6 @@ use tonic::{
 use tonic_health::{ServingStatus, server::HealthReporter};
 use tower::{Service, ServiceBuilder, util::BoxCloneSyncService};
 
-#[doc(hidden)]
 pub use crate::accept::Listener;
 use crate::{
     auth::{Auth, AuthLayer},
@@ -50,7 +49,6 @@ const LONGEST_LAST_CALL: Duration = Duration::from_secs(5);
 
 /// The services of a server for calls from its own process. Such a call is authenticated and
 /// limited like any other.
-#[doc(hidden)]
 pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Result of a drain.
@@ -161,7 +159,6 @@ impl Server {
 
     /// Registers the path of a method that clients poll. A call has a span only if it continues a
     /// trace.
-    #[doc(hidden)]
     pub fn polled(mut self, path: &'static str) -> Self {
         self.polled.push(path);
         self
@@ -189,14 +186,12 @@ impl Server {
     }
 
     /// Adds to the `methods` of [`auth`](Self::auth), which must have been called before.
-    #[doc(hidden)]
     pub fn with_rule(mut self, methods: &[&'static str]) -> Self {
         self.ruled.extend(methods);
         self
     }
 
     /// Has the server send its services to `receiver` once it serves.
-    #[doc(hidden)]
     pub fn in_process(mut self, receiver: oneshot::Sender<InProcess>) -> Self {
         self.in_process = Some(receiver);
         self
@@ -219,7 +214,6 @@ impl Server {
     }
 
     /// Like [`serve`](Self::serve), with any source of connections.
-    #[doc(hidden)]
     pub async fn serve_on(self, listener: Listener) -> Result<Drained, Error> {
         let Self {
             args,

@@ -11,7 +11,8 @@ use std::{collections::BTreeMap, time::Duration};
 use tonic::Status;
 use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViolation, StatusExt};
 
-pub use fit::{HEADER_LIST_BYTES, TEXT_BYTES, capped};
+pub(crate) use fit::TEXT_BYTES;
+pub use fit::capped;
 pub use switchyard_proto::v1::ErrorReason;
 
 /// Returns the reason of a status and its message, including the descriptions of violated
@@ -32,7 +33,7 @@ fn with_preconditions(text: &str, preconditions: &[PreconditionViolation]) -> St
 }
 
 /// The domain of every `ErrorInfo` that Switchyard creates.
-pub const DOMAIN: &str = "switchyard";
+pub(crate) const DOMAIN: &str = "switchyard";
 
 /// Refusal of an RPC. Converted into a [`Status`] by [`into_status`](Self::into_status) or `?`.
 #[derive(Debug, Clone)]
@@ -187,7 +188,6 @@ pub fn too_busy(limit: impl Into<String>, text: impl Into<String>) -> Refusal {
 }
 
 /// Refuses a request with fields that this `program` does not know, and would otherwise ignore.
-#[doc(hidden)]
 pub fn request_too_new(program: &str, fields: &[String]) -> Refusal {
     let text = format!(
         "the {program} is older than the client, and does not know these fields of the request: \
@@ -212,7 +212,6 @@ pub fn reason_of(status: &Status) -> Option<ErrorReason> {
 }
 
 /// Formats an error and its sources as one line.
-#[doc(hidden)]
 pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let sources = std::iter::successors(error.source(), |error| error.source());
     sources.fold(error.to_string(), |text, source| format!("{text}: {source}"))
@@ -275,7 +274,7 @@ mod tests {
 
         let status = wanted.into_status();
 
-        assert!(header_list_bytes(&status) <= HEADER_LIST_BYTES);
+        assert!(header_list_bytes(&status) <= fit::HEADER_LIST_BYTES);
         let violations = status.get_details_bad_request().unwrap().field_violations;
         let kept = violations.len() - 1;
         assert!(kept > 20, "only {kept} fitted");
@@ -310,7 +309,7 @@ mod tests {
                 let status = wanted.into_status();
                 let bytes = header_list_bytes(&status);
                 assert!(
-                    bytes <= HEADER_LIST_BYTES,
+                    bytes <= fit::HEADER_LIST_BYTES,
                     "{bytes} bytes for {count} of {} bytes",
                     text.len()
                 );

@@ -16,7 +16,6 @@ mod fields;
 mod line;
 pub(crate) mod lines;
 pub(crate) mod lost;
-#[doc(hidden)]
 pub mod past;
 mod quiet;
 mod settings;
@@ -52,7 +51,7 @@ pub use context::{
 };
 
 /// Time limit for exporting the last spans.
-pub const FLUSH_LIMIT: Duration = Duration::from_secs(3);
+pub(crate) const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Targets that are left out of traces. The exporter itself uses these libraries, so tracing them
 /// would create new spans for every export, without end.
@@ -111,7 +110,6 @@ pub async fn trace_command<T>(
 
 /// Within the work of [`trace_command`], names its span, by which Jaeger lists the trace. `error`
 /// says why the command has failed.
-#[doc(hidden)]
 pub fn describe_command(name: &str, error: Option<&str>) {
     let span = tracing::Span::current();
     // Recording the name has no effect on a span that has started.

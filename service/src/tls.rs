@@ -238,7 +238,6 @@ fn not_after(der: &[u8]) -> Option<i64> {
 }
 
 /// Reads the certificates of a PEM file, of which there must be at least one.
-#[doc(hidden)]
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = read(path)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&pem)

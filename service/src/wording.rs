@@ -11,7 +11,7 @@ pub mod phrases;
 use std::cell::Cell;
 
 use http::{HeaderMap, HeaderValue};
-pub use layer::{WordingLayer, WordingService};
+pub use layer::WordingLayer;
 use tokio::task::futures::TaskLocalFuture;
 
 /// Key of the metadata with which a caller asks for the command's flags.
@@ -24,7 +24,6 @@ tokio::task_local! {
 
 /// Who reads the messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Client {
     /// A caller who sets the fields of requests.
     #[default]
@@ -35,7 +34,6 @@ pub enum Client {
 
 /// What the user has written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Input {
     /// A Meshery design, which has components.
     #[default]
@@ -46,7 +44,6 @@ pub enum Input {
 
 /// The words of one call or run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Wording {
     /// Decides between options and flags.
     pub client: Client,
@@ -55,7 +52,7 @@ pub struct Wording {
 }
 
 /// A future that runs with a wording.
-pub type Worded<F> = TaskLocalFuture<Cell<Wording>, F>;
+pub(crate) type Worded<F> = TaskLocalFuture<Cell<Wording>, F>;
 
 impl Wording {
     /// Returns the wording for a client and its input.

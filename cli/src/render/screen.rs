@@ -23,7 +23,6 @@ const TICK: Duration = Duration::from_millis(200);
 
 /// The output of the process. Styles reach only a terminal, and not with `NO_COLOR`.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Screen {
     state: Arc<Mutex<ScreenState>>,
     source_map: SourceMap,

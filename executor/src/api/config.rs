@@ -46,7 +46,6 @@ pub enum RunLock {
 
 /// Reason why an executor did not start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartError {
     /// A setting is invalid, or names a file that cannot be used.
     #[error(transparent)]

@@ -16,7 +16,6 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 pub use crate::api::config::StartError;
-#[doc(hidden)]
 pub use crate::clients::helm::archive::read_yaml as read_as_helm;
 use crate::{
     api::{
@@ -42,7 +41,6 @@ use crate::{
         plugin::PluginUser,
     },
 };
-#[doc(hidden)]
 pub use crate::{mask::is_secret_variable, policy::diff::whole::Masker};
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in
@@ -228,26 +226,22 @@ impl Embedded {
 
     /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these
     /// contexts, for the next run.
-    #[doc(hidden)]
     pub fn list_crds(&self, design_id: &str, contexts: &[String]) {
         self.ahead.list_crds(design_id, contexts);
     }
 
     /// Has all later runs share one connection to each context. None of them may write.
-    #[doc(hidden)]
     pub fn keep_connections(&self) {
         self.engine.kept_connections.begin(ConnectionUse::OnlyRead);
     }
 
     /// Does the same for runs that may write.
-    #[doc(hidden)]
     pub fn keep_connections_for_writes(&self) {
         self.engine.kept_connections.begin(ConnectionUse::MayWrite);
     }
 
     /// Reports whether a context gets its credentials from an exec plugin, which may ask a person
     /// to log in.
-    #[doc(hidden)]
     pub fn has_plugin(&self, context: &str) -> bool {
         self.engine.access.has_plugin(context)
     }
@@ -257,7 +251,6 @@ impl Embedded {
     /// # Errors
     ///
     /// Returns why the cluster cannot be used.
-    #[doc(hidden)]
     pub async fn client(&self, context: &str) -> Result<kube::Client, String> {
         let id = uuid::Uuid::new_v4().to_string();
         let connection =
@@ -307,7 +300,6 @@ impl Embedded {
 
 /// Reads the output of `helm version --short`. Returns whether that is Helm 3; `None` if it is too
 /// old.
-#[doc(hidden)]
 pub fn is_helm_three(output: &str) -> Option<bool> {
     helm::Major::of(output).ok().map(|major| major == helm::Major::Three)
 }

@@ -15,7 +15,6 @@ use crate::{clients::adapter::allow::AddressPattern, kubernetes::objects::conten
 
 /// Executes deployment plans on Kubernetes clusters and streams the results.
 #[derive(Clone, Debug, clap::Parser)]
-#[non_exhaustive]
 pub struct Flags {
     /// Flags that both programs have.
     #[command(flatten)]
@@ -27,13 +26,13 @@ pub struct Flags {
     pub kubeconfig: Option<PathBuf>,
     /// Reject credentials sent in requests.
     #[arg(long, env = "SWITCHYARD_DENY_REQUEST_KUBECONFIGS")]
-    pub deny_request_kubeconfigs: bool,
+    pub(crate) deny_request_kubeconfigs: bool,
     /// Do not connect to loopback, private and other special addresses for an API server or adapter
     /// named in a request. Link-local addresses are always refused. Host names are checked when
     /// they are resolved. Does not apply to contexts of --kubeconfig, adapters of --adapter-allow,
     /// and helm, which fetches charts itself.
     #[arg(long, env = "SWITCHYARD_DENY_PRIVATE_ADDRESSES")]
-    pub deny_private_addresses: bool,
+    pub(crate) deny_private_addresses: bool,
     /// Maximum number of writes in flight per cluster and run; a request may ask for fewer. Without
     /// it, the executor adapts to what each cluster can handle. Either way, runs on one cluster
     /// share its capacity evenly.
@@ -71,7 +70,7 @@ pub struct Flags {
         default_value = config::PLAN_TIMEOUT,
         value_parser = duration,
     )]
-    pub plan_timeout: Duration,
+    pub(crate) plan_timeout: Duration,
     /// Namespace of the Leases that prevent concurrent runs of a design on one cluster, across
     /// executors. It must exist in every cluster.
     #[arg(
@@ -102,7 +101,7 @@ pub struct Flags {
         value_delimiter = ',',
         default_value = config::IN_EVERY_NAMESPACE
     )]
-    pub in_every_namespace: Vec<Place>,
+    pub(crate) in_every_namespace: Vec<Place>,
     /// The helm program (3.16 or later) that installs charts for Include Dependencies. Default: the
     /// one on PATH. Without helm, components are still applied, and their prerequisites fail with
     /// HELM_MISSING. helm verifies chart hosts with SSL_CERT_FILE and SSL_CERT_DIR and connects
@@ -125,7 +124,7 @@ pub struct Flags {
         value_name = "PATH",
         requires_all = ["adapter_ca", "adapter_key"],
     )]
-    pub adapter_cert: Option<PathBuf>,
+    pub(crate) adapter_cert: Option<PathBuf>,
     /// PEM file with the private key of --adapter-cert. Default: none.
     #[arg(
         long,
@@ -133,7 +132,7 @@ pub struct Flags {
         value_name = "PATH",
         requires_all = ["adapter_ca", "adapter_cert"],
     )]
-    pub adapter_key: Option<PathBuf>,
+    pub(crate) adapter_key: Option<PathBuf>,
     /// YAML file with rules in CEL that say when objects of a kind are ready, in the shape of
     /// Flux's healthCheckExprs. They take precedence over the shipped rules. Read at the start.
     /// Default: none.
@@ -208,7 +207,7 @@ pub struct Flags {
         default_value = config::PLANNER_TIMEOUT,
         value_parser = duration,
     )]
-    pub planner_timeout: Duration,
+    pub(crate) planner_timeout: Duration,
     /// The flags for authenticating callers.
     #[command(flatten)]
     pub auth: AuthArgs,
@@ -235,12 +234,11 @@ pub struct Flags {
         requires = "auth_cluster",
         value_parser = clap::value_parser!(u16).range(1..),
     )]
-    pub max_runs_per_caller: Option<u16>,
+    pub(crate) max_runs_per_caller: Option<u16>,
 }
 
 /// URL of a store. It may contain a password, so `Debug` does not show it.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct StoreUrl(pub(super) String);
 
 impl From<String> for StoreUrl {

@@ -102,7 +102,6 @@ pub async fn run(
 /// # Errors
 ///
 /// As [`run`].
-#[doc(hidden)]
 pub async fn run_with_planner(
     flags: Flags,
     listener: TcpListener,

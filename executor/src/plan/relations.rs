@@ -80,7 +80,6 @@ impl Relations {
                 }
                 Subject::User(name) => relations.users.push(name.to_owned()),
                 Subject::Group(name) => relations.groups.push(name.to_owned()),
-                _ => {}
             }
         }
         relations

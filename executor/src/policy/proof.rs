@@ -17,7 +17,7 @@
 //! recurse, however deep an object is. If something cannot be determined, it is not proven, which
 //! costs one request and does no harm.
 
-pub mod revert;
+pub(crate) mod revert;
 pub(crate) mod schemas;
 mod stamp;
 mod stored;
@@ -26,16 +26,15 @@ mod walk;
 use serde_json::Value;
 
 pub use self::stamp::{Stamp, Stamped};
-pub use super::managed_fields::member::Item;
 use super::managed_fields::{Fields, entries};
 
 /// Label with the id of the design that an object belongs to.
-pub const DESIGN_LABEL: &str = "design.meshery.io/id";
+pub(crate) const DESIGN_LABEL: &str = "design.meshery.io/id";
 /// Annotation that identifies what our last apply sent.
-pub const APPLIED: &str = "switchyard.dev/applied";
+pub(crate) const APPLIED: &str = "switchyard.dev/applied";
 /// Annotation with the ids of the components that the object's component depends on, separated by
 /// commas.
-pub const DEPENDS_ON: &str = "switchyard.dev/depends-on";
+pub(crate) const DEPENDS_ON: &str = "switchyard.dev/depends-on";
 /// Annotation that names the object which was applied, and the instance which applied it.
 pub(crate) const TRACKING: &str = "switchyard.dev/tracking-id";
 /// Annotation with the version of the design that last changed

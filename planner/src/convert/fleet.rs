@@ -130,7 +130,6 @@ impl Invalid {
 
 /// Returns the request for some of its clusters. Components that are placed on none of them are
 /// left out.
-#[doc(hidden)]
 pub fn on_clusters(all: &PlanRequest, clusters: Vec<String>) -> PlanRequest {
     let mut request = PlanRequest { clusters, ..all.clone() };
     // A cluster that the request does not have at all is a mistake, which planning reports.

@@ -11,11 +11,11 @@ use crate::document::{At, Map, Node, Path, Text, Value, written};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 /// The keys that lead from a component to one of its fields.
-pub type Keys = &'static [&'static str];
+pub(crate) type Keys = &'static [&'static str];
 
 /// Where a field is: its keys, and its position in the document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Location {
+pub(crate) struct Location {
     /// Its keys in the component.
     pub keys: Keys,
     /// The position of its value; `None` if there is none.
@@ -32,7 +32,7 @@ impl From<Keys> for Location {
 ///
 /// Dereferences to its text, which is empty if there is none.
 #[derive(Clone)]
-pub struct Field<'t> {
+pub(crate) struct Field<'t> {
     /// Where it is.
     pub location: Location,
     text: FieldText<'t>,
@@ -60,12 +60,12 @@ impl<'t> Field<'t> {
     }
 
     /// Reports whether it has no text, and no problem that explains why.
-    pub fn is_missing(&self) -> bool {
+    pub(crate) fn is_missing(&self) -> bool {
         matches!(self.text, FieldText::Missing)
     }
 
     /// Returns its text.
-    pub fn text(&self) -> Cow<'t, str> {
+    pub(crate) fn text(&self) -> Cow<'t, str> {
         match &self.text {
             FieldText::Given(text) => text.clone(),
             FieldText::Missing | FieldText::Reported => Cow::Borrowed(""),
@@ -73,7 +73,7 @@ impl<'t> Field<'t> {
     }
 
     /// Returns its text.
-    pub fn into_text(self) -> Cow<'t, str> {
+    pub(crate) fn into_text(self) -> Cow<'t, str> {
         match self.text {
             FieldText::Given(text) => text,
             FieldText::Missing | FieldText::Reported => Cow::Borrowed(""),
@@ -81,7 +81,7 @@ impl<'t> Field<'t> {
     }
 
     /// Replaces its text.
-    pub fn set(&mut self, text: Cow<'t, str>) {
+    pub(crate) fn set(&mut self, text: Cow<'t, str>) {
         self.text = text.into();
     }
 

@@ -9,7 +9,7 @@ use crate::document::{Node, Value};
 /// Identity of an object. It does not include the API version, nor the namespace of kinds known to
 /// be cluster-scoped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Identity<'a> {
+pub(crate) struct Identity<'a> {
     /// The API group; empty for the core group.
     pub group: &'a str,
     /// The kind.
@@ -48,12 +48,12 @@ impl Scopes {
 }
 
 /// Returns the API group of an apiVersion; empty for the core group.
-pub fn group(api_version: &str) -> &str {
+pub(crate) fn group(api_version: &str) -> &str {
     api_version.rsplit_once('/').map_or("", |(group, _)| group)
 }
 
 /// Returns the namespace in a component's configuration, if there is one.
-pub fn namespace<'t>(component: &Component<'t>) -> Option<Cow<'t, str>> {
+pub(crate) fn namespace<'t>(component: &Component<'t>) -> Option<Cow<'t, str>> {
     match &component.configuration.get("metadata")?.get(&["namespace"])?.value {
         Value::String(namespace) if !namespace.is_empty() => Some(namespace.clone()),
         _ => None,

@@ -2,7 +2,7 @@
 //! kinds; the executor asks each cluster.
 
 /// Reports whether a kind is one of Kubernetes' own cluster-scoped kinds.
-pub fn is_cluster_scoped(group: &str, kind: &str) -> bool {
+pub(crate) fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     match group {
         "" => matches!(kind, "ComponentStatus" | "Namespace" | "Node" | "PersistentVolume"),
         "admissionregistration.k8s.io" => matches!(
@@ -57,7 +57,7 @@ pub fn is_cluster_scoped(group: &str, kind: &str) -> bool {
 /// Reports whether a kind is a list of objects, which API servers return but do not accept. In
 /// Kubernetes' own groups every kind whose name ends in `List` is one. In other groups it need not
 /// be: `AllowList` can be an ordinary kind.
-pub fn is_list(group: &str, kind: &str) -> bool {
+pub(crate) fn is_list(group: &str, kind: &str) -> bool {
     let own = matches!(
         group,
         "" | "admissionregistration.k8s.io"

@@ -17,7 +17,6 @@ const NEAR: usize = 4_096;
 
 /// A value, with the key or the path by which messages call it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Setting<'n, Name> {
     name: Name,
     node: &'n Node<'static>,

@@ -9,13 +9,13 @@ pub struct Limits {
     /// Levels of nested maps and lists.
     pub depth: usize,
     /// Size of a key in bytes.
-    pub key_bytes: usize,
+    pub(crate) key_bytes: usize,
     /// Number of keys in a map.
     pub keys: usize,
     /// Number of values that YAML aliases may add.
-    pub aliased_values: usize,
+    pub(crate) aliased_values: usize,
     /// Bytes of text that YAML aliases and references may add.
-    pub expanded_bytes: usize,
+    pub(crate) expanded_bytes: usize,
 }
 
 impl Limits {

@@ -186,7 +186,7 @@ impl<'t> Map<'t> {
     }
 
     /// Returns the map under `key`. Any other value there, or none, is replaced by an empty map.
-    pub fn map_mut(&mut self, key: &'t str) -> &mut Map<'t> {
+    pub(crate) fn map_mut(&mut self, key: &'t str) -> &mut Map<'t> {
         let index = match self.0.iter().position(|entry| entry.key == key) {
             Some(index) => index,
             None => {
@@ -209,12 +209,12 @@ impl<'t> Map<'t> {
 
     /// Reports whether two maps have the same entries in the same order, regardless of their
     /// positions.
-    pub fn same_as(&self, other: &Map<'_>) -> bool {
+    pub(crate) fn same_as(&self, other: &Map<'_>) -> bool {
         self.same_except(other, &[])
     }
 
     /// Does the same as [`Self::same_as`], but ignores some keys.
-    pub fn same_except(&self, other: &Map<'_>, keys: &[&str]) -> bool {
+    pub(crate) fn same_except(&self, other: &Map<'_>, keys: &[&str]) -> bool {
         let counts = |entry: &&Entry<'_>| !keys.contains(&entry.key.as_ref());
         let mut ours = self.0.iter().filter(counts);
         let mut theirs = other.0.iter().filter(counts);

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use super::tree::{Entry, Map, Node, Value};
+use super::tree::{Entry, Node, Value};
 use crate::budget::{Budget, Spent};
 use crate::text::printable_except;
 
@@ -14,7 +14,8 @@ pub fn to_json(node: &Node<'_>) -> String {
 }
 
 /// Writes a map as compact JSON.
-pub fn map_to_json(map: &Map<'_>) -> String {
+#[cfg(test)]
+pub(crate) fn map_to_json(map: &super::Map<'_>) -> String {
     let mut out = String::new();
     write_entries(&mut out, map.iter(), usize::MAX);
     out
@@ -71,7 +72,7 @@ const LARGE: usize = 1 << 20;
 ///
 /// Fails if there is no room for it. Escapes and repeated aliases can make it many times larger
 /// than its source.
-pub fn entries_to_json<'n, 't: 'n>(
+pub(crate) fn entries_to_json<'n, 't: 'n>(
     entries: impl Iterator<Item = &'n Entry<'t>> + Clone,
     budget: &Budget,
 ) -> Result<String, Spent> {

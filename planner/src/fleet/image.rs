@@ -24,7 +24,6 @@ impl<'t> Reference<'t> {
 
 /// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does. The error
 /// says what is wrong.
-#[doc(hidden)]
 pub fn parse_image(text: &str) -> Result<v1::Image, String> {
     let (name, new) = match text.split_once('=') {
         Some((name, new)) => (name, Reference::parse(new)),

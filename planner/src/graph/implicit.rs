@@ -9,7 +9,7 @@ use super::Graph;
 
 /// An undeclared edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// The component that defines something.
     pub before: u32,
     /// The component that needs it.
@@ -23,7 +23,7 @@ const MOST_VISITED: usize = 5_000_000;
 
 /// Decides for each candidate whether it is kept. `declared` must have no cycle, and has none with
 /// the kept candidates either.
-pub fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
+pub(crate) fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
     if candidates.is_empty() {
         return Vec::new();
     }

@@ -12,7 +12,7 @@ enum NamedComponents {
 
 /// Meaning of a name in `dependsOn`.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Resolution<'n> {
+pub(crate) enum Resolution<'n> {
     /// One component.
     Edge(u32),
     /// A drawing: the dependency is satisfied and adds no edge.
@@ -25,7 +25,7 @@ pub enum Resolution<'n> {
 
 /// The names of a design's components.
 #[derive(Debug, Default)]
-pub struct Names<'n> {
+pub(crate) struct Names<'n> {
     keys: HashMap<&'n str, NamedComponents>,
     names: HashMap<&'n str, NamedComponents>,
     in_order: Vec<&'n str>,
@@ -38,7 +38,7 @@ const MOST_COMPARED: usize = 1_000_000;
 
 impl<'n> Names<'n> {
     /// Creates an empty set of names with room for those of `components` components.
-    pub fn with_capacity(components: usize) -> Self {
+    pub(crate) fn with_capacity(components: usize) -> Self {
         Self {
             keys: HashMap::new(),
             names: HashMap::with_capacity(components),
@@ -48,7 +48,7 @@ impl<'n> Names<'n> {
 
     /// Adds a component: its name, its key in a legacy file, which takes precedence there, and its
     /// number. Drawings have no number.
-    pub fn add(&mut self, name: &'n str, key: Option<&'n str>, semantic: Option<u32>) {
+    pub(crate) fn add(&mut self, name: &'n str, key: Option<&'n str>, semantic: Option<u32>) {
         let mut put = |map: &mut HashMap<&'n str, NamedComponents>, name: &'n str| {
             if name.is_empty() {
                 return;
@@ -73,7 +73,7 @@ impl<'n> Names<'n> {
     }
 
     /// Resolves a name.
-    pub fn resolve(&self, name: &str) -> Resolution<'_> {
+    pub(crate) fn resolve(&self, name: &str) -> Resolution<'_> {
         match self.keys.get(name).or_else(|| self.names.get(name)) {
             None => Resolution::Unknown,
             Some(NamedComponents::Drawing) => Resolution::Satisfied,
@@ -83,13 +83,13 @@ impl<'n> Names<'n> {
     }
 
     /// Returns a search for similar names.
-    pub fn near_misses(&self) -> NearMisses<'_, 'n> {
+    pub(crate) fn near_misses(&self) -> NearMisses<'_, 'n> {
         NearMisses { names: self, search: None }
     }
 }
 
 /// Searches for the name that was most likely meant.
-pub struct NearMisses<'a, 'n> {
+pub(crate) struct NearMisses<'a, 'n> {
     names: &'a Names<'n>,
     search: Option<Slips<'n>>,
 }
@@ -97,7 +97,7 @@ pub struct NearMisses<'a, 'n> {
 impl<'n> NearMisses<'_, 'n> {
     /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the
     /// most similar one.
-    pub fn find(&mut self, wrong: &str) -> Option<&'n str> {
+    pub(crate) fn find(&mut self, wrong: &str) -> Option<&'n str> {
         self.search.get_or_insert_with(|| Slips::new(self.names.in_order.clone())).find(wrong)
     }
 }

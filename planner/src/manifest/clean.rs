@@ -35,20 +35,20 @@ const SERVER_OWNED: [&str; 8] = [
 
 /// Result of [`clean`].
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Cleaned {
+pub(crate) struct Cleaned {
     /// Removed fields that the API server sets, as paths relative to the configuration.
-    pub server_fields: Vec<String>,
+    pub(crate) server_fields: Vec<String>,
     /// Whether `generateName` was removed.
-    pub generate_name: bool,
+    pub(crate) generate_name: bool,
     /// Likely mistakes.
-    pub suspicious: Vec<Suspicion>,
+    pub(crate) suspicious: Vec<Suspicion>,
     /// Number of likely mistakes that are not listed.
     pub more: usize,
 }
 
 /// A likely mistake.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Suspicion {
+pub(crate) struct Suspicion {
     /// Path relative to the configuration.
     pub path: Path,
     /// Position in the document.
@@ -61,7 +61,7 @@ pub struct Suspicion {
 
 /// The consequence of a likely mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// The object is deployed as the rest of its component describes it.
     Harmless,
     /// The API server refuses the object.
@@ -91,7 +91,7 @@ impl Cleaned {
 
 /// Removes fields that the API server sets, and fields that repeat what the component states
 /// elsewhere.
-pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
+pub(crate) fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
     let mut cleaned = Cleaned::default();
     if configuration.remove("status").is_some() {
         cleaned.server_fields.push("status".into());

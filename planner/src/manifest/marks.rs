@@ -13,7 +13,7 @@ pub(super) const COMPONENT_ID: &str = "component.meshery.io/id";
 
 /// The ownership metadata of a design.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Marks {
+pub(crate) struct Marks {
     /// The design's id.
     pub design: String,
     /// The design's version.
@@ -22,7 +22,7 @@ pub struct Marks {
 
 impl Marks {
     /// Adds the ownership label and annotations to an object's metadata, replacing existing values.
-    pub fn put<'a>(&'a self, metadata: &mut Map<'a>, component: Cow<'a, str>) {
+    pub(crate) fn put<'a>(&'a self, metadata: &mut Map<'a>, component: Cow<'a, str>) {
         metadata.map_mut("labels").set(DESIGN_ID, Node::string(At::START, self.design.as_str()));
 
         let annotations = metadata.map_mut("annotations");

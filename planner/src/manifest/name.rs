@@ -6,7 +6,7 @@ use crate::problem::quoted;
 
 /// Name chosen for an object, and whether it needs a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Chosen<'a> {
+pub(crate) enum Chosen<'a> {
     /// The only valid name.
     Plain(&'a str),
     /// `displayName`, and a different `metadata.name` that is valid too and is not used.
@@ -18,7 +18,7 @@ pub enum Chosen<'a> {
 
 impl<'a> Chosen<'a> {
     /// Returns the name.
-    pub fn name(self) -> &'a str {
+    pub(crate) fn name(self) -> &'a str {
         match self {
             Self::Plain(name) | Self::Over(name, _) | Self::Doubtful(name) => name,
         }
@@ -27,7 +27,7 @@ impl<'a> Chosen<'a> {
 
 /// Rule for the names of objects of a kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Rule {
+pub(crate) enum Rule {
     /// A DNS-1123 subdomain, for most kinds.
     Subdomain,
     /// A DNS-1123 subdomain with a maximum length in bytes, for Job and CronJob, because other
@@ -47,7 +47,7 @@ pub enum Rule {
 impl Rule {
     /// Returns the rule for a kind, as in API servers from 1.27 to 1.37. `inside` reads strings
     /// from the object's spec.
-    pub fn of(group: &str, kind: &str, inside: impl Fn(&[&str]) -> Option<String>) -> Self {
+    pub(crate) fn of(group: &str, kind: &str, inside: impl Fn(&[&str]) -> Option<String>) -> Self {
         match (group, kind) {
             ("rbac.authorization.k8s.io", _)
             | ("certificates.k8s.io", "CertificateSigningRequest" | "ClusterTrustBundle")
@@ -115,7 +115,7 @@ impl fmt::Display for Rule {
 
 /// Chooses between `displayName` and `configuration.metadata.name`. Returns `None` if both are
 /// empty.
-pub fn choose<'a>(display: &'a str, configured: &'a str, rule: &Rule) -> Option<Chosen<'a>> {
+pub(crate) fn choose<'a>(display: &'a str, configured: &'a str, rule: &Rule) -> Option<Chosen<'a>> {
     Some(match (rule.allows(display), rule.allows(configured)) {
         (true, true) if display != configured => Chosen::Over(display, configured),
         (true, _) => Chosen::Plain(display),
@@ -138,7 +138,7 @@ fn is_dns_part(part: &str) -> bool {
 }
 
 /// Reports whether this is a DNS-1123 label, as a namespace must be.
-pub fn is_label(name: &str) -> bool {
+pub(crate) fn is_label(name: &str) -> bool {
     name.len() <= 63 && is_dns_part(name)
 }
 

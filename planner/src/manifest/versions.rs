@@ -5,7 +5,7 @@
 ///
 /// Alpha versions change with each release, so they are left to the cluster, as are groups that are
 /// not Kubernetes' own.
-pub fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
+pub(crate) fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
     if group.is_empty() && version == "v1" || version.contains("alpha") {
         return None;

@@ -91,7 +91,7 @@ pub struct Read {
 
 /// Metadata that distinguishes versions of a file or folder. Cheap enough to be read every second.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamp(Vec<(PathBuf, u64, u64, i64, i64)>);
+pub(crate) struct Stamp(Vec<(PathBuf, u64, u64, i64, i64)>);
 
 /// A registry file is larger than this only by mistake.
 const LIMITS: Limits = Limits::for_bytes(256 << 20);
@@ -278,11 +278,6 @@ impl LoadedEntries {
 
 fn syntax_error(file: &Path, mistake: &dyn std::fmt::Display) -> Error {
     Error::Syntax { path: file.into(), message: mistake.to_string() }
-}
-
-/// Returns the stamp of the current version at `path`.
-pub fn stamp(path: &Path) -> Result<Stamp, Error> {
-    stamp_all(&Paths::of(path))
 }
 
 pub(super) fn stamp_all(paths: &Paths) -> Result<Stamp, Error> {

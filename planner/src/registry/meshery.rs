@@ -21,7 +21,7 @@ pub(crate) const SOURCE: &str = "switchyard.dev/source";
 /// Entries read so far. Connections and models refer to each other by id, so all are collected
 /// before any is resolved.
 #[derive(Default)]
-pub struct Gathering {
+pub(crate) struct Gathering {
     connections: HashMap<String, Registrant>,
     models: Vec<ExportedModel>,
     /// Number of entries read, including disabled ones.
@@ -66,12 +66,12 @@ pub(crate) struct ExportedModel {
 
 impl Gathering {
     /// Returns the number of entries read so far, including disabled ones.
-    pub fn understood(&self) -> usize {
+    pub(crate) fn understood(&self) -> usize {
         self.understood
     }
 
     /// Reads a document. Returns false if it is not one of Meshery's registry documents.
-    pub fn take(&mut self, node: &Node<'_>) -> bool {
+    pub(crate) fn take(&mut self, node: &Node<'_>) -> bool {
         match &node.value {
             Value::List(list) => list.iter().fold(false, |any, node| self.take(node) | any),
             Value::Map(map) => self.take_map(map),

@@ -33,14 +33,14 @@ use crate::budget::Budget;
 
 /// The planner as a gRPC service.
 #[derive(Clone)]
-pub struct Door {
+pub(crate) struct Door {
     planner: Arc<Planner>,
     max_message_bytes: usize,
 }
 
 impl Door {
     /// Serves `planner` and accepts messages of up to `max_message_bytes`.
-    pub fn new(planner: Planner, max_message_bytes: usize) -> Self {
+    pub(crate) fn new(planner: Planner, max_message_bytes: usize) -> Self {
         Self { planner: Arc::new(planner), max_message_bytes }
     }
 }

@@ -137,7 +137,6 @@ where
 /// The token or certificate that a call was authenticated with. It can expire or be revoked while a
 /// stream is open.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Credential {
     auth: Arc<Auth>,
     token: Result<Option<Token>, &'static str>,
@@ -159,7 +158,6 @@ impl Credential {
 
     /// Returns the header with the caller's token, for a call to the planner on its behalf; `None`
     /// if the caller has only a certificate.
-    #[doc(hidden)]
     pub fn authorization(&self) -> Option<HeaderValue> {
         let token = self.token.as_ref().ok()?.as_ref()?;
         HeaderValue::try_from(format!("Bearer {}", token.expose())).ok()

@@ -9,7 +9,6 @@ pub(super) const GROUP: &str = "switchyard.dev";
 
 /// An action on a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Verb {
     /// Deploy a design.
     Deploy,
@@ -29,7 +28,6 @@ pub enum Verb {
 
 /// A verb on a resource. Displayed as `deploy clusters/east`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Permission {
     verb: &'static str,
     resource: &'static str,

@@ -8,7 +8,6 @@ const CLOSE: &str = "}}";
 
 /// A query that can be sent for any cluster.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Query<'a> {
     text: &'a str,
     variables: Vec<Variable<'a>>,

@@ -40,6 +40,7 @@ struct SelectorReader<'a> {
 }
 
 impl<'a> Selectors<'a> {
+    /// Finds the selectors of a query.
     pub fn of(query: &'a str) -> Self {
         let mut reader = SelectorReader {
             rest: skip_blanks(query),

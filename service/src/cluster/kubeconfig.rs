@@ -137,7 +137,6 @@ fn resolve_paths(kubeconfig: &mut Kubeconfig, folder: &Path) {
 
 /// Reason why a context gives no client configuration.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LoadError {
     /// kube's text may quote paths, URLs and the content of files.
     #[error(transparent)]

@@ -27,6 +27,7 @@ pub struct Deadline {
 /// Repeats of one request.
 #[derive(Default)]
 pub struct Repeats {
+    /// The number of repeats so far.
     pub count: u32,
 }
 
@@ -49,6 +50,7 @@ impl Deadline {
         Self { at: self.at.min(latest), latest }
     }
 
+    /// Returns the current deadline.
     pub fn at(&self) -> Instant {
         self.at
     }

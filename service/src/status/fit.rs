@@ -11,10 +11,10 @@ use tonic_types::{FieldViolation, PreconditionViolation, QuotaViolation};
 
 /// Maximum size of a status in headers, in bytes, counted as in HTTP/2: names, values, and 32 for
 /// each pair.
-pub const HEADER_LIST_BYTES: usize = 8 * 1024;
+pub(crate) const HEADER_LIST_BYTES: usize = 8 * 1024;
 
 /// Maximum size of the message of a status, in bytes: less than 1 KiB.
-pub const TEXT_BYTES: usize = 1023;
+pub(crate) const TEXT_BYTES: usize = 1023;
 
 /// Room for all other headers, including some that a proxy may add.
 const OTHER_HEADERS: usize = 512;

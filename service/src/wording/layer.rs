@@ -9,7 +9,6 @@ use super::{Worded, Wording};
 
 /// Makes a [`WordingService`].
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct WordingLayer;
 
 impl<S> Layer<S> for WordingLayer {
@@ -22,7 +21,6 @@ impl<S> Layer<S> for WordingLayer {
 
 /// Runs handlers with the caller's wording. The stream of a response is polled without it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct WordingService<S> {
     inner: S,
 }

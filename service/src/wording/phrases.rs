@@ -6,7 +6,6 @@ use super::{by_client, by_input};
 
 /// A word for a design, and the word for manifests.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Noun(&'static str, &'static str);
 
 impl fmt::Display for Noun {
@@ -26,7 +25,6 @@ pub const A_COMPONENT: Noun = Noun("a component", "an object");
 
 /// Words that name an option.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct OptionPhrase {
     /// With the field of the request.
     pub for_api: &'static str,

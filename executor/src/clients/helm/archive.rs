@@ -87,7 +87,6 @@ impl<R: Read> Read for Bounded<R> {
 }
 
 /// Reads YAML as helm does: of a repeated key, the last value counts.
-#[doc(hidden)]
 pub fn read_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
     serde_saphyr::from_str_with_options(
         text,

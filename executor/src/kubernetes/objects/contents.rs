@@ -8,7 +8,7 @@ mod default_objects;
 mod weigh;
 
 pub(crate) use self::default_objects::DefaultObjects;
-pub use self::default_objects::Place;
+pub(crate) use self::default_objects::Place;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use switchyard_service::wording::phrases::DESIGN;

@@ -10,7 +10,7 @@ pub(crate) const ITSELF: &str = ".";
 
 /// The item that a member of a list's fields stands for.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Item {
+pub(crate) enum Item {
     /// `k:`, the item with these key fields.
     Key(Map<String, Value>),
     /// `v:`, the item with this value.
@@ -21,7 +21,7 @@ pub enum Item {
 
 impl Item {
     /// Reads the name of a member. `None` if it stands for no item.
-    pub fn read(member: &str) -> Option<Self> {
+    pub(crate) fn read(member: &str) -> Option<Self> {
         let (kind, item) = member.split_once(':')?;
         match kind {
             "k" => serde_json::from_str(item).ok().map(Self::Key),

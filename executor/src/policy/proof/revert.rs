@@ -27,13 +27,13 @@ use crate::policy::managed_fields::{
 };
 
 /// Returns the version in which the manager has applied the object; `None` if it has not.
-pub fn applied_in<'a>(object: &'a Value, manager: &str) -> Option<&'a str> {
+pub(crate) fn applied_in<'a>(object: &'a Value, manager: &str) -> Option<&'a str> {
     applied_by(object, manager)?.api_version()
 }
 
 /// Returns the manifest that gives the manager's fields the values from before. `before` and `now`
 /// are the object then and now, in the same version.
-pub fn manifest(before: &Value, now: &Value, manager: &str) -> Value {
+pub(crate) fn manifest(before: &Value, now: &Value, manager: &str) -> Value {
     manifest_with(before, now, manager, &[])
 }
 
@@ -103,7 +103,7 @@ fn leave_out_emptied(ours: &mut Fields, others: &[&Fields], now: &Value) {
 /// Returns the managed fields that the object should have after the manifest was applied: ours as
 /// they were, and those of others with what the run took from them. `written` is the object as the
 /// run left it. `None` if they are so already.
-pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Option<Value> {
+pub(crate) fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Option<Value> {
     let had_none = entries(before).next().is_none();
     // The entry of a repair, whose fields go back to their former owners or to none.
     let is_repair = |entry: &ManagedFieldsEntry<'_>| entry.manager == manager && entry.is_update();

@@ -169,7 +169,8 @@ impl Stamp {
     }
 
     /// Returns the manifest for a cluster whose schema is unknown: without the annotation.
-    pub fn unstamped(&self) -> Bytes {
+    #[cfg(test)]
+    fn unstamped(&self) -> Bytes {
         self.tracked(None, None).manifest
     }
 

@@ -12,7 +12,7 @@ type EntryDocuments = Vec<(ExportedModel, Option<usize>)>;
 
 impl Gathering {
     /// Adds the collected entries to a registry, whose own entries take precedence.
-    pub fn into_registry(self, mut registry: Registry) -> Result<Registry, Conflict> {
+    pub(crate) fn into_registry(self, mut registry: Registry) -> Result<Registry, Conflict> {
         let Self { connections, mut models, .. } = self;
         for model in models.iter_mut().filter(|model| model.registrant.is_none()) {
             model.registrant = connections.get(&model.registrant_id).cloned();

@@ -88,7 +88,7 @@ pub(crate) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
 /// Checks the reason and the code of a refused call.
 pub(crate) fn refused(status: &Status, reason: ErrorReason) {
     assert_eq!(reason_of(status), Some(reason), "{status:?}");
-    assert_eq!(status.status_code(), reason.code());
+    assert_eq!(status.code(), reason.status_code());
     assert!(status.message().len() <= 1024);
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, str::FromStr};
 /// An object by resource, group and name, in any namespace: `configmaps/kube-root-ca.crt`,
 /// `widgets.example.com/default`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub(crate) struct Place {
     resource: String,
     group: String,
     name: String,
@@ -14,7 +14,7 @@ pub struct Place {
 /// Error for a text that is not a valid [`Place`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not RESOURCE/NAME or RESOURCE.GROUP/NAME, such as `configmaps/kube-root-ca.crt`")]
-pub struct NotAPlace(String);
+pub(crate) struct NotAPlace(String);
 
 impl FromStr for Place {
     type Err = NotAPlace;
