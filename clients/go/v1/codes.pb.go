@@ -115,8 +115,8 @@ const (
 	// The object to be deleted contains objects that do not belong to the design. Final: Remove the objects that the
 	// message names, or set `delete_foreign` to delete them too.
 	FailureReason_FAILURE_REASON_FOREIGN_CONTENTS FailureReason = 29
-	// The object is needed by every cluster and is never deleted. Only executors without the feature `kept` fail for
-	// this reason. Final: Upgrade the executor, or remove the component from the design before you undeploy it.
+	// The object is needed by every cluster and is never deleted. Only stored runs of early releases have this reason. Final: Undeploy
+	// again, which leaves the object in place.
 	FailureReason_FAILURE_REASON_PROTECTED FailureReason = 30
 	// The object is waiting for its finalizers. Retryable: Make sure that the controller which clears them is running,
 	// then undeploy again.
@@ -533,7 +533,8 @@ const (
 	// UNAVAILABLE, with RetryInfo: the executor's planner is down or too slow. The call has started nothing. Retry: after the delay in
 	// RetryInfo, with the same request id.
 	ErrorReason_ERROR_REASON_PLANNER_UNAVAILABLE ErrorReason = 32
-	// FAILED_PRECONDITION: the executor has no planner, or one that is too old or refuses the credentials. The call has started nothing.
+	// FAILED_PRECONDITION: the executor has no planner, the planner refuses the credentials, or the plan is from a planner of another
+	// release. The call has started nothing.
 	// Report: to the operator of the executor.
 	ErrorReason_ERROR_REASON_PLANNER_UNUSABLE ErrorReason = 33
 	// FAILED_PRECONDITION: the request has fields that a server does not know; one PreconditionFailure violation each. Report: to the
@@ -647,67 +648,101 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 }
 
 // Problems of a design: `Problem.code`, and the `reason` of a BadRequest violation of `DESIGN_INVALID`.
+//
+// Each comment gives the meaning, and the usual value of `Problem.hint`.
 type ProblemCode int32
 
 const (
 	// Never sent. A code that is not listed here was added later.
 	ProblemCode_PROBLEM_CODE_UNSPECIFIED ProblemCode = 0
 	// The text is neither JSON nor YAML.
+	// Hint: Fix the syntax here. In YAML, put text that contains special characters in quotes.
 	ProblemCode_PROBLEM_CODE_SYNTAX ProblemCode = 1
 	// A map has the same key twice.
+	// Hint: Remove one of the two entries.
 	ProblemCode_PROBLEM_CODE_DUPLICATE_KEY ProblemCode = 2
 	// The document exceeds a limit of the planner, such as its size, its depth or its number of values.
+	// Hint: Shorten or split the design. YAML aliases and references count with everything they add.
 	ProblemCode_PROBLEM_CODE_LIMIT_EXCEEDED ProblemCode = 3
 	// The document is well-formed, but is not a design.
+	// Hint: Send Kubernetes manifests, or one Meshery design: a document with `components`, or with `services` in the
+	// format until 2024.
 	ProblemCode_PROBLEM_CODE_NOT_A_DESIGN ProblemCode = 4
 	// A field has a value of the wrong type or, with `check_schemas`, a value that every cluster refuses.
+	// Hint: Correct the value.
 	ProblemCode_PROBLEM_CODE_WRONG_TYPE ProblemCode = 5
 	// A reference `$(#ref.…)` does not resolve, or `$(#use …)` is used, which is not supported.
+	// Hint: Use the path of a string in this document, such as `$(#ref.components.0.displayName)`.
 	ProblemCode_PROBLEM_CODE_UNRESOLVED_REFERENCE ProblemCode = 6
 	// A component has no name.
+	// Hint: Set the component's `displayName`, or `metadata.name` in a manifest.
 	ProblemCode_PROBLEM_CODE_NAME_MISSING ProblemCode = 7
 	// A component has no kind.
+	// Hint: Set the component's kind, such as `Deployment`.
 	ProblemCode_PROBLEM_CODE_KIND_MISSING ProblemCode = 8
 	// A component on the direct path has no apiVersion.
+	// Hint: Set the component's apiVersion, such as `v1` or `apps/v1`.
 	ProblemCode_PROBLEM_CODE_API_VERSION_MISSING ProblemCode = 9
 	// An apiVersion is not of the form `version` or `group/version`.
+	// Hint: Write it as `version` or `group/version`, such as `v1` or `apps/v1`.
 	ProblemCode_PROBLEM_CODE_API_VERSION_INVALID ProblemCode = 10
 	// A component is a `List` of objects.
+	// Hint: Make each object in the list a component of its own.
 	ProblemCode_PROBLEM_CODE_LIST_KIND ProblemCode = 11
 	// Two components have the same id.
+	// Hint: Give one of the two components a different id.
 	ProblemCode_PROBLEM_CODE_DUPLICATE_ID ProblemCode = 12
 	// Two components describe the same Kubernetes object.
+	// Hint: Give one of the two a different name or namespace, or remove it.
 	ProblemCode_PROBLEM_CODE_DUPLICATE_OBJECT ProblemCode = 13
 	// `dependsOn` is not a list of names.
+	// Hint: Write `dependsOn` as a list of component names, such as `[db, cache]`. In a manifest, name objects like
+	// `apps/namespaces/shop/Deployment/db`.
 	ProblemCode_PROBLEM_CODE_INVALID_DEPENDENCY ProblemCode = 14
 	// `dependsOn` names a component that is not in the design.
+	// Hint: Name a component of this design, spelled exactly the same, or remove the entry. `dependsOn` uses the
+	// `displayName`.
 	ProblemCode_PROBLEM_CODE_UNKNOWN_DEPENDENCY ProblemCode = 15
 	// `dependsOn` has a name that several components share.
+	// Hint: Give the components that share this name different names.
 	ProblemCode_PROBLEM_CODE_AMBIGUOUS_DEPENDENCY ProblemCode = 16
 	// Declared dependencies form a cycle.
+	// Hint: Remove one of the dependencies that form the cycle.
 	ProblemCode_PROBLEM_CODE_DEPENDENCY_CYCLE ProblemCode = 17
 	// The registry has no registrant for the component's model.
+	// Hint: Correct the model's name, add the model to the registry, or start the planner with `--default-registrant
+	// kubernetes` to apply unlisted models directly.
 	ProblemCode_PROBLEM_CODE_NO_REGISTRANT ProblemCode = 18
 	// The registrant of a model has an address that cannot be dialled.
+	// Hint: Correct the registrant's host and port in the registry.
 	ProblemCode_PROBLEM_CODE_REGISTRANT_ADDRESS_INVALID ProblemCode = 19
 	// Some problems are not listed; the message gives their number.
+	// Hint: Fix the listed problems, then plan again.
 	ProblemCode_PROBLEM_CODE_MORE_PROBLEMS ProblemCode = 20
 	// `only`, `except` or `placements` of the request has an entry that is not exactly one component. The field is that of the request.
+	// Hint: Select each component by its id, or by a name that no other component has.
 	ProblemCode_PROBLEM_CODE_SELECTION_INVALID ProblemCode = 21
 	// A key is most likely misspelled or misplaced; the message suggests the right one.
+	// Hint: Correct, move or remove the key.
 	ProblemCode_PROBLEM_CODE_UNKNOWN_KEY ProblemCode = 22
 	// The input consists of Kubernetes manifests, and the request has no `name`.
+	// Hint: Choose a name, and use the same one for every later deploy and undeploy.
 	ProblemCode_PROBLEM_CODE_DESIGN_NAME_MISSING ProblemCode = 23
 	// An annotation under `switchyard.dev/` is unknown, or an annotation that Switchyard reads has an invalid value.
+	// Hint: Correct or remove the annotation.
 	ProblemCode_PROBLEM_CODE_ANNOTATION_INVALID ProblemCode = 24
 	// The fleet has a mistake, such as a selector that matches no cluster or a patch that hits no object.
+	// Hint: Correct the fleet file.
 	ProblemCode_PROBLEM_CODE_FLEET_INVALID ProblemCode = 25
 	// `PlanRequest.patches` or `images` has a mistake, such as an image that no container has.
+	// Hint: Correct the patch or the image.
 	ProblemCode_PROBLEM_CODE_PATCH_INVALID ProblemCode = 26
 	// An object has `[redacted]` in place of a value, as masked output does, and would overwrite the real one.
+	// Hint: Put in the real value. GetRevision returns it with `show_secrets`.
 	ProblemCode_PROBLEM_CODE_VALUE_MASKED ProblemCode = 27
 	// An object has a value that SOPS has encrypted, which would overwrite the real one. A SopsSecret may have such values,
 	// and so may an object with the annotation `switchyard.dev/allow-ciphertext: "true"`.
+	// Hint: Decrypt the file with `sops --decrypt`, and send the plain text.
 	ProblemCode_PROBLEM_CODE_VALUE_ENCRYPTED ProblemCode = 28
 )
 

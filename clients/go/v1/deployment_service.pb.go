@@ -171,8 +171,8 @@ type ListDeploymentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Which deployments. Absent: all of them, on all clusters.
 	Filter *DeploymentFilter `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Access to clusters of the filter, as for Execute. With `--auth-cluster`, a kubeconfig needs the same permission as there. An executor
-	// without the feature `read_access` ignores this field. Empty: all are contexts of the executor. At most one for each cluster.
+	// Access to clusters of the filter, as for Execute. With `--auth-cluster`, a kubeconfig needs the same permission as there. Empty:
+	// all are contexts of the executor. At most one for each cluster.
 	Access        []*ClusterAccess `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -309,8 +309,8 @@ type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Which deployments. Required, with `name`.
 	Filter *DeploymentFilter `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Access to clusters of the filter, as for Execute. With `--auth-cluster`, a kubeconfig needs the same permission as there. An executor
-	// without the feature `read_access` ignores this field. Empty: all are contexts of the executor. At most one for each cluster.
+	// Access to clusters of the filter, as for Execute. With `--auth-cluster`, a kubeconfig needs the same permission as there. Empty:
+	// all are contexts of the executor. At most one for each cluster.
 	Access        []*ClusterAccess `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

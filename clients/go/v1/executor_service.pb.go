@@ -1103,8 +1103,7 @@ type ExecuteRequest_Approval struct {
 }
 
 type ExecuteRequest_FollowUp struct {
-	// Prunes or reverts a run that has ended, in place of header, steps and trailer. Last part; starts the run. Needs the feature
-	// `follow_up`.
+	// Prunes or reverts a run that has ended, in place of header, steps and trailer. Last part; starts the run. Needs a store.
 	FollowUp *FollowUp `protobuf:"bytes,12,opt,name=follow_up,json=followUp,proto3,oneof"`
 }
 
@@ -1491,17 +1490,16 @@ type PlanSource struct {
 	// The Helm release that the run takes over: it has the name of the design and is in the default namespace. The run takes over the
 	// fields of Helm, and stores the release as a revision before its own. Absent: no release is taken over.
 	Replaces *HelmRelease `protobuf:"bytes,5,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	// CRDs that another deployment creates or changes before this one runs. A dry run or a comparison checks objects against them, as
-	// it does against the plan's own CRDs. Other runs, and an executor without the feature `provided`, ignore them. Empty: none. No
-	// separate limit.
+	// CRDs that another deployment creates or changes before this one runs. A dry run or a comparison checks objects against them, as it
+	// does against the plan's own CRDs. Other runs ignore them. Empty: none. No separate limit.
 	ProvidedCrds []*ProvidedCrd `protobuf:"bytes,6,rep,name=provided_crds,json=providedCrds,proto3" json:"provided_crds,omitempty"`
 	// Namespaces that another deployment creates before this one runs, which a dry run or a comparison then does not miss. Empty: none.
 	// No separate limit.
 	ProvidedNamespaces []string `protobuf:"bytes,7,rep,name=provided_namespaces,json=providedNamespaces,proto3" json:"provided_namespaces,omitempty"`
 	// Whether the deployment needs others, which are deployed before it and undeployed after it. They may run operators. So a deployment
 	// waits up to the step's time for a kind that is not served and a webhook that does not answer, a dry run reports such a kind as
-	// unknown, and an undeploy waits until the pods of its workloads are gone. An executor without the feature `needs` ignores it.
-	// False: only dependencies within the plan have these effects.
+	// unknown, and an undeploy waits until the pods of its workloads are gone. False: only dependencies within the plan have these
+	// effects.
 	HasNeeds bool `protobuf:"varint,8,opt,name=has_needs,json=hasNeeds,proto3" json:"has_needs,omitempty"`
 	// Admission webhooks that another deployment creates or changes before this one runs, each by its name, or by its Service as
 	// `NAME.NAMESPACE.svc`. If one of them refuses a dry run or a comparison, the result is unknown. Other runs, and an executor without
@@ -1935,11 +1933,11 @@ type StoredPlan struct {
 	// Replaces `RunOptions.logs`. Unspecified: as stored.
 	Logs Logs `protobuf:"varint,18,opt,name=logs,proto3,enum=switchyard.v1.Logs" json:"logs,omitempty"`
 	// Revisions for different clusters, which are deployed in one run, in place of `run_id` and `revision`. They must be of one design
-	// with one default namespace. Where their options differ, the run takes the more cautious one. An executor without the feature
-	// `variants` refuses the call. Empty: the plan is that of `run_id` or `revision`. At most 10,000 clusters together, no repeats.
+	// with one default namespace. Where their options differ, the run takes the more cautious one. Empty: the plan is that of `run_id` or
+	// `revision`. At most 10,000 clusters together, no repeats.
 	Revisions []*StoredRevision `protobuf:"bytes,19,rep,name=revisions,proto3" json:"revisions,omitempty"`
-	// Replaces `RunOptions.is_repair`. A repair inherits neither `write_always` nor the permission to take objects or fields over. An
-	// executor without the feature `repair` ignores it. False: the run is no repair.
+	// Replaces `RunOptions.is_repair`. A repair inherits neither `write_always` nor the permission to take objects or fields over. False:
+	// the run is no repair.
 	IsRepair bool `protobuf:"varint,20,opt,name=is_repair,json=isRepair,proto3" json:"is_repair,omitempty"`
 	// Replaces `RunOptions.delete_data`, which is never inherited. False: no data is deleted.
 	DeleteData bool `protobuf:"varint,21,opt,name=delete_data,json=deleteData,proto3" json:"delete_data,omitempty"`
@@ -5215,15 +5213,14 @@ type ListRunsRequest struct {
 	Verdict Verdict `protobuf:"varint,6,opt,name=verdict,proto3,enum=switchyard.v1.Verdict" json:"verdict,omitempty"`
 	// True: only runs in progress; false: only runs that have ended. Absent: both.
 	GoingOn *bool `protobuf:"varint,7,opt,name=going_on,json=goingOn,proto3,oneof" json:"going_on,omitempty"`
-	// Name or id of the design. Empty: any design. No separate limit. Executors without the feature `run_search` ignore this field and
-	// the following two.
+	// Name or id of the design. Empty: any design. No separate limit.
 	Name string `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`
 	// Beginning of the run's id. Empty: any id. No separate limit.
 	RunIdPrefix string `protobuf:"bytes,9,opt,name=run_id_prefix,json=runIdPrefix,proto3" json:"run_id_prefix,omitempty"`
 	// Only runs that are older than the one with this id; none if that is unknown to the caller. Empty: from the newest run on.
 	// No separate limit.
 	BeforeRunId string `protobuf:"bytes,10,opt,name=before_run_id,json=beforeRunId,proto3" json:"before_run_id,omitempty"`
-	// True: only dry runs and comparisons; false: only other runs. Absent: both. Executors without the feature `list_filters` ignore it.
+	// True: only dry runs and comparisons; false: only other runs. Absent: both.
 	DryRun        *bool `protobuf:"varint,11,opt,name=dry_run,json=dryRun,proto3,oneof" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

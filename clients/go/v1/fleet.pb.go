@@ -94,8 +94,8 @@ const (
 	OnStageFailure_ON_STAGE_FAILURE_ROLL_BACK_STAGE OnStageFailure = 2
 	// All stages are rolled back, the last one first.
 	OnStageFailure_ON_STAGE_FAILURE_ROLL_BACK_ALL OnStageFailure = 3
-	// `Strategy.on_failure_with_checks` has the choice. An executor that would ignore the checks refuses this value, and it shows if
-	// a client with older protos has dropped them.
+	// `Strategy.on_failure_with_checks` has the choice. The executor refuses this value in a strategy without checks, because a client
+	// whose protos lack the checks has dropped them.
 	OnStageFailure_ON_STAGE_FAILURE_WITH_CHECKS OnStageFailure = 4
 )
 
@@ -155,7 +155,7 @@ type Fleet struct {
 	Stages []*Stage `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
 	// `pause`, `rollBackStage` or `rollBackAll`, as in OnStageFailure. Empty: `pause`. No separate limit.
 	OnFailure string `protobuf:"bytes,4,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
-	// Where the queries of checks are sent. Absent: no stage may have checks. A planner without the feature `checks` ignores it, and them.
+	// Where the queries of checks are sent. Absent: no stage may have checks.
 	Prometheus    *Prometheus `protobuf:"bytes,5,opt,name=prometheus,proto3" json:"prometheus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -349,7 +349,7 @@ type Override struct {
 	// Files with values for a chart, relative to the fleet file. The caller renders the chart with them; the planner never opens them.
 	// Empty: none. No separate limit.
 	Values []string `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
-	// Images to replace, in order, after the patches. A planner without the feature `patches` ignores them. Empty: none. No separate limit.
+	// Images to replace, in order, after the patches. Empty: none. No separate limit.
 	Images        []*Image `protobuf:"bytes,4,rep,name=images,proto3" json:"images,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -496,8 +496,7 @@ type Patch struct {
 	// A strategic merge patch as for `kubectl patch`, as YAML or JSON; in a file also as a map. `$patch: delete` at its top drops the
 	// object. Required. No separate limit. May contain secret values.
 	Merge string `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`
-	// Labels that the objects must have, as a selector for kubectl. A planner without the feature `patches` ignores it. Empty: any.
-	// At most 1 KiB.
+	// Labels that the objects must have, as a selector for kubectl. Empty: any. At most 1 KiB.
 	LabelSelector string `protobuf:"bytes,3,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

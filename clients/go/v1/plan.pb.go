@@ -597,15 +597,15 @@ type PlanHeader struct {
 	Partial bool `protobuf:"varint,12,opt,name=partial,proto3" json:"partial,omitempty"`
 	// `PlanRequest.instance`. Empty: the request named none. At most 63 bytes.
 	Instance string `protobuf:"bytes,13,opt,name=instance,proto3" json:"instance,omitempty"`
-	// Whether each cluster has a design of its own: a step may have variants, and a cluster's design lacks the steps that do not name
-	// it. `runs_after` then holds within each cluster. An executor without the feature `variants` refuses such a plan. False: all
-	// clusters have the same design, also if some of its steps are placed elsewhere.
+	// Whether each cluster has a design of its own: a step may have variants, and a cluster's design lacks the steps that do not name it.
+	// `runs_after` then holds within each cluster. False: all clusters have the same design, also if some of its steps are placed
+	// elsewhere.
 	ClustersDiffer bool `protobuf:"varint,14,opt,name=clusters_differ,json=clustersDiffer,proto3" json:"clusters_differ,omitempty"`
 	// The version on each cluster, in place of those in `design` and `options`. Needs `clusters_differ`. Empty: all clusters get the
 	// same version. At most one entry for each cluster.
 	Versions []*ClusterVersion `protobuf:"bytes,15,rep,name=versions,proto3" json:"versions,omitempty"`
-	// Whether the plan was made with a fleet that has stages. Only StartRollout carries it out: Execute refuses it (`PLAN_HAS_STAGES`),
-	// and so does every call to an executor without the feature `has_stages`. False: it has no stages, or it is a dry run.
+	// Whether the plan was made with a fleet that has stages. Only StartRollout carries it out: Execute refuses it (`PLAN_HAS_STAGES`).
+	// False: it has no stages, or it is a dry run.
 	HasStages     bool `protobuf:"varint,16,opt,name=has_stages,json=hasStages,proto3" json:"has_stages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1058,9 +1058,12 @@ type PlanTrailer struct {
 	// Equal to the header's `plan_id`. Required; at most 253 bytes.
 	PlanId string `protobuf:"bytes,1,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
 	// Equal to the header's `step_count`. 0: the plan has no steps.
-	StepCount     uint32 `protobuf:"varint,2,opt,name=step_count,json=stepCount,proto3" json:"step_count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StepCount uint32 `protobuf:"varint,2,opt,name=step_count,json=stepCount,proto3" json:"step_count,omitempty"`
+	// Version of the planner. An executor of another version refuses the plan with `PLANNER_UNUSABLE`. It is not part of the plan's id.
+	// Empty: not checked, which is allowed only in a trailer that is not encoded. No separate limit.
+	PlannerVersion string `protobuf:"bytes,3,opt,name=planner_version,json=plannerVersion,proto3" json:"planner_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PlanTrailer) Reset() {
@@ -1105,6 +1108,13 @@ func (x *PlanTrailer) GetStepCount() uint32 {
 		return x.StepCount
 	}
 	return 0
+}
+
+func (x *PlanTrailer) GetPlannerVersion() string {
+	if x != nil {
+		return x.PlannerVersion
+	}
+	return ""
 }
 
 // Reference to the design that a plan was made from.
@@ -1796,9 +1806,8 @@ type RunOptions struct {
 	// Deploy: whether the run only restores what was deployed before. A Job with `ttlSecondsAfterFinished` then counts as unchanged,
 	// since it is meant to be gone. It needs the feature `repair`. False: such a Job is created if it is absent.
 	IsRepair bool `protobuf:"varint,30,opt,name=is_repair,json=isRepair,proto3" json:"is_repair,omitempty"`
-	// Undeploy: deletes nothing and runs no hook, but removes the design's label, annotations and field manager from its objects, so
-	// that another tool can have them. Plans with adapters or `remove_dependencies` are refused. A planner without the feature
-	// `keep_objects` drops the option, and its plan deletes. False: the objects are deleted.
+	// Undeploy: deletes nothing and runs no hook, but removes the design's label, annotations and field manager from its objects, so that
+	// another tool can have them. Plans with adapters or `remove_dependencies` are refused. False: the objects are deleted.
 	KeepObjects bool `protobuf:"varint,31,opt,name=keep_objects,json=keepObjects,proto3" json:"keep_objects,omitempty"`
 	// Deploy: whether the store keeps the former state of each object, the values of Secrets included, for as long as it keeps the run,
 	// so that a FollowUp can revert the run. Needs ON_FAILURE_ROLL_BACK, which is then the default, and the feature `follow_up`. A later
@@ -2287,11 +2296,12 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\x05route\",\n" +
 	"\vStepVariant\x12\x1d\n" +
 	"\n" +
-	"depends_on\x18\x01 \x03(\tR\tdependsOn\"E\n" +
+	"depends_on\x18\x01 \x03(\tR\tdependsOn\"n\n" +
 	"\vPlanTrailer\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\tR\x06planId\x12\x1d\n" +
 	"\n" +
-	"step_count\x18\x02 \x01(\rR\tstepCount\"I\n" +
+	"step_count\x18\x02 \x01(\rR\tstepCount\x12'\n" +
+	"\x0fplanner_version\x18\x03 \x01(\tR\x0eplannerVersion\"I\n" +
 	"\tDesignRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

@@ -74,19 +74,17 @@ type PlanRequest struct {
 	// and of the CRDs in the design, for unknown fields (`UNKNOWN_KEY`), and for wrong values and removed API versions (`WRONG_TYPE`).
 	// False: that is left to the clusters.
 	CheckSchemas bool `protobuf:"varint,18,opt,name=check_schemas,json=checkSchemas,proto3" json:"check_schemas,omitempty"`
-	// Overrides for the clusters, each of which must be in the fleet. A planner without the feature `fleet` ignores this field. Absent:
-	// no cluster has overrides.
+	// Overrides for the clusters, each of which must be in the fleet. Absent: no cluster has overrides.
 	Fleet *FleetInput `protobuf:"bytes,19,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	// Has no effect: the response is always one plan, whose steps have variants where the clusters differ. False: the same.
 	OnePlan bool `protobuf:"varint,20,opt,name=one_plan,json=onePlan,proto3" json:"one_plan,omitempty"`
 	// Files with patches for all clusters, applied in order before `images` and the overrides of `fleet`. Each document is a Patch, a
-	// part of a manifest with its kind and name, or a list of these. A planner without the feature `patches` ignores this field and the
-	// next. Empty: none. At most 1,000 files, and 1 MiB together.
+	// part of a manifest with its kind and name, or a list of these. Empty: none. At most 1,000 files, and 1 MiB together.
 	Patches []*File `protobuf:"bytes,21,rep,name=patches,proto3" json:"patches,omitempty"`
 	// Images to replace on all clusters, in order. Empty: none. No separate limit.
 	Images []*Image `protobuf:"bytes,22,rep,name=images,proto3" json:"images,omitempty"`
 	// Whether the planner refuses a request with a field that it does not know (`REQUEST_TOO_NEW`), and begins a plan with
-	// `all_fields_known`. A plan that lacks this comes from a planner which is too old to check. False: unknown fields are ignored.
+	// `all_fields_known`. False: unknown fields are ignored.
 	RefuseUnknownFields bool `protobuf:"varint,23,opt,name=refuse_unknown_fields,json=refuseUnknownFields,proto3" json:"refuse_unknown_fields,omitempty"`
 	// Has no effect: a value that SOPS has encrypted is always a problem (`VALUE_ENCRYPTED`). False: the same.
 	RefuseCiphertext bool `protobuf:"varint,24,opt,name=refuse_ciphertext,json=refuseCiphertext,proto3" json:"refuse_ciphertext,omitempty"`
@@ -1134,8 +1132,7 @@ type File struct {
 	// objects. The `crds` folder of a chart is sent like this. False: they are deleted like any other. No effect on a design.
 	Keep bool `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Whether Helm has rendered the file, so that its user cannot correct it. It is then read as Helm reads it: of equal keys the last
-	// one counts, of equal objects in files with `keep` the first one does, and there may be no object at all. A planner without the
-	// feature `rendered` ignores this field and the next. False: these are problems.
+	// one counts, of equal objects in files with `keep` the first one does, and there may be no object at all. False: these are problems.
 	Rendered bool `protobuf:"varint,4,opt,name=rendered,proto3" json:"rendered,omitempty"`
 	// Whether the manifests in the file, other than hooks, get the label and the annotations of a Helm release that has the name of
 	// the design and is in the default namespace. False: they do not.

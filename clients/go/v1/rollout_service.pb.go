@@ -1304,8 +1304,7 @@ type ListRolloutsRequest struct {
 	Open bool `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`
 	// Start of the id. Empty: any. No separate limit.
 	RolloutIdPrefix string `protobuf:"bytes,5,opt,name=rollout_id_prefix,json=rolloutIdPrefix,proto3" json:"rollout_id_prefix,omitempty"`
-	// States, one of which the rollout must have. Empty: any. No separate limit. Executors without the feature `list_filters` ignore this
-	// field and the following two.
+	// States, one of which the rollout must have. Empty: any. No separate limit.
 	States []RolloutState `protobuf:"varint,6,rep,packed,name=states,proto3,enum=switchyard.v1.RolloutState" json:"states,omitempty"`
 	// Labels that the rollout must have. Empty: any labels. No separate limit.
 	Labels map[string]string `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`

@@ -115,8 +115,8 @@ class ExecutorServiceServicer:
         Errors: those of PlannerService.Plan, of Execute and, with stages, of RolloutService.StartRollout. With these, the call has started
         nothing:
         - UNAVAILABLE `PLANNER_UNAVAILABLE` with RetryInfo (the planner is down, or has not sent the plan within `--planner-timeout`).
-        - FAILED_PRECONDITION `PLANNER_UNUSABLE` (the executor has no planner, or one that is too old or refuses the credentials),
-        `REQUEST_TOO_NEW` (the executor or the planner does not know a field of the request).
+        - FAILED_PRECONDITION `PLANNER_UNUSABLE` (the executor has no planner, the planner refuses the credentials, or the plan is from a
+        planner of another release), `REQUEST_TOO_NEW` (the executor or the planner does not know a field of the request).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -134,8 +134,8 @@ class ExecutorServiceServicer:
         - FAILED_PRECONDITION `CLUSTER_UNUSABLE` (also if Helm has a release with the name of a chart's deployment, and the plan does not
         replace it), `REGISTRANT_ADDRESS_INVALID`, `ADAPTER_NOT_ALLOWED` (an adapter would receive the
         executor's own credentials, and `--adapter-allow` does not list its address), `PLAN_TOO_NEW` (one violation per field that
-        this executor does not know), `PLAN_HAS_STAGES`, `STATE_CHANGED` (an Approval or Expectation no longer holds, or
-        another run has come after the one that is followed up).
+        this executor does not know), `PLANNER_UNUSABLE` (the plan is from a planner of another release), `PLAN_HAS_STAGES`,
+        `STATE_CHANGED` (an Approval or Expectation no longer holds, or another run has come after the one that is followed up).
         - ALREADY_EXISTS `REQUEST_ID_REUSED` (the request id belongs to a run of another plan).
         - ABORTED `RUN_CONFLICT` (another run or an open rollout has the deployment; `run_id` or `rollout_id` is in the metadata).
         - RESOURCE_EXHAUSTED `MESSAGE_TOO_LARGE` (a message, or the plan), `TOO_BUSY`, `TOO_MANY_RUNS`.

@@ -192,12 +192,14 @@ class StepVariant(_message.Message):
     def __init__(self, depends_on: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PlanTrailer(_message.Message):
-    __slots__ = ("plan_id", "step_count")
+    __slots__ = ("plan_id", "step_count", "planner_version")
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
     STEP_COUNT_FIELD_NUMBER: _ClassVar[int]
+    PLANNER_VERSION_FIELD_NUMBER: _ClassVar[int]
     plan_id: str
     step_count: int
-    def __init__(self, plan_id: _Optional[str] = ..., step_count: _Optional[int] = ...) -> None: ...
+    planner_version: str
+    def __init__(self, plan_id: _Optional[str] = ..., step_count: _Optional[int] = ..., planner_version: _Optional[str] = ...) -> None: ...
 
 class DesignRef(_message.Message):
     __slots__ = ("id", "name", "version")
