@@ -75,8 +75,7 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
         let client = PlannerServiceClient::new(dial_planner(url, &input.credentials).await?);
         return Ok(Planner::Server(client.max_decoding_message_size(MAX_BYTES)));
     }
-    let mut settings = switchyard_planner::embedded::Settings::default();
-    settings.registry.clone_from(&input.registry);
+    let settings = switchyard_planner::embedded::Settings { registry: input.registry.clone() };
     switchyard_planner::embedded::Embedded::new(settings)
         .map(Planner::Embedded)
         .map_err(not_started)
@@ -85,8 +84,7 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
 pub(crate) async fn registry(
     flags: &args::Models,
 ) -> Result<RegistryServiceClient<Transport>, Error> {
-    let mut settings = switchyard_planner::embedded::Settings::default();
-    settings.registry.clone_from(&flags.registry);
+    let settings = switchyard_planner::embedded::Settings { registry: flags.registry.clone() };
     Ok(RegistryServiceClient::new(match &flags.planner {
         Some(url) if flags.registry.is_none() => dial_planner(url, &flags.credentials).await?,
         _ => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),

@@ -11,6 +11,7 @@ mod database;
 pub(crate) mod deliveries;
 pub(crate) mod delivery_failures;
 mod expire;
+mod in_use;
 mod index;
 mod keys;
 mod list;

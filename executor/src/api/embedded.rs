@@ -203,7 +203,7 @@ impl Embedded {
         .add_service(deployments)
         .add_service(rollout_service)
         .prepare();
-        let routes = Routes::from(routes.into_axum_router().layer(WordingLayer::default()));
+        let routes = Routes::from(routes.into_axum_router().layer(WordingLayer));
         Ok(Self { engine, ahead, rollouts, routes })
     }
 

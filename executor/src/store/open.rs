@@ -16,7 +16,7 @@ use super::{
         Database, DatabaseSession,
         Value::{Blob, Int},
     },
-    integer,
+    in_use, integer,
     keys::Keys,
     location::Location,
     sqlite::BUSY_TIMEOUT,
@@ -107,13 +107,18 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         return Ok(keys);
     }
 
+    // The owner of a run could not renew its claim during the transaction below.
+    let has_live_run = needs_migration(version) && in_use::has_live_run(database).await?;
+
     let mut session = database.maintenance(MIGRATION_LIMIT).await?;
     let (version, ids) = state(database, &mut session).await?;
     if ids.is_empty() && key_file.is_none() {
         Keys::create(&file).map_err(|error| cannot_create(&file, &error))?;
     }
     let keys = matching(database, &file, &ids)?;
-    if (1..MIGRATIONS.len()).contains(&version) && is_in_use(location, &mut session).await? {
+    if needs_migration(version)
+        && (has_live_run || in_use::has_reader(location, &mut session).await?)
+    {
         return Err(Error::Config(format!(
             "the store {location} is in use by an earlier release of Switchyard, and cannot be \
              migrated yet; stop the executors and commands that use it, and try again"
@@ -141,24 +146,9 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     Ok(keys)
 }
 
-/// Reports whether another program works with the store. Before the migration, that can only be a
-/// program of an earlier release.
-async fn is_in_use(location: &Location, session: &mut DatabaseSession<'_>) -> Result<bool, Error> {
-    let sql = match location {
-        // SQLite does not list its connections, so only a program with a run in progress is found.
-        Location::Sqlite(_) => {
-            "SELECT count(*) FROM runs WHERE owner IS NOT NULL AND expires > {now}"
-        }
-        // Even an idle executor reads `runs` every second, and so comes to wait for this lock.
-        Location::Postgres(_) => {
-            session.script("LOCK TABLE runs; SELECT pg_sleep(1.5)").await?;
-            "SELECT count(*) FROM pg_catalog.pg_locks WHERE NOT granted AND relation = \
-             'runs'::regclass AND database = (SELECT oid FROM pg_catalog.pg_database WHERE \
-             datname = current_database())"
-        }
-    };
-    let (users,) = session.row::<(i64,)>(sql, &[]).await?.unwrap_or_default();
-    Ok(users > 0)
+/// Reports whether an earlier release created the database.
+fn needs_migration(version: usize) -> bool {
+    (1..MIGRATIONS.len()).contains(&version)
 }
 
 /// Returns the version of the schema, 0 for an empty database, and the ids of the database's keys.

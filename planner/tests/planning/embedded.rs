@@ -14,9 +14,7 @@ use tonic::service::Routes;
 use tonic::{Code, Status};
 
 fn with_registry(path: &Path) -> Result<Routes, Error> {
-    let mut settings = Settings::default();
-    settings.registry = Some(path.into());
-    embedded::routes(settings)
+    embedded::routes(Settings { registry: Some(path.into()) })
 }
 
 async fn steps(routes: &Routes, design: String) -> Result<usize, Status> {

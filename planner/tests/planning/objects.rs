@@ -596,11 +596,10 @@ fn the_shape_decides_the_generation() {
     assert_eq!(plan(&without).steps.len(), 1);
     assert_eq!(plan("{\"schemaVersion\": \"\", \"components\": null}").steps.len(), 0);
     assert_eq!(plan("{\"schemaVersion\": \"designs.meshery.io/v1beta1\"}").steps.len(), 0);
-    for text in
-        ["", "~", "[]", "a", "{}", "name: x", "apiVersion: v1\nkind: Pod\n", "a: 1\n---\nb: 2\n"]
-    {
+    for text in ["", "~", "[]", "a", "{}", "name: x", "a: 1\n---\nb: 2\n"] {
         assert_eq!(refused_for(text), ["NOT_A_DESIGN "], "{text}");
     }
+    assert_eq!(refused_for("apiVersion: v1\nkind: Pod\n"), ["DESIGN_NAME_MISSING "]);
     let both = format!("{}, \"services\": {{\"a\": {{}}}}}}", &current[..current.len() - 1]);
     assert_eq!(warned(&plan(&both)), ["COMPONENTS_IGNORED services"]);
 }

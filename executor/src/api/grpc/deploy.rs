@@ -75,8 +75,8 @@ impl Deployer {
         if has_problems {
             Ok(Planned::WithoutRun(problems(messages)))
         } else if has_stages && !request.dry_run {
-            let mut response = KeptDeployResponse::default();
-            response.rollout = Some(Box::pin(self.start_rollout(caller, request, messages)).await?);
+            let rollout = Box::pin(self.start_rollout(caller, request, messages)).await?;
+            let response = KeptDeployResponse { rollout: Some(rollout), ..Default::default() };
             Ok(Planned::WithoutRun(stream::iter([Ok(response)]).boxed()))
         } else {
             Ok(Planned::Run(for_execute(request, messages)))
@@ -120,9 +120,8 @@ fn problems(
 ) -> BoxStream<'static, Result<KeptDeployResponse, Status>> {
     let responses = messages.try_filter_map(|message| {
         let PlannerMessage::Problem(problem) = message else { return future::ok(None) };
-        let mut response = KeptDeployResponse::default();
-        response.problem = Some(Kept::from_encoded(problem));
-        future::ok(Some(response))
+        let problem = Some(Kept::from_encoded(problem));
+        future::ok(Some(KeptDeployResponse { problem, ..Default::default() }))
     });
     responses.boxed()
 }
@@ -158,8 +157,8 @@ fn for_start_rollout(
     let of_plan = messages.try_filter_map(move |message| match message {
         PlannerMessage::Part(part) => future::ok(Some(with_part(RolloutPart::Encoded(part)))),
         PlannerMessage::Strategy(strategy) => {
-            let mut request = KeptStartRolloutRequest::default();
-            request.strategy = Some(strategy);
+            let request =
+                KeptStartRolloutRequest { strategy: Some(strategy), ..Default::default() };
             future::ok(Some(request))
         }
         PlannerMessage::Problem(_) => future::ok(None),

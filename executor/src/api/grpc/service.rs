@@ -204,11 +204,9 @@ impl ExecutorService for Executor {
             Planned::WithoutRun(responses) => return Ok(Response::new(responses)),
         };
         let events = self.start_session(parts, deadline, false)?.into_inner();
-        Ok(Response::new(Box::pin(events.map_ok(|event| {
-            let mut response = KeptDeployResponse::default();
-            response.event = Some(event);
-            response
-        }))))
+        let responses =
+            events.map_ok(|event| KeptDeployResponse { event: Some(event), ..Default::default() });
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn execute(

@@ -49,16 +49,29 @@ async fn tasks_of_rollouts_with_checks_move_to_the_ordinary_queues() {
 }
 
 #[tokio::test]
-async fn store_is_not_migrated_while_an_earlier_release_has_a_run() {
+async fn store_is_migrated_only_after_the_runs_of_an_earlier_release_have_stopped() {
     let files = Files::new();
     let earlier = files.open().await;
     start(&earlier, &new_run("a")).await;
+    finish(&earlier, &new_run("ended")).await;
     sql(&earlier, BACK_TO_6).await;
 
-    let refused = Store::open(&files.url(), None).await.err().unwrap().to_string();
+    let renew = "UPDATE runs SET expires = {now} + 15000";
+    sql(&earlier, renew).await;
+    let renewing = async {
+        loop {
+            sql(&earlier, renew).await;
+        }
+    };
+    let url = files.url();
+    let refused = tokio::select! {
+        never = renewing => never,
+        opened = Store::open(&url, None) => opened.err().unwrap().to_string(),
+    };
     assert!(refused.contains("in use by an earlier release"), "{refused}");
     assert_eq!(count(&earlier, "switchyard_schema").await, 6);
 
-    sql(&earlier, "UPDATE runs SET expires = 0").await;
+    // The program was killed, and its claim has not expired yet.
+    sql(&earlier, "UPDATE runs SET expires = {now} + 300 WHERE id = 'a'").await;
     assert!(files.open().await.get("a").await.unwrap().is_some());
 }

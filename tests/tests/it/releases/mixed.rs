@@ -48,7 +48,7 @@ async fn server_of_another_release_is_only_asked_for_its_version() {
     user.write(
         "switchyard.yaml",
         "name: team\nenvironments: {prod: {clusters: [{name: east}]}}\n\
-         deployments: [{name: a, namespace: shop, files: [app.yaml]}]\n",
+         deployments: [{name: a, namespace: shop, manifests: [app.yaml]}]\n",
     );
 
     for (command, flag) in [
