@@ -1,9 +1,9 @@
 //! The planner turns a design and a registry into a plan.
 //!
-//! The core is pure: [`plan::plan`] reads the design ([`design`], [`document`]), looks up the
-//! registrant of each component ([`registry`]), orders the components ([`graph`]), routes them
-//! ([`route`]) and builds their objects ([`manifest`]). It returns a plan, or every problem of the
-//! design ([`problem`]). [`convert`] maps the contract to the planner's own types, and [`service`]
+//! The core is pure: [`plan::plan`] reads the design (`design`, [`document`]), looks up the
+//! registrant of each component ([`registry`]), orders the components (`graph`), routes them
+//! ([`route`]) and builds their objects (`manifest`). It returns a plan, or every problem of the
+//! design ([`problem`]). [`convert`] maps the contract to the planner's own types, and `service`
 //! serves it over gRPC. The planner connects to no cluster but the one that checks its callers.
 
 pub mod archive;

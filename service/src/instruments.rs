@@ -22,7 +22,7 @@ pub enum Kind {
     Counter,
     /// A number that goes up and down.
     Gauge,
-    /// Durations, in the buckets of [`SECONDS`].
+    /// Durations, in the buckets of `SECONDS`.
     Histogram,
 }
 

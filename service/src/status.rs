@@ -1,8 +1,8 @@
 //! Builds the errors that RPCs return: statuses with `google.rpc` details.
 //!
-//! A [`Refusal`] always has exactly one `ErrorInfo` with domain [`DOMAIN`]. Its status code follows
+//! A [`Refusal`] always has exactly one `ErrorInfo` with domain `DOMAIN`. Its status code follows
 //! from its [`ErrorReason`]. It is cut to a size that every client accepts, see
-//! [`HEADER_LIST_BYTES`].
+//! `HEADER_LIST_BYTES`.
 
 mod fit;
 

@@ -186,7 +186,7 @@ fn traced(spans: Level) -> Targets {
 
 impl Guard {
     /// Exports the remaining spans, writes the remaining log lines, and stops. Exporting takes at
-    /// most [`FLUSH_LIMIT`].
+    /// most `FLUSH_LIMIT`.
     pub async fn shutdown(self) {
         let Self { provider } = self;
         // The provider blocks its thread until the exporter is done, and the exporter needs the

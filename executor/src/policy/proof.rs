@@ -1,7 +1,7 @@
 //! Proof that applying a manifest would change nothing, from the listed object alone. Pure.
 //!
 //! A manifest with such a proof is not written. The proof rests on data that the API server
-//! maintains. The annotation [`APPLIED`] identifies the manifest that our last apply sent, and the
+//! maintains. The annotation `APPLIED` identifies the manifest that our last apply sent, and the
 //! schema at that time. Our managed-fields entry was then the set of that manifest's fields. The
 //! walk checks that the entry still is that set, and that the object holds all of its values, with
 //! every list in the manifest's order. Merging then yields the existing object: nothing is removed,

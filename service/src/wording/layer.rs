@@ -7,7 +7,7 @@ use tower::{Layer, Service};
 
 use super::{Worded, Wording};
 
-/// Makes a [`WordingService`].
+/// Makes a `WordingService`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WordingLayer;
 
