@@ -172,12 +172,8 @@ async fn status(
             .clone()
             .get_status(GetStatusRequest { filter: Some(filter.clone()), ..Default::default() })
             .await;
-        let mut responses: Vec<_> = responses
-            .map_err(Error::Refused)?
-            .into_inner()
-            .try_collect()
-            .await
-            .map_err(Error::Refused)?;
+        let responses = responses.map_err(Error::Refused)?.into_inner();
+        let mut responses: Vec<_> = responses.try_collect().await.map_err(Error::Refused)?;
         let is_absent = |response: &GetStatusResponse| {
             response.deployment.is_none() && response.error.is_empty()
         };

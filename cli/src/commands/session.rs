@@ -61,7 +61,9 @@ impl Recording {
         if self.diffs {
             origin.record_diff();
         }
-        origin.set_logs(self.logs);
+        if let Some(logs) = self.logs {
+            origin.set_logs(logs);
+        }
     }
 }
 
@@ -319,8 +321,7 @@ impl Session<'_> {
     }
 }
 
-/// Fails if the run of a plan could delete more than its preview has shown, because the
-/// executor could not be told of that.
+/// Fails if the run could delete more objects than its preview showed.
 pub(super) fn check_hold(plan: &Plan, hold: &Hold) -> Result<(), Error> {
     let covers_deletions = match hold {
         Hold::Digest(_) => true,
@@ -328,12 +329,12 @@ pub(super) fn check_hold(plan: &Plan, hold: &Hold) -> Result<(), Error> {
         Hold::Nothing => false,
     };
     if !plan.deletes() || covers_deletions {
-        Ok(())
-    } else {
-        Err(Error::Cluster(
-            "the preview could not read all objects, so the run might delete more than it has \
-                 shown; run the command again, or add --yes to go on without a preview"
-                .into(),
-        ))
+        return Ok(());
     }
+
+    Err(Error::Cluster(
+        "the preview could not read all objects, so the run might delete more than it has shown; \
+         run the command again, or add --yes to go on without a preview"
+            .into(),
+    ))
 }

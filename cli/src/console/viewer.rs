@@ -20,7 +20,7 @@ use super::{
     readings::{Answer, Pace, Readings},
 };
 use crate::{
-    connect::{Executor, MOST_LISTED},
+    connect::{Executor, MOST_LISTED, check_release},
     model::overview::{Cluster, Listing},
     records,
 };
@@ -87,7 +87,7 @@ impl Source {
         let executor = self.executor.with_token(token);
 
         let capabilities = executor.capabilities().await?;
-        crate::connect::check_release("--executor", &capabilities.version)?;
+        check_release("--executor", &capabilities.version)?;
 
         let viewer = Viewer {
             source: self.clone(),

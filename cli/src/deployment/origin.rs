@@ -38,8 +38,7 @@ impl Origin<'_> {
         }
     }
 
-    pub(crate) fn set_logs(&mut self, logs: Option<Logs>) {
-        let Some(logs) = logs else { return };
+    pub(crate) fn set_logs(&mut self, logs: Logs) {
         match self {
             // The default needs no option, and so the plan keeps the id that it has in
             // `switchyard plan`.

@@ -191,8 +191,7 @@ impl Store {
             )
             .await?;
         if let Some(summary) = &end.summary {
-            // Lists do not read summaries. Appending to an encoded message sets the field, and
-            // keeps those of newer executors.
+            // Lists do not read summaries. Appending to an encoded message sets the field.
             let info =
                 [info, v1::RunInfo { state: summary.state, ..Default::default() }.encode_to_vec()]
                     .concat();

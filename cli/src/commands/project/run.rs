@@ -67,7 +67,6 @@ pub(super) async fn run(
     let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
 
     let planner = interruptible(stop, connect::planner(input)).await?;
-
     let rolls_out = subcommand.deploys() && project.fleet().has_stages();
     if rolls_out {
         subcommand.check_flags_for_a_rollout(screen)?;

@@ -17,7 +17,10 @@ use super::{
 use crate::{
     approval::{Hold, Stdin, Terminal},
     args::Format,
-    commands::{deploy::Subcommand, session::Session},
+    commands::{
+        deploy::Subcommand,
+        session::{Session, check_hold},
+    },
     deployment::origin::Origin,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -252,7 +255,7 @@ impl<'a> ProjectContext<'a> {
             Some(_) => Hold::to_tokens(&seen),
         };
         if was_repeated && preview.is_some() {
-            crate::commands::session::check_hold(&plan, &hold)?;
+            check_hold(&plan, &hold)?;
         }
 
         let ran = session.run(&origin, &plan, hold).await;

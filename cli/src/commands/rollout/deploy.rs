@@ -253,7 +253,7 @@ impl Staged {
         }
         // A rollout shows its clusters and not their events, so a terminal is no reason to record
         // logs.
-        origin.set_logs(Some(session.logs(false)));
+        origin.set_logs(session.logs(false));
         if shows_diff {
             origin.record_diff();
         }
