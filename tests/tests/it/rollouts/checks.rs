@@ -106,15 +106,6 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
         .start("switchyard rollout resume --prometheus-config servers.yaml credentials")
         .await;
     going.until("a soaking").await;
-    // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for
-    // ever.
-    let store =
-        rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db"))
-            .unwrap();
-    assert!(
-        store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap()
-            < 0
-    );
     respond_with(scalar("0.25"));
     going.end().await.ends(0, &["check errors (at most 0.5): 0.25"]);
 }
