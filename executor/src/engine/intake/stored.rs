@@ -614,16 +614,50 @@ mod tests {
 
     #[test]
     fn stored_plan_of_a_client_that_dropped_fields_is_restored() {
-        let mut options = v1::RunOptions::default();
-        derived::fill_defaults(&mut options);
-        let kept = keep(plan(|header| header.options = Some(options)));
+        let manifest = r#"{"apiVersion":"v1","kind":"ConfigMap",
+            "metadata":{"name":"a","annotations":{"helm.sh/hook":"pre-install"}}}"#;
+        let route = v1::DirectRoute { clusters: vec!["east".into()], manifest: manifest.into() };
+        let dropped_step = v1::PlanStep {
+            component: Some(v1::Component {
+                api_version: "v1".into(),
+                kind: "ConfigMap".into(),
+                ..Default::default()
+            }),
+            route: Some(Route::Direct(route)),
+            ..step("pre-install:ConfigMap/a", &[])
+        };
+        let planned_step = v1::PlanStep {
+            object: Some(v1::ObjectIdentity {
+                api_version: "v1".into(),
+                kind: "ConfigMap".into(),
+                namespace: String::new(),
+                name: "a".into(),
+            }),
+            hook_events: vec!["pre-install".into()],
+            ..dropped_step.clone()
+        };
+        let parts = plan_with(vec![planned_step], |header| {
+            derived::fill_defaults(header.options.get_or_insert_default());
+            header.warnings.push(v1::Warning {
+                message: "is odd (at line 3, column 7)".into(),
+                at: vec![v1::Position { line: 3, column: 7 }],
+                ..Default::default()
+            });
+        });
+        let Part::Header(mut header) = parts[0].clone() else { unreachable!() };
+        header.options = Some(v1::RunOptions::default());
+        header.warnings[0].at.clear();
 
-        let mut head = StoredPlanHead::decode(kept.head.clone()).unwrap();
-        let mut header = v1::PlanHeader::decode(&*head.header).unwrap();
-        header.options.as_mut().unwrap().prune = 0;
-        head.header = header.encode_to_vec();
-        let stored = Parts { head: head.encode_to_vec().into(), ..kept };
-        assert_eq!(restored(&stored).unwrap().plan.id, header.plan_id);
+        let stored = |header: &v1::PlanHeader| {
+            let mut encoder = PartsEncoder::default();
+            encoder.header(header.encode_to_vec());
+            encoder.step(&dropped_step, None);
+            encoder.finish()
+        };
+        assert_eq!(restored(&stored(&header)).unwrap().plan.id, header.plan_id);
+
+        header.options.as_mut().unwrap().force_conflicts = true;
+        assert!(matches!(restored(&stored(&header)), Err(Error::Digest { .. })));
     }
 
     #[test]
