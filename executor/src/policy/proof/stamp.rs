@@ -168,12 +168,6 @@ impl Stamp {
         hex::encode(&digest.finish().as_ref()[..KEPT])
     }
 
-    /// Returns the manifest for a cluster whose schema is unknown: without the annotation.
-    #[cfg(test)]
-    fn unstamped(&self) -> Bytes {
-        self.tracked(None, None).manifest
-    }
-
     /// Inserts annotations into the manifest.
     fn insert(&self, annotations: &[&str]) -> Bytes {
         let (head, tail) = self.manifest.split_at(self.at);
@@ -263,8 +257,10 @@ mod tests {
         ] {
             assert_eq!(digest(forged, "s"), digest(plain, "s"), "{forged}");
             assert!(
-                !String::from_utf8_lossy(&Stamp::new(&Bytes::from(forged)).unwrap().unstamped())
-                    .contains("dev")
+                !String::from_utf8_lossy(
+                    &Stamp::new(&Bytes::from(forged)).unwrap().tracked(None, None).manifest
+                )
+                .contains("dev")
             );
         }
         assert_eq!(stamped(r#"{"metadata":{"annotations":null}}"#), stamped(r#"{"metadata":{}}"#));
@@ -285,10 +281,13 @@ mod tests {
             serde_json::json!({APPLIED: stamped.digest, DEPENDS_ON: "one,t\"wo", "b": "c"});
         assert_eq!(annotations(&stamped.manifest), wanted);
         assert_eq!(
-            annotations(&after(&["one"]).unstamped()),
+            annotations(&after(&["one"]).tracked(None, None).manifest),
             serde_json::json!({DEPENDS_ON: "one", "b": "c"})
         );
-        assert_eq!(annotations(&after(&[]).unstamped()), serde_json::json!({"b": "c"}));
+        assert_eq!(
+            annotations(&after(&[]).tracked(None, None).manifest),
+            serde_json::json!({"b": "c"})
+        );
         assert_ne!(after(&["one"]).put("").digest, after(&[]).put("").digest);
     }
 
