@@ -89,6 +89,17 @@ async fn finish(store: &Store, run: &NewRun) {
         .unwrap();
 }
 
+async fn create_rollout(store: &Store, first: rollouts::RolloutCommit) {
+    let new = rollouts::NewRollout {
+        request_id: String::new(),
+        parts: Vec::new(),
+        design: first.info.rollout_id.clone(),
+        reserves: [].into(),
+        first,
+    };
+    store.create_rollout(&new).await.unwrap().unwrap();
+}
+
 async fn count(store: &Store, rows: &str) -> i64 {
     let sql = format!("SELECT count(*) FROM {rows}");
     store.database.reader().await.unwrap().row::<(i64,)>(&sql, &[]).await.unwrap().unwrap().0

@@ -4,7 +4,7 @@ use super::*;
 use crate::store::{
     deliveries::{DeliveryClaimUpdate, MAX_AGE},
     delivery_failures::{PauseScope, ReceiverPause},
-    rollouts::{NewRollout, RolloutCommit},
+    rollouts::RolloutCommit,
 };
 
 const WEBHOOK: Subscriber = [1; 16];
@@ -24,14 +24,7 @@ async fn store_ended(store: &Store, id: &str) {
         begun: Vec::new(),
         subscribers: vec![WEBHOOK],
     };
-    let new = NewRollout {
-        request_id: String::new(),
-        parts: Vec::new(),
-        design: id.into(),
-        reserves: [].into(),
-        first,
-    };
-    store.create_rollout(&new).await.unwrap().unwrap();
+    create_rollout(store, first).await;
 }
 
 async fn due(store: &Store) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::store::{
-    rollouts::{NewRollout, RolloutCommit},
+    rollouts::RolloutCommit,
     tasks::{NewTask, OF_SERVERS, TaskKind},
 };
 
@@ -19,14 +19,7 @@ async fn store_soaking(store: &Store, id: &str, is_of_command: bool) {
         begun: vec![NewTask { cluster: 0, number: 1, kind: TaskKind::Soak, is_urgent: false }],
         subscribers: Vec::new(),
     };
-    let new = NewRollout {
-        request_id: String::new(),
-        parts: Vec::new(),
-        design: id.into(),
-        reserves: [].into(),
-        first,
-    };
-    store.create_rollout(&new).await.unwrap().unwrap();
+    create_rollout(store, first).await;
 }
 
 #[tokio::test]
