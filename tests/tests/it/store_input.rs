@@ -345,19 +345,19 @@ async fn postgres_is_not_migrated_while_an_earlier_release_uses_it() {
     let postgres = store.postgres.unwrap();
     postgres.sql(&store.url, &fs::read_to_string(store.fixture(6)).unwrap()).await.unwrap();
 
-    // An idle executor looks for runs to take over.
-    let idle_executor = async {
-        loop {
-            postgres.sql(&store.url, "SELECT count(*) FROM runs").await.unwrap();
-        }
+    // One session reads the runs as an idle executor does, until the table `reading` is dropped.
+    let idle_executor = "DO $$ BEGIN CREATE TABLE reading (); FOR round IN 1..6000 LOOP PERFORM \
+                         FROM runs; COMMIT; EXIT WHEN to_regclass('reading') IS NULL; PERFORM \
+                         pg_sleep(0.02); END LOOP; END $$";
+    let sql = async |statement| postgres.sql(&store.url, statement).await.unwrap();
+    let new_executor = async {
+        while sql("SELECT to_regclass('reading')").await.is_empty() {}
+        assert_refused(store.executor(&[FIXTURE_KEY]), "in use by an earlier release").await;
+        sql("DROP TABLE reading").await;
     };
-    tokio::select! {
-        () = idle_executor => {}
-        () = assert_refused(store.executor(&[FIXTURE_KEY]), "in use by an earlier release") => {}
-    }
+    tokio::join!(sql(idle_executor), new_executor);
 
-    let version = "SELECT max(version) FROM switchyard_schema";
-    assert_eq!(postgres.sql(&store.url, version).await.unwrap(), "6");
+    assert_eq!(sql("SELECT max(version) FROM switchyard_schema").await, "6");
 }
 
 /// Only a takeover reads a run's plan and checkpoints. Both databases hold the same bytes of them.
