@@ -5,6 +5,7 @@ mod console;
 mod current;
 mod data;
 mod deployments;
+mod error;
 mod examples;
 pub(crate) mod help;
 mod name;
@@ -23,11 +24,12 @@ use clap::{
     builder::{PathBufValueParser, TypedValueParser as _},
     parser::ValueSource,
 };
+use humantime::parse_duration;
 use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
-use switchyard_service::config::duration;
 
 use self::data::DataFlag;
+use self::error::FlagError;
 pub(crate) use self::{
     chart::{ChartArgs, Offline},
     console::{ConsoleArgs, ConsoleFlags},
@@ -341,7 +343,7 @@ pub(crate) struct RunArgs {
     hooks: HookFlags,
     /// Timeout for each object, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
     /// for a workload that makes progress]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -373,7 +375,7 @@ pub(crate) struct Test {
     #[command(flatten)]
     executor: ExecutorArgs,
     /// Timeout of each test [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Labels to find the run by
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
@@ -560,7 +562,8 @@ pub(crate) struct Store {
     #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE")]
     pub(crate) store_key_file: Option<PathBuf>,
     /// How long the store keeps a run that has ended [default: 30d; no limit in a named store]
-    #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION")]
+    #[arg(value_parser = parse_duration)]
     pub(crate) retention: Option<Duration>,
 }
 
@@ -670,7 +673,7 @@ pub(crate) struct Rollback {
     )]
     wait: Option<bool>,
     /// Timeout for each object, such as 5m [default: as in that run]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// What happens to the other objects once one has failed [default: as in that run]
     #[arg(long, value_enum, value_name = "HOW")]
@@ -886,7 +889,7 @@ impl Rollback {
 
 /// Refuses the flags that would be ignored, because they mean nothing for a project or without
 /// files.
-pub(crate) fn check_flags(command: &Command, matches: &clap::ArgMatches) -> Result<(), String> {
+pub(crate) fn check_flags(command: &Command, matches: &clap::ArgMatches) -> Result<(), FlagError> {
     if command.is_for_a_project() || command.is_placed_by_a_project() {
         project::check_flags(matches)
     } else {

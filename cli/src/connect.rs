@@ -9,7 +9,6 @@ use std::{
 };
 
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
-use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
     ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
     GetClusterRequest, GetClusterResponse, PlannerServiceGetCapabilitiesRequest,
@@ -17,6 +16,7 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
+use switchyard_service::status::chain;
 use switchyard_service::{
     VERSION, dial, program,
     serve::InProcess,
@@ -53,6 +53,15 @@ const NAMESPACE_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/na
 pub(crate) enum Planner {
     Server(PlannerServiceClient<Transport>),
     Embedded(switchyard_planner::embedded::Embedded),
+}
+
+/// Reason why the command has no client of its own for a cluster.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoClient {
+    #[error("only the server of --executor reaches it")]
+    RemoteExecutor,
+    #[error(transparent)]
+    Cluster(#[from] switchyard_executor::embedded::ClusterError),
 }
 
 pub(crate) struct Executor {
@@ -404,9 +413,9 @@ impl Executor {
     }
 
     /// Returns a client for a cluster of the executor in this process.
-    pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
-        let embedded = self.embedded.as_ref().ok_or("only the server of --executor reaches it")?;
-        self.client_cell(context).get_or_try_init(|| embedded.client(context)).await.cloned()
+    pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, NoClient> {
+        let embedded = self.embedded.as_ref().ok_or(NoClient::RemoteExecutor)?;
+        Ok(self.client_cell(context).get_or_try_init(|| embedded.client(context)).await?.clone())
     }
 
     /// Returns the place of the client for a context, so that the command makes it once.
@@ -570,7 +579,7 @@ fn targets_for_token(
 }
 
 fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
-    dial::url(address, has_tls_flags).map_err(Error::Usage)
+    dial::url(address, has_tls_flags).map_err(Error::usage)
 }
 
 #[cfg(test)]

@@ -83,19 +83,27 @@ pub(crate) struct Console {
     continued: Mutex<BTreeSet<String>>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ListenError {
+    #[error(
+        "{flag} {wanted}: the console has no login of its own, and so listens only on loopback; \
+         for a team, put an authenticating proxy before it and give --proxy-url"
+    )]
+    BeyondLoopback { flag: &'static str, wanted: SocketAddr },
+    #[error("cannot listen on {wanted}: {error}; choose another address with {flag}")]
+    Bind { flag: &'static str, wanted: SocketAddr, error: io::Error },
+}
+
 /// Opens the port of a console. Without an address, that is the usual port, or any if another
 /// program has it. `flag` names the address in errors.
 pub(crate) async fn listen(
     address: Option<SocketAddr>,
-    flag: &str,
+    flag: &'static str,
     flags: &ConsoleFlags,
-) -> Result<TcpListener, String> {
+) -> Result<TcpListener, ListenError> {
     let wanted = address.unwrap_or(LISTEN);
     if !wanted.ip().is_loopback() && flags.proxy_url.is_none() {
-        return Err(format!(
-            "{flag} {wanted}: the console has no login of its own, and so listens only on \
-             loopback; for a team, put an authenticating proxy before it and give --proxy-url"
-        ));
+        return Err(ListenError::BeyondLoopback { flag, wanted });
     }
 
     // A proxy would not find the console on another port.
@@ -106,9 +114,7 @@ pub(crate) async fn listen(
         }
         bound => bound,
     };
-    bound.map_err(|error| {
-        format!("cannot listen on {wanted}: {error}; choose another address with {flag}")
-    })
+    bound.map_err(|error| ListenError::Bind { flag, wanted, error })
 }
 
 impl Console {

@@ -152,6 +152,10 @@ pub(crate) fn violations(status: &Status) -> Vec<Violation> {
 }
 
 impl Error {
+    pub(crate) fn usage(mistake: impl std::error::Error) -> Self {
+        Self::Usage(mistake.to_string())
+    }
+
     /// Returns the message without the claim that nothing was changed, which may be false for the
     /// other deployments of a project.
     pub(crate) fn cause(&self) -> String {

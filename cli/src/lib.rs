@@ -70,7 +70,7 @@ pub fn main() -> ExitCode {
             let work = async {
                 let ended = match args::check_flags(&command, &matches) {
                     Ok(()) => commands::run(command, &screen, &stop).await,
-                    Err(why) => Err(Error::Usage(why)),
+                    Err(why) => Err(Error::usage(why)),
                 };
                 let error = span_error(&ended).map(|text| screen.for_output(&text));
                 telemetry::describe_command(&span_name(&matches), error.as_deref());

@@ -123,7 +123,7 @@ impl ConsoleOfServer {
         }
 
         let listener = console::listen(console_listen, "--console-listen", &flags).await;
-        let listener = listener.map_err(program::Error::usage)?;
+        let listener = listener.map_err(|error| program::Error::usage(error.to_string()))?;
         let address = listener.local_addr().map_err(program::Error::failed)?;
         // Without its services, the server has not started, and says why.
         let Ok(services) = services.await else { return Ok(()) };

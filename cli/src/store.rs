@@ -59,7 +59,7 @@ pub(crate) fn configure(
             return Err(no_history(&format!("{url} does not exist")));
         }
         (Some(url), _) => url,
-        (None, Need::History) => default_url(FILE).map_err(|why| no_history(&why))?,
+        (None, Need::History) => default_url(FILE).map_err(|why| no_history(&why.to_string()))?,
         (None, Need::HistoryIfAny) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {
@@ -109,13 +109,25 @@ pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Creates the folder for default stores, and returns the URL of the store with this file name, or
-/// why it cannot be used.
-pub(crate) fn default_url(file_name: &str) -> Result<String, String> {
-    let folder = state_path().ok_or("neither XDG_STATE_HOME nor HOME is an absolute path")?;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DefaultStoreError {
+    #[error("neither XDG_STATE_HOME nor HOME is an absolute path")]
+    NoHome,
+    #[error("the path {} is not UTF-8", .0.display())]
+    NotUtf8(std::path::PathBuf),
+    #[error("cannot write {path}: {kind}")]
+    Unwritable { path: String, kind: std::io::ErrorKind },
+}
+
+/// Creates the folder for default stores, and returns the URL of the store with this file name.
+pub(crate) fn default_url(file_name: &str) -> Result<String, DefaultStoreError> {
+    let folder = state_path().ok_or(DefaultStoreError::NoHome)?;
     let file = folder.join(file_name);
-    let path = file.to_str().ok_or_else(|| format!("the path {} is not UTF-8", file.display()))?;
-    prepare(&folder, &file).map_err(|error| format!("cannot write {path}: {}", error.kind()))?;
+    let path = file.to_str().ok_or_else(|| DefaultStoreError::NotUtf8(file.clone()))?;
+    prepare(&folder, &file).map_err(|error| DefaultStoreError::Unwritable {
+        path: path.to_owned(),
+        kind: error.kind(),
+    })?;
     Ok(format!("sqlite://{path}"))
 }
 

@@ -7,5 +7,6 @@ mod endpoint;
 mod handshake;
 pub(crate) mod helm;
 pub(crate) mod prometheus;
+mod server_list;
 pub(crate) mod user_agent;
 pub(crate) mod webhook;

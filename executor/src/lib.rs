@@ -5,7 +5,6 @@
 
 mod actions;
 mod api;
-mod backoff;
 mod clients;
 mod engine;
 #[cfg(test)]
@@ -13,6 +12,7 @@ mod exhaustive;
 mod in_use;
 mod kubernetes;
 mod mask;
+mod pauses;
 mod plan;
 mod policy;
 mod rollout;

@@ -22,7 +22,7 @@ mod verdict;
 pub(crate) mod version;
 
 pub(crate) use self::{
-    orders::RolloutCommand,
+    orders::{OrderError, RolloutCommand},
     purpose::Purpose,
     reports::TaskReport,
     state::{Machine, RolloutLogEntry},

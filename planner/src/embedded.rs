@@ -11,7 +11,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::document::Limits;
-use crate::registry::watch::{self, Shared};
+use crate::registry::watch::Shared;
 use crate::registry::{Registry, file};
 use crate::service::{Bounds, Door, Models, PlanStream, Planner};
 
@@ -83,7 +83,9 @@ pub fn routes(settings: Settings) -> Result<Routes, Error> {
 }
 
 fn read(path: &Path) -> Result<Registry, Error> {
-    let registry = file::read(path).map_err(|error| Error::usage(watch::chain(&error)))?.registry;
+    let registry = file::read(path)
+        .map_err(|error| Error::usage(switchyard_service::status::chain(&error)))?
+        .registry;
     // The service only logs this. Here nobody may read the log, and the registry is not loaded
     // again.
     if registry.size() == (0, 0) {

@@ -113,7 +113,7 @@ impl Joined {
         budget.spend(2 * (content.len() + size_of::<Origin>() + name.len()))?;
         match encoding::decode(content) {
             Ok(text) => self.push(name, &text),
-            Err(error) => self.refuse(name, ProblemCode::Syntax, error.line, &error.to_string()),
+            Err(error) => self.refuse(name, ProblemCode::Syntax, error.line(), &error.to_string()),
         }
         Ok(())
     }

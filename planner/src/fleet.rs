@@ -16,7 +16,7 @@ use switchyard_proto::v1;
 use wildmatch::WildMatchPattern;
 
 use self::change::{Changes, OverrideChange};
-pub use self::image::parse_image;
+pub use self::image::{ImageError, parse_image};
 use self::selector::Selector;
 use self::stage::Stage;
 use crate::files::{FleetFile, Origins};
@@ -155,17 +155,18 @@ impl Fleet {
 
     /// Returns the files with values for a cluster, as they are written. `read` fails with the
     /// reason why one cannot be used.
-    pub fn values<T>(
+    pub fn values<T, E: std::fmt::Display>(
         &self,
         cluster: &str,
-        read: impl Fn(&str) -> Result<T, String>,
+        read: impl Fn(&str) -> Result<T, E>,
     ) -> Result<Vec<T>, Invalid> {
         let all = self.overrides_of(cluster).iter().flat_map(|&ix| {
             self.overrides[usize::from(ix)].values.iter().map(move |values_file| (ix, values_file))
         });
         all.map(|(ix, (name, at))| {
-            read(name)
-                .map_err(|why| self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why)]))
+            read(name).map_err(|why| {
+                self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why.to_string())])
+            })
         })
         .collect()
     }

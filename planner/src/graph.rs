@@ -1,11 +1,13 @@
-//! Resolves names to edges, finds cycles and sorts components. Pure, iterative, and linear in
-//! components and dependencies.
+//! Resolves names to edges, finds cycles and sorts components. Pure and iterative.
 //!
 //! Components are numbered in document order. An edge means "before": a component comes after those
 //! it depends on.
 
 mod implicit;
 mod names;
+
+use petgraph::algo::{kosaraju_scc, toposort};
+use petgraph::graph::{DiGraph, NodeIndex};
 
 pub(crate) use implicit::Candidate;
 pub(crate) use implicit::accept;
@@ -45,40 +47,14 @@ impl Graph {
     /// Creates a graph of `size` components. In each edge, the first component comes before the
     /// second.
     pub(crate) fn new(size: usize, edges: impl IntoIterator<Item = (u32, u32)>) -> Self {
-        let edges: Vec<(u32, u32)> = edges.into_iter().collect();
-        // First the number of components before each one, then the start of each list, then, once
-        // it is filled, its end.
-        let mut ends = vec![0; size];
-        for &(_, second) in &edges {
-            ends[second as usize] += 1;
-        }
-        let mut start = 0;
-        for end in &mut ends {
-            start += std::mem::replace(end, start);
-        }
-        let mut before = vec![0; edges.len()];
-        for (first, second) in edges {
-            let end = &mut ends[second as usize];
-            before[*end] = first;
-            *end += 1;
-        }
-        // Sorts each list and moves it down over the duplicates removed so far.
-        let mut starts = Vec::with_capacity(size + 1);
-        let mut start = 0;
-        let mut kept = 0;
-        for end in ends {
-            starts.push(kept);
-            before[start..end].sort_unstable();
-            for index in start..end {
-                if index == start || before[index] != before[index - 1] {
-                    before[kept] = before[index];
-                    kept += 1;
-                }
-            }
-            start = end;
-        }
-        starts.push(kept);
-        before.truncate(kept);
+        let mut edges = Vec::from_iter(edges.into_iter().map(|(first, second)| (second, first)));
+        edges.sort_unstable();
+        edges.dedup();
+
+        let starts = (0..=size as u32)
+            .map(|component| edges.partition_point(|&(second, _)| second < component))
+            .collect();
+        let before = edges.into_iter().map(|(_, first)| first).collect();
         Self { starts, before }
     }
 
@@ -165,26 +141,36 @@ impl Graph {
     /// Returns, for every component, the length of the longest chain before it. The graph must have
     /// no cycle.
     pub(crate) fn waves(&self) -> Vec<u32> {
-        let after = self.reversed();
-        let mut waiting: Vec<usize> =
-            self.starts.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let sorted = toposort(&self.to_petgraph(), None).expect("cycles were refused earlier");
+
         let mut waves = vec![0; self.len()];
-        let mut ready: Vec<u32> =
-            (0..self.len() as u32).filter(|&c| waiting[c as usize] == 0).collect();
-        let mut next = 0;
-        while let Some(&component) = ready.get(next) {
-            next += 1;
-            for &follower in after.before(component) {
-                let index = follower as usize;
-                waves[index] = waves[index].max(waves[component as usize] + 1);
-                waiting[index] -= 1;
-                if waiting[index] == 0 {
-                    ready.push(follower);
-                }
+        for component in sorted.into_iter().map(NodeIndex::index) {
+            let earlier = self.before(component as u32).iter();
+            waves[component] = earlier.map(|&first| waves[first as usize] + 1).max().unwrap_or(0);
+        }
+        waves
+    }
+
+    /// Returns a number for every component. Components have the same number if they are on a
+    /// common cycle.
+    fn knots(&self) -> Vec<u32> {
+        let mut knots = vec![0; self.len()];
+        // Unlike Tarjan's algorithm, petgraph implements this one without recursion.
+        for (members, knot) in kosaraju_scc(&self.to_petgraph()).into_iter().zip(0..) {
+            for member in members {
+                knots[member.index()] = knot;
             }
         }
-        debug_assert_eq!(ready.len(), self.len(), "a graph with a cycle has no waves");
-        waves
+        knots
+    }
+
+    fn to_petgraph(&self) -> DiGraph<(), ()> {
+        let mut graph = DiGraph::with_capacity(self.len(), self.before.len());
+        for _ in 0..self.len() {
+            graph.add_node(());
+        }
+        graph.extend_with_edges(self.edges());
+        graph
     }
 }
 

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use switchyard_service::auth::{Auth, AuthArgs};
-use switchyard_service::config::{self, ServeArgs};
+use switchyard_service::config::ServeArgs;
 use switchyard_service::program;
 use switchyard_service::serve::{Drained, Server};
 use switchyard_service::shutdown::Shutdown;
@@ -43,7 +43,7 @@ use crate::registration::Endpoint;
 pub(crate) use crate::registration::RegisterArgs;
 use crate::registry::Registry;
 use crate::registry::file::Paths;
-use crate::registry::watch::{self, Shared, Watch};
+use crate::registry::watch::{Shared, Watch};
 
 /// The methods that every authenticated caller may call. Planning reads and changes nothing, so it
 /// needs no permission.
@@ -78,7 +78,7 @@ pub struct Flags {
         env = "SWITCHYARD_MAX_PLANNING_TIME",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = config::duration,
+        value_parser = humantime::parse_duration,
     )]
     pub max_planning_time: Duration,
 
@@ -148,8 +148,9 @@ impl Services {
         let paths = (registry.is_some() || registrations.is_some())
             .then_some(Paths { registry, registrations });
         let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone()));
-        let watch =
-            watch.transpose().map_err(|error| program::Error::usage(watch::chain(&error)))?;
+        let watch = watch
+            .transpose()
+            .map_err(|error| program::Error::usage(switchyard_service::status::chain(&error)))?;
         let registry = match &watch {
             Some(watch) => watch.shared(),
             None => {

@@ -164,9 +164,8 @@ impl Registry {
                     return Err(Error { field: format!("models[{index}].registrant"), message });
                 }
                 registrant => {
-                    Some(registry.find_or_adopt(registrant, &mut by_name, known).map_err(
-                        |message| Error { field: format!("models[{index}].registrant"), message },
-                    )?)
+                    let field = format!("models[{index}].registrant");
+                    Some(registry.find_or_adopt(registrant, field, &mut by_name, known)?)
                 }
             };
 
@@ -203,23 +202,26 @@ impl Registry {
             .collect();
 
         if !default_registrant.is_empty() {
-            let index = registry
-                .find_or_adopt(&default_registrant, &mut by_name, known)
-                .map_err(|message| Error { field: "default_registrant".into(), message })?;
+            let index = registry.find_or_adopt(
+                &default_registrant,
+                "default_registrant".into(),
+                &mut by_name,
+                known,
+            )?;
             registry.default = Some(index);
         }
         Ok(registry)
     }
 
     /// Returns the index of the registrant with this name. A registrant that is not in `by_name`
-    /// yet is copied from `known`, or is the built-in one. The error is the message for an unknown
-    /// name.
+    /// yet is copied from `known`, or is the built-in one. `field` is where the name is written.
     fn find_or_adopt(
         &mut self,
         name: &str,
+        field: String,
         by_name: &mut BTreeMap<String, usize>,
         known: Option<&Self>,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, Error> {
         if let Some(&index) = by_name.get(name) {
             return Ok(index);
         }
@@ -228,8 +230,9 @@ impl Registry {
             .and_then(|known| known.named().find(|registrant| registrant.name == name))
             .cloned()
             .or_else(|| (name == KUBERNETES).then(Registrant::builtin))
-            .ok_or_else(|| {
-                format!("unknown registrant {}; add it to `registrants`", quoted(name))
+            .ok_or_else(|| Error {
+                field,
+                message: format!("unknown registrant {}; add it to `registrants`", quoted(name)),
             })?;
 
         self.registrants.push(registrant);

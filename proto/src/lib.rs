@@ -20,7 +20,7 @@ mod unknown;
 pub use kept::{
     Kept, KeptDeployRequest, KeptDeployResponse, KeptStartRolloutRequest, KeptWatchRunResponse,
 };
-pub use redact::{presentable, userinfo, without_userinfo};
+pub use redact::{presentable, userinfo, with_presentable_urls, without_userinfo};
 #[cfg(test)]
 pub(crate) use unknown::pool;
 pub use unknown::unknown_fields;

@@ -40,6 +40,18 @@ pub fn presentable(url: &str) -> String {
     format!("{place}?{}{separator}{fragment}", names.collect::<Vec<_>>().join("&"))
 }
 
+/// Returns a text, such as the message of another program, with each URL in it [`presentable`].
+pub fn with_presentable_urls(text: &str) -> String {
+    let hide = |word: &str| {
+        if word.contains("://") {
+            presentable(word.trim_end()) + &word[word.trim_end().len()..]
+        } else {
+            word.to_owned()
+        }
+    };
+    text.split_inclusive(char::is_whitespace).map(hide).collect()
+}
+
 impl fmt::Debug for Patch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Patch").field("target", &self.target).finish_non_exhaustive()

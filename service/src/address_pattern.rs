@@ -15,7 +15,7 @@ pub struct AddressPattern {
 }
 
 impl FromStr for AddressPattern {
-    type Err = String;
+    type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (host, port) = text
@@ -25,14 +25,13 @@ impl FromStr for AddressPattern {
             "*" => None,
             port => match port.parse() {
                 Ok(port) if port > 0 => Some(port),
-                _ => return Err("PORT must be a number from 1 to 65535, or `*`".into()),
+                _ => return Err("PORT must be a number from 1 to 65535, or `*`"),
             },
         };
         let host = normal(host);
         if !host.chars().all(|c| c == '*' || is_of_a_host(c)) || host.is_empty() {
             return Err("HOST must be a name or an IP address; `*` in it stands for any \
-                        characters"
-                .into());
+                        characters");
         }
         Ok(Self { host: WildMatch::new(&host), port })
     }

@@ -33,7 +33,7 @@ use self::{cache::Cache, cluster::AuthCluster, token::Token};
 pub use permission::{Permission, Verb};
 
 use crate::{
-    attributes, config,
+    attributes,
     status::{ErrorReason, Refusal, TEXT_BYTES, capped, refusal},
 };
 
@@ -64,7 +64,8 @@ pub struct AuthArgs {
     /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or
     /// permission can still work. A denial is reused for at most 5s, except in lists. 0s: no cache.
     #[arg(long, env = "SWITCHYARD_AUTH_CACHE", value_name = "DURATION", help_heading = "Callers")]
-    #[arg(default_value = "30s", requires = "auth_cluster", value_parser = config::duration)]
+    #[arg(default_value = "30s", requires = "auth_cluster")]
+    #[arg(value_parser = humantime::parse_duration)]
     pub(crate) auth_cache: Duration,
 }
 
@@ -166,7 +167,7 @@ pub struct Auth {
 #[error("--auth-cluster {context}: {why}")]
 pub struct UnusableContext {
     context: String,
-    why: String,
+    why: Box<client::Error>,
 }
 
 impl fmt::Debug for Auth {
@@ -189,7 +190,7 @@ impl Auth {
         let Some(context) = &args.auth_cluster else { return Ok(None) };
         let cluster = AuthCluster::new(context, kubeconfig, &args.auth_audience)
             .await
-            .map_err(|why| UnusableContext { context: context.clone(), why })?;
+            .map_err(|why| UnusableContext { context: context.clone(), why: Box::new(why) })?;
 
         // An alert on an increase would miss the first value of a series.
         [true, false]

@@ -6,7 +6,7 @@ mod query;
 mod selectors;
 
 pub use self::{
-    address::{Address, has_valid_port},
+    address::{Address, AddressError},
     query::Query,
     selectors::{AGE_LABEL, Selectors},
 };

@@ -131,7 +131,7 @@ pub struct ServeArgs {
         env = "SWITCHYARD_MAX_CONNECTION_IDLE",
         value_name = "DURATION",
         default_value = "30m",
-        value_parser = duration,
+        value_parser = humantime::parse_duration,
     )]
     pub(crate) max_connection_idle: Duration,
 
@@ -141,7 +141,7 @@ pub struct ServeArgs {
         env = "SWITCHYARD_MAX_CONNECTION_AGE",
         value_name = "DURATION",
         default_value = "2h",
-        value_parser = duration,
+        value_parser = humantime::parse_duration,
     )]
     pub(crate) max_connection_age: Duration,
 }
@@ -221,10 +221,10 @@ impl Default for GracePeriod {
 }
 
 impl FromStr for GracePeriod {
-    type Err = String;
+    type Err = humantime::DurationError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        duration(text).map(Self)
+        humantime::parse_duration(text).map(Self)
     }
 }
 
@@ -261,10 +261,10 @@ impl Default for LogFilter {
 }
 
 impl FromStr for LogFilter {
-    type Err = String;
+    type Err = tracing_subscriber::filter::ParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        EnvFilter::try_new(text).map_err(|error| error.to_string())?;
+        EnvFilter::try_new(text)?;
         Ok(Self(text.to_owned()))
     }
 }
@@ -304,7 +304,7 @@ impl Default for ByteSize {
 }
 
 impl FromStr for ByteSize {
-    type Err = String;
+    type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (number, unit) = UNITS
@@ -315,8 +315,8 @@ impl FromStr for ByteSize {
             .parse()
             .map_err(|_| "expected a whole number of bytes, or one with a unit such as 16MiB")?;
         match number.checked_mul(unit) {
-            None => Err("the number is too large".to_owned()),
-            Some(0) => Err("expected at least one byte".to_owned()),
+            None => Err("the number is too large"),
+            Some(0) => Err("expected at least one byte"),
             Some(bytes) => Ok(Self(bytes)),
         }
     }
@@ -347,21 +347,12 @@ fn address(text: &str) -> Result<SocketAddr, &'static str> {
 fn origin(text: &str) -> Result<HeaderValue, &'static str> {
     let wrong =
         "expected the origin of a web page without a path, such as https://deploy.example.com";
-    let uri: http::Uri = text.parse().map_err(|_| wrong)?;
-    let written = match (uri.scheme_str(), uri.authority()) {
-        (Some(scheme @ ("https" | "http")), Some(authority)) => format!("{scheme}://{authority}"),
-        _ => return Err(wrong),
-    };
-    if written == text { HeaderValue::from_str(text).map_err(|_| wrong) } else { Err(wrong) }
-}
-
-/// Parses a duration such as `30s`, `1m 30s` or `500ms`, as a `value_parser` for clap.
-///
-/// # Errors
-///
-/// If the text is not a duration, or has no unit.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|error| error.to_string())
+    let url = crate::http_url::parse(text).map_err(|_| wrong)?;
+    let origin = url.origin().ascii_serialization();
+    if url.as_str() != format!("{origin}/") || text.ends_with('/') {
+        return Err(wrong);
+    }
+    HeaderValue::try_from(origin).map_err(|_| wrong)
 }
 
 #[cfg(test)]

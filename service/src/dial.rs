@@ -5,19 +5,21 @@ use std::{net::IpAddr, time::Duration};
 use http::Uri;
 use tonic::transport::Endpoint;
 
+/// A mistake in an address.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The text, which is shown without credentials, is not an address.
+    #[error("`{0}` is not an address such as localhost:7002 or https://executor.example:7002")]
+    Malformed(String),
+    /// The address begins with `http://`, although TLS is configured.
+    #[error("{0} is plaintext; with TLS flags, use https://")]
+    PlaintextWithTlsFlags(String),
+}
+
 /// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if
 /// the address says `http://`.
-///
-/// # Errors
-///
-/// Returns what is wrong with the address.
-pub fn url(address: &str, has_tls_flags: bool) -> Result<Uri, String> {
-    let invalid = || {
-        let shown = switchyard_proto::without_userinfo(address);
-        format!(
-            "`{shown}` is not an address such as localhost:7002 or https://executor.example:7002"
-        )
-    };
+pub fn url(address: &str, has_tls_flags: bool) -> Result<Uri, Error> {
+    let invalid = || Error::Malformed(switchyard_proto::without_userinfo(address));
     let url: Uri = address.parse().map_err(|_| invalid())?;
     if address.contains('@') {
         return Err(invalid());
@@ -30,9 +32,7 @@ pub fn url(address: &str, has_tls_flags: bool) -> Result<Uri, String> {
             format!("http://{address}").parse().map_err(|_| invalid())
         }
         None => format!("https://{address}").parse().map_err(|_| invalid()),
-        Some("http") if has_tls_flags => {
-            Err(format!("{address} is plaintext; with TLS flags, use https://"))
-        }
+        Some("http") if has_tls_flags => Err(Error::PlaintextWithTlsFlags(address.to_owned())),
         Some("http" | "https") => Ok(url),
         Some(_) => Err(invalid()),
     }

@@ -44,9 +44,8 @@ pub fn text(path: &Path) -> io::Result<String> {
 /// kinds of encodings.
 pub fn lossy_text(path: &Path) -> io::Result<String> {
     let content = bytes(path, MAX_SETTINGS)?;
-    Ok(encoding::decode(&content)
-        .unwrap_or_else(|_| String::from_utf8_lossy(&content))
-        .into_owned())
+    let (text, _, _) = encoding_rs::UTF_8.decode(&content);
+    Ok(text.into_owned())
 }
 
 /// Returns the YAML documents of a text. Empty ones, such as that after a final `---`, are left

@@ -266,7 +266,7 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> 
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     crate::file::lossy_text(path)
         .map(String::into_bytes)
         .map_err(|source| Error::Read { path: path.to_owned(), source })

@@ -54,19 +54,12 @@ pub(crate) struct ConsoleFlags {
 /// Returns the origin of a URL as a browser writes it, and its path without a slash at the end.
 fn split(text: &str) -> Result<(String, String), &'static str> {
     const NO_URL: &str = "give a URL that begins with http:// or https://, without a password";
-    let url: http::Uri = text.parse().map_err(|_| NO_URL)?;
-    let (scheme, authority) = url.scheme_str().zip(url.authority()).ok_or(NO_URL)?;
-    let usual_port = match scheme {
-        "http" => ":80",
-        "https" => ":443",
-        _ => return Err(NO_URL),
-    };
-    if authority.as_str().contains('@') || url.query().is_some() {
+    let url = switchyard_service::http_url::parse(text).map_err(|_| NO_URL)?;
+    if url.query().is_some() {
         return Err(NO_URL);
     }
 
-    let host = authority.as_str().trim_end_matches(usual_port).to_ascii_lowercase();
-    Ok((format!("{scheme}://{host}"), url.path().trim_end_matches('/').to_owned()))
+    Ok((url.origin().ascii_serialization(), url.path().trim_end_matches('/').to_owned()))
 }
 
 fn base_url(text: &str) -> Result<String, &'static str> {

@@ -3,6 +3,7 @@
 use clap::ArgMatches;
 use switchyard_proto::v1;
 
+use super::FlagError;
 use super::{Apply, Command, OnFailureArg, RunArgs, given_flags, pair, step_timeout};
 
 /// The ids of the flags that name files or a chart.
@@ -37,7 +38,7 @@ pub(crate) struct Drift {
 pub(super) fn check_flags_without_files(
     command: &Command,
     matches: &ArgMatches,
-) -> Result<(), String> {
+) -> Result<(), FlagError> {
     let takes_fleet = match command {
         Command::Diff { run, drift, .. } if drift.all || run.input.is_only_a_name() => true,
         Command::Deploy { run, .. } if run.input.is_only_a_name() => false,
@@ -49,10 +50,7 @@ pub(super) fn check_flags_without_files(
         let has_meaning = FOR_A_REVISION.split(' ').any(|listed| listed == flag)
             || (takes_fleet && flag == "fleet");
         if !has_meaning {
-            return Err(format!(
-                "--{flag} needs files or a chart; name the input with -f, -k or --chart, or leave \
-                 --{flag} out to {verb} the current revision"
-            ));
+            return Err(FlagError::NeedsInput { flag: flag.to_owned(), verb: verb.to_owned() });
         }
     }
     Ok(())
@@ -113,6 +111,7 @@ mod tests {
             .try_get_matches_from(line.split(' '))
             .map_err(|error| error.to_string())?;
         check_flags_without_files(&Args::from_arg_matches(&matches).unwrap().command, &matches)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::FlagError;
 use super::{Clusters, Command, Credentials, ExecutorArgs, Input, ProjectArgs};
 
 /// The deployment of such a command, and how its clusters are reached.
@@ -117,7 +118,7 @@ impl Command {
         &mut self,
         namespace: String,
         mut clusters: Vec<String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), FlagError> {
         let namespace = Some(namespace);
         match self {
             Self::Test(flags) => {
@@ -128,10 +129,7 @@ impl Command {
                 (named.clusters.namespace, named.clusters.contexts) = (namespace, clusters);
             }
             Self::Get(_) if clusters.len() > 1 => {
-                return Err(format!(
-                    "the deployment is on several clusters; choose one with --context, such as {}",
-                    clusters[0]
-                ));
+                return Err(FlagError::SeveralClusters { example: clusters.swap_remove(0) });
             }
             Self::Get(flags) => (flags.namespace, flags.context) = (namespace, clusters.pop()),
             _ => {}

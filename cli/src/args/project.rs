@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::FlagError;
 use super::{Command, Input, Render, given_flags, help, pair};
 use crate::sources::project::{EnvironmentChoice, order::Selection};
 
@@ -132,20 +133,15 @@ impl Command {
 }
 
 /// Refuses a flag that a project would ignore.
-pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), String> {
+pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), FlagError> {
     for argument in given_flags(matches).1 {
         let flag = argument.get_long().unwrap_or_default();
         let is_for_charts = matches!(help::group_of(flag), Some(help::CHARTS | help::DOWNLOADS));
         if let Some((_, key)) = IN_THE_FILE.iter().find(|(listed, _)| *listed == flag) {
-            return Err(format!(
-                "--{flag} cannot be used with a project; its file says that, with the key `{key}`"
-            ));
+            return Err(FlagError::InProjectFile { flag: flag.to_owned(), key });
         }
         if NOT_FOR_A_PROJECT.contains(&flag) || (is_for_charts && !FOR_ALL_CHARTS.contains(&flag)) {
-            return Err(format!(
-                "--{flag} cannot be used with a project, whose file describes its deployments; \
-                 --var sets its variables"
-            ));
+            return Err(FlagError::NotForProject { flag: flag.to_owned() });
         }
     }
     Ok(())
@@ -160,6 +156,7 @@ mod tests {
     fn check(line: &str) -> Result<(), String> {
         let matches = Args::command().get_matches_from(format!("switchyard {line}").split(' '));
         check_flags(&Args::from_arg_matches(&matches).unwrap().command, &matches)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

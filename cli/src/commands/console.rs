@@ -63,7 +63,7 @@ async fn serve(
     };
 
     let listener = console::listen(args.listen, "--listen", &args.flags).await;
-    let listener = listener.map_err(Error::Usage)?;
+    let listener = listener.map_err(Error::usage)?;
     let address = listener.local_addr().map_err(Error::System)?;
     let own_screen = screen.shared();
     let console = Console::new(executor, settings, address, move |url| {

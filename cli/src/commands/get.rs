@@ -77,26 +77,37 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
     Ok(Exit::Done)
 }
 
-/// Returns the number of the revision that is asked for, or of the current one. The error follows
-/// the name of the deployment.
-fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String> {
+/// Reason why no revision can be shown. The message follows the name of the deployment.
+#[derive(Debug, thiserror::Error)]
+enum NoRevision {
+    #[error("keeps no revisions; deploy it with --history-max above 0 (`historyMax` in the API)")]
+    NoneKept,
+    #[error("has no revision {number}, only {listed}")]
+    Unknown { number: u32, listed: String },
+    #[error(
+        "keeps no revisions of its current version, since its last run stored none; deploy it with \
+         --history-max above 0 (`historyMax` in the API), or give --revision one of {listed}"
+    )]
+    CurrentNotStored { listed: String },
+    #[error(
+        "is not as any of its revisions, since an earlier run was partial, unfinished or reverted, \
+         or stored none; give --revision one of {listed}"
+    )]
+    CurrentDiffers { listed: String },
+}
+
+/// Returns the number of the revision that is asked for, or of the current one.
+fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, NoRevision> {
     let number = asked.unwrap_or(deployment.revision);
     let kept: Vec<_> = deployment.revisions.iter().map(|revision| revision.number).collect();
     let listed = kept.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     match asked {
         _ if kept.contains(&number) => Ok(number),
-        _ if kept.is_empty() => Err("keeps no revisions; deploy it with --history-max above 0 \
-                                     (`historyMax` in the API)"
-            .into()),
-        Some(_) => Err(format!("has no revision {number}, only {listed}")),
-        None if revisions::is_without_revision(deployment) => Err(format!(
-            "keeps no revisions of its current version, since its last run stored none; deploy it \
-             with --history-max above 0 (`historyMax` in the API), or give --revision one of \
-             {listed}"
-        )),
-        None => Err(format!(
-            "is not as any of its revisions, since an earlier run was partial, unfinished or \
-             reverted, or stored none; give --revision one of {listed}"
-        )),
+        _ if kept.is_empty() => Err(NoRevision::NoneKept),
+        Some(_) => Err(NoRevision::Unknown { number, listed }),
+        None if revisions::is_without_revision(deployment) => {
+            Err(NoRevision::CurrentNotStored { listed })
+        }
+        None => Err(NoRevision::CurrentDiffers { listed }),
     }
 }

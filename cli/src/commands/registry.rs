@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use switchyard_planner::{import::Import, registry::watch::chain};
+use switchyard_planner::import::Import;
 use switchyard_proto::v1::ListModelsRequest;
+use switchyard_service::status::chain;
 use tokio::time::timeout;
 
 use crate::{
@@ -94,13 +95,25 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
     Ok(Exit::Done)
 }
 
+#[derive(Debug, thiserror::Error)]
+enum DiscoveryError {
+    #[error(transparent)]
+    Cluster(#[from] crate::connect::NoClient),
+    #[error("no response within {LIMIT:?}")]
+    Timeout,
+    #[error("the API server responds with HTTP {0}")]
+    Status(u16),
+    #[error("{}", chain(.0))]
+    Request(Box<kube::Error>),
+}
+
 /// Returns the apiVersion and name of each kind that can be applied. An aggregated API that is down
 /// is left out, with a warning.
 async fn served(
     executor: &Executor,
     context: &str,
     screen: &Screen,
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, DiscoveryError> {
     let client = executor.cluster(context).await?;
     let mut lists = vec![response(client.list_core_api_resources("v1")).await?];
     let versions = response(client.list_api_groups())
@@ -128,13 +141,11 @@ async fn served(
     Ok(kinds.collect())
 }
 
-async fn response<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
-    timeout(LIMIT, request).await.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(
-        |error| match error {
-            kube::Error::Api(status) => {
-                format!("the API server responds with HTTP {}", status.code)
-            }
-            other => chain(&other),
-        },
-    )
+async fn response<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, DiscoveryError> {
+    match timeout(LIMIT, request).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(kube::Error::Api(status))) => Err(DiscoveryError::Status(status.code)),
+        Ok(Err(error)) => Err(DiscoveryError::Request(Box::new(error))),
+        Err(_) => Err(DiscoveryError::Timeout),
+    }
 }

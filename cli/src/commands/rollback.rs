@@ -157,35 +157,44 @@ async fn of_revisions(
     Ok((Origin::Stored(stored, header), to))
 }
 
-/// Returns the revision with this number, or the last good one. The error follows the name of the
-/// deployment.
-fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, String> {
+/// Reason why there is no revision to roll back to. The message follows the name of the deployment.
+#[derive(Debug, thiserror::Error)]
+enum NoTarget {
+    #[error(
+        "keeps no revisions, which takes --history-max above 0 (`historyMax` in the API); \
+         `switchyard runs` lists the runs that --to alone can name"
+    )]
+    NoneKept,
+    #[error("has no revision {number}, only {kept}")]
+    Unknown { number: u32, kept: String },
+    #[error("has no earlier revision to go back to")]
+    OnlyCurrent,
+    #[error("has no earlier revision that has passed its soak and tests; give --to one of {kept}")]
+    NoneVerified { kept: String },
+    #[error("has no earlier revision that was deployed in full; give --to one of {kept}")]
+    NoneComplete { kept: String },
+}
+
+/// Returns the revision with this number, or the last good one.
+fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, NoTarget> {
     let number = to.unwrap_or(deployment.last_good_revision);
     let all = &deployment.revisions;
     all.iter().find(|revision| revision.number == number).ok_or_else(|| {
         let kept =
             all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
         match to {
-            _ if all.is_empty() => "keeps no revisions, which takes --history-max above 0 \
-                                    (`historyMax` in the API); `switchyard runs` lists the runs \
-                                    that --to alone can name"
-                .to_owned(),
-            Some(_) => format!("has no revision {number}, only {kept}"),
+            _ if all.is_empty() => NoTarget::NoneKept,
+            Some(_) => NoTarget::Unknown { number, kept },
             None if all.iter().all(|revision| revision.number == deployment.revision) => {
-                "has no earlier revision to go back to".into()
+                NoTarget::OnlyCurrent
             }
             None if all
                 .iter()
                 .any(|revision| revision.unverified && revision.number != deployment.revision) =>
             {
-                format!(
-                    "has no earlier revision that has passed its soak and tests; give --to one of \
-                     {kept}"
-                )
+                NoTarget::NoneVerified { kept }
             }
-            None => format!(
-                "has no earlier revision that was deployed in full; give --to one of {kept}"
-            ),
+            None => NoTarget::NoneComplete { kept },
         }
     })
 }

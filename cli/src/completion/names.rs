@@ -4,9 +4,9 @@
 use std::{collections::BTreeSet, env, path::Path, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use humantime::parse_duration;
 use serde_json::Value;
 use switchyard_proto::v1::{Deployment, DeploymentFilter};
-use switchyard_service::config::duration;
 
 use super::typed::Typed;
 use crate::{
@@ -38,7 +38,7 @@ pub(super) fn find(kind: NameKind, typed: &Typed) -> Names {
     let mut names = Names::new();
     let Ok(runtime) = tokio::runtime::Runtime::new() else { return names };
 
-    let timeout = env::var(TIMEOUT_VARIABLE).ok().and_then(|text| duration(&text).ok());
+    let timeout = env::var(TIMEOUT_VARIABLE).ok().and_then(|text| parse_duration(&text).ok());
     let adding = add(kind, typed, &mut names);
     runtime.block_on(async { tokio::time::timeout(timeout.unwrap_or(TIMEOUT), adding).await.ok() });
     runtime.shutdown_timeout(CLEANUP);

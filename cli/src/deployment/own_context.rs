@@ -44,7 +44,7 @@ async fn verified(
 ) -> Result<kube::Client, Error> {
     let unusable = |why: String| refusal(context, need, &format!("yours cannot be used: {why}"));
     let own = server.of_own_contexts().await.map_err(|error| unusable(error.to_string()))?;
-    let client = own.cluster(context).await.map_err(unusable)?;
+    let client = own.cluster(context).await.map_err(|error| unusable(error.to_string()))?;
 
     let (theirs, ours) = tokio::join!(sight(server, context), sight(own, context));
     let theirs = theirs?;

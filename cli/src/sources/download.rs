@@ -1,44 +1,66 @@
 //! Downloads manifests, values and charts. The command does that itself, so that no password in a
 //! URL becomes an argument of helm.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{error::Error as _, path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{Request, Response, Uri, header};
-use http_body_util::{BodyExt as _, Empty};
-use hyper::body::Incoming;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
 use percent_encoding::percent_decode_str;
-use switchyard_planner::registry::watch::chain;
+use reqwest::{StatusCode, Url, redirect};
 use switchyard_proto::{presentable, userinfo, without_userinfo};
-use switchyard_service::{
-    cluster::{Version, connector, proxy::Proxy},
-    program::install_crypto,
-    tls,
-};
-use tokio::time::timeout;
+pub(crate) use switchyard_service::http_client::TlsOptions;
+use switchyard_service::{cluster::proxy, http_client, http_url, status::chain};
 
-use crate::{limits::MAX_BYTES, sources::error::ReadError};
+use crate::limits::MAX_BYTES;
 
 const MOST_REDIRECTS: usize = 10;
 /// Time for which a server may be silent.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// How the server of a chart or of a URL is reached. The files have PEM.
-#[derive(Clone, Default)]
-pub(crate) struct TlsOptions {
-    /// `None` takes the authorities of the system.
-    pub(crate) ca_file: Option<PathBuf>,
-    pub(crate) cert_file: Option<PathBuf>,
-    pub(crate) key_file: Option<PathBuf>,
-    pub(crate) insecure_skip_tls_verify: bool,
+/// A download failed.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot download {url}: {cause}")]
+pub(crate) struct Error {
+    /// The URL without its credentials and the values in its query.
+    url: String,
+    cause: DownloadFailure,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum DownloadFailure {
+    #[error("the address {0}")]
+    Url(#[from] http_url::Error),
+    #[error("{}{}", flag_prefix(.0), chain(.0))]
+    Tls(#[from] http_client::Error),
+    #[error(transparent)]
+    Proxy(#[from] proxy::Error),
+    #[error("the server has responded with {0}")]
+    Status(StatusCode),
+    #[error("the server redirects to {0}, which is not https")]
+    InsecureRedirect(String),
+    #[error("the server redirects more than {MOST_REDIRECTS} times")]
+    TooManyRedirects,
+    #[error("the server has sent nothing for {} s", SILENCE.as_secs())]
+    Silent,
+    #[error("it exceeds 256 MiB")]
+    TooLarge,
+    #[error("{}", .0.source().map_or_else(|| .0.to_string(), chain))]
+    Transfer(reqwest::Error),
+}
+
+impl From<reqwest::Error> for DownloadFailure {
+    fn from(error: reqwest::Error) -> Self {
+        if error.is_timeout() { Self::Silent } else { Self::Transfer(error.without_url()) }
+    }
+}
+
+fn flag_prefix(error: &http_client::Error) -> &'static str {
+    match error {
+        http_client::Error::Authority(_) => "--ca-file cannot be used: ",
+        http_client::Error::Certificate(_) => "--cert-file cannot be used: ",
+        http_client::Error::Key(_) => "--key-file cannot be used: ",
+        http_client::Error::Setup(_) => "",
+    }
 }
 
 /// A user and a password for a server.
@@ -67,131 +89,140 @@ pub(crate) fn url_in(argument: &Path) -> Option<&str> {
     argument.to_str().filter(|text| text.starts_with("https://") || text.starts_with("http://"))
 }
 
-/// Returns a text of another program without the credentials in its URLs.
-pub(crate) fn without_credentials(text: &str) -> String {
-    let hide = |word: &str| {
-        if word.contains("://") {
-            presentable(word.trim_end()) + &word[word.trim_end().len()..]
-        } else {
-            word.to_owned()
-        }
-    };
-    text.split_inclusive(char::is_whitespace).map(hide).collect()
-}
-
 /// Returns the body at a URL. The `login`, or the one in the URL, goes only to the server that the
 /// URL names.
 pub(crate) async fn get(
     url: &str,
     login: Option<&Login>,
     tls: &TlsOptions,
-) -> Result<Bytes, ReadError> {
+) -> Result<Bytes, Error> {
     let login = login.cloned().or_else(|| Login::in_url(url));
-    let downloaded = follow(&without_userinfo(url), login, tls).await;
-    downloaded.map_err(|why| ReadError::Download { url: presentable(url), why })
+    let downloaded = download(&without_userinfo(url), login, tls).await;
+    downloaded.map_err(|cause| Error { url: presentable(url), cause })
 }
 
-async fn follow(url: &str, login: Option<Login>, tls: &TlsOptions) -> Result<Bytes, String> {
-    let first = parse(url)?;
-    let mut url = first.clone();
-    for _ in 0..=MOST_REDIRECTS {
-        let login = if (url.scheme(), url.authority()) == (first.scheme(), first.authority()) {
-            login.as_ref()
-        } else {
-            None
-        };
-        let response = timeout(SILENCE, send(&url, login, tls)).await.map_err(|_| silent())??;
-        let status = response.status();
-        if status.is_success() {
-            return body(response).await;
-        }
-        let location =
-            response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
-        let next = match location {
-            Some(location) if status.is_redirection() => parse(&resolve(&url, location))?,
-            _ => return Err(format!("the server has responded with {status}")),
-        };
-        if next.scheme_str() != Some("https") && next.scheme() != url.scheme() {
-            return Err(format!(
-                "the server redirects to {}, which is not https",
-                presentable(&next.to_string())
-            ));
-        }
-        url = next;
+async fn download(
+    url: &str,
+    login: Option<Login>,
+    tls: &TlsOptions,
+) -> Result<Bytes, DownloadFailure> {
+    let url = http_url::parse(url)?;
+    http_client::proxy_for(&url)?;
+    let client = http_client::builder(&url, tls)?
+        .proxy(http_client::environment_proxy())
+        .redirect(redirect::Policy::custom(|attempt| {
+            match check_redirect(attempt.previous(), attempt.url()) {
+                Ok(()) => attempt.follow(),
+                Err(cause) => attempt.error(cause),
+            }
+        }))
+        .read_timeout(SILENCE)
+        .build()?;
+
+    let mut request = client.get(url);
+    if let Some(Login { user, password }) = login {
+        request = request.basic_auth(user, Some(password));
     }
-    Err(format!("the server redirects more than {MOST_REDIRECTS} times"))
-}
-
-fn parse(url: &str) -> Result<Uri, String> {
-    url.split('#')
-        .next()
-        .unwrap_or_default()
-        .parse()
-        .map_err(|error| format!("that is no URL: {error}"))
-}
-
-/// Returns the URL that a redirect names.
-fn resolve(from: &Uri, location: &str) -> String {
-    let scheme = from.scheme_str().unwrap_or_default();
-    let server = from.authority().map_or("", |authority| authority.as_str());
-    let folder = from.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-    match location {
-        _ if url_in(location.as_ref()).is_some() => location.to_owned(),
-        _ if location.starts_with("//") => format!("{scheme}:{location}"),
-        _ if location.starts_with('/') => format!("{scheme}://{server}{location}"),
-        _ => format!("{scheme}://{server}{folder}/{location}"),
+    let mut response = request.send().await?;
+    if !response.status().is_success() {
+        return Err(DownloadFailure::Status(response.status()));
     }
-}
 
-async fn send(
-    uri: &Uri,
-    login: Option<&Login>,
-    settings: &TlsOptions,
-) -> Result<Response<Incoming>, String> {
-    install_crypto();
-    let mut config = kube::Config::new(uri.clone());
-    if let Some(ca) = &settings.ca_file {
-        let authorities = tls::certificates(ca)
-            .map_err(|error| format!("--ca-file cannot be used: {}", chain(&error)))?;
-        config.root_cert =
-            Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
-    } else if uri.scheme_str() == Some("http") {
-        // A machine without any authorities can still use plaintext.
-        config.root_cert = Some(Vec::new());
-    }
-    config.accept_invalid_certs = settings.insecure_skip_tls_verify;
-    config.auth_info.client_certificate =
-        settings.cert_file.as_ref().map(|path| path.display().to_string());
-    config.auth_info.client_key = settings.key_file.as_ref().map(|path| path.display().to_string());
-    let proxy = Proxy::of(uri, None)?;
-    let https = connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1)
-        .map_err(|error| chain(&error))?;
-    let mut request = Request::get(uri)
-        .header(header::USER_AGENT, concat!("switchyard/", env!("CARGO_PKG_VERSION")));
-    if let Some(login) = login {
-        request = request.header(header::AUTHORIZATION, format!("Basic {}", login.encoded()));
-    }
-    let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-    Client::builder(TokioExecutor::new())
-        .build(https)
-        .request(request)
-        .await
-        .map_err(|error| chain(&error))
-}
-
-async fn body(mut response: Response<Incoming>) -> Result<Bytes, String> {
     let mut content = Vec::new();
-    while let Some(frame) = timeout(SILENCE, response.frame()).await.map_err(|_| silent())? {
-        content.extend_from_slice(
-            &frame.map_err(|error| chain(&error))?.into_data().unwrap_or_default(),
-        );
+    while let Some(chunk) = response.chunk().await? {
+        content.extend_from_slice(&chunk);
         if content.len() > MAX_BYTES {
-            return Err("it exceeds 256 MiB".into());
+            return Err(DownloadFailure::TooLarge);
         }
     }
     Ok(content.into())
 }
 
-fn silent() -> String {
-    format!("the server has sent nothing for {} s", SILENCE.as_secs())
+fn check_redirect(previous: &[Url], next: &Url) -> Result<(), DownloadFailure> {
+    if next.scheme() != "https" && previous.iter().any(|url| url.scheme() != next.scheme()) {
+        return Err(DownloadFailure::InsecureRedirect(presentable(next.as_str())));
+    }
+    if previous.len() > MOST_REDIRECTS {
+        return Err(DownloadFailure::TooManyRedirects);
+    }
+    http_client::proxy_for(next)?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// Starts a server that redirects `/to/TARGET` to `TARGET` and `/loop` to itself, and responds
+    /// to any other request with that request's head. Returns its address.
+    async fn server() -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut head = String::new();
+                while !head.ends_with("\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap().into());
+                }
+
+                let path = head.split(' ').nth(1).unwrap();
+                let target = path.strip_prefix("/to/").or((path == "/loop").then_some(path));
+                let status = target.map_or("200 OK".into(), |to| format!("302 \r\nlocation: {to}"));
+                let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{head}");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        address
+    }
+
+    async fn last_request(url: &str) -> Result<String, Error> {
+        let body = get(url, None, &TlsOptions::default()).await?;
+        Ok(String::from_utf8(body.into()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn login_and_previous_url_do_not_reach_another_server() {
+        let first = server().await;
+        let other = server().await;
+
+        let same_server = last_request(&format!("http://u:p@{first}/to//file")).await.unwrap();
+        assert!(same_server.contains("authorization: Basic dTpw\r\n"), "{same_server}");
+
+        for path in ["/file", "/to//file"] {
+            let url = format!("http://u:p@{first}/to/http://{other}{path}");
+            let request = last_request(&url).await.unwrap();
+            assert!(request.starts_with("GET /file "), "{request}");
+            assert!(!request.contains("authorization") && !request.contains(&first), "{request}");
+        }
+    }
+
+    #[tokio::test]
+    async fn failure_names_its_cause_and_no_secret() {
+        let address = server().await;
+        for (url, expected) in [
+            (format!("{address}/loop"), ": the server redirects more than 10 times"),
+            (format!("{address}/to/ftp://a.test/?key=planted"), "which is not https"),
+            ("127.0.0.1:1/?key=planted".into(), "Connection refused"),
+            ("127.0.0.1:port/".into(), "a number up to 65535"),
+        ] {
+            let error = last_request(&format!("http://u:planted@{url}")).await.unwrap_err();
+            let message = error.to_string();
+            assert!(message.contains(expected) && !message.contains("planted"), "{message}");
+        }
+    }
+
+    #[test]
+    fn redirect_does_not_leave_tls() {
+        let plain = Url::parse("http://localhost/").unwrap();
+        let encrypted = Url::parse("https://localhost/").unwrap();
+        assert!(check_redirect(std::slice::from_ref(&plain), &encrypted).is_ok());
+
+        let refusal = check_redirect(&[plain.clone(), encrypted], &plain);
+        assert!(matches!(refusal, Err(DownloadFailure::InsecureRedirect(_))), "{refusal:?}");
+    }
 }

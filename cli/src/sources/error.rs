@@ -4,6 +4,8 @@ use std::{fmt, io, path::PathBuf};
 
 use switchyard_proto::v1::{File, Problem};
 
+use crate::sources::download;
+
 /// The variable with the password for a chart's repository.
 pub(super) const PASSWORD: &str = "SWITCHYARD_REPO_PASSWORD";
 /// Number of characters that the name of a Helm release may have.
@@ -23,10 +25,12 @@ pub(crate) enum ReadError {
 
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("cannot download {url}: {why}")]
-    Download { url: String, why: String },
+    #[error(transparent)]
+    Download(#[from] download::Error),
     #[error("{url} is a URL, where a file is needed; download it first")]
     UrlForFile { url: String },
+    #[error("{file} is not UTF-8; keep it in base64")]
+    NotUtf8 { file: String },
     #[error("{} is empty", .0.display())]
     EmptyFile(PathBuf),
     #[error("the folder {} has no .yaml, .yml or .json file", .0.display())]
@@ -113,8 +117,10 @@ pub(crate) enum ReadError {
     NothingSelected { place: String },
     #[error("--var names {name}, which is no variable of the project; {advice}")]
     UnknownVariable { name: String, advice: String },
-    #[error("--var {path}: {why}")]
-    VariablePath { path: String, why: String },
+    #[error("--var {path}: `{key}` cannot be set in {parent}; give the whole value")]
+    VariableNotAMap { path: String, key: String, parent: &'static str },
+    #[error("--var {path}: the map has no key `{key}`; {advice} If not, add it in `vars`")]
+    VariableKey { path: String, key: String, advice: String },
     /// `given_by` is the flag or the variable that has the value.
     #[error("{given_by} must be {wanted}, as the input {input} says")]
     InputType { input: String, given_by: String, wanted: &'static str },

@@ -137,10 +137,13 @@ impl Fleet {
     }
 
     /// Returns the path of a file with values, or why the file cannot be read.
-    fn readable_path(&self, name: &str) -> Result<PathBuf, String> {
+    fn readable_path(&self, name: &str) -> Result<PathBuf, ReadError> {
         let path = self.path_of(name);
         let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
-        read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
+        match read {
+            Ok(_) => Ok(path),
+            Err(source) => Err(ReadError::Unreadable { path, source }),
+        }
     }
 
     /// Returns the digest of the file and of the values that it names. A missing file is reported

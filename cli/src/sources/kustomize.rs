@@ -13,7 +13,6 @@ use switchyard_service::ciphertext::has_ciphertext;
 use tokio::process::Command;
 
 use crate::sources::{
-    download,
     error::ReadError,
     program::{self, Pipes, ProgramFailure},
     sops::Sops,
@@ -80,7 +79,7 @@ async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, ReadError> {
         {
             Ok(content) => return Ok(content),
             Err(ProgramFailure::Said(said)) => {
-                let mut said = download::without_credentials(&said);
+                let mut said = switchyard_proto::with_presentable_urls(&said);
                 // A URL may also be taken for a path, which has lost the second slash of its
                 // scheme.
                 if let Some(credentials) = userinfo(&folder.to_string_lossy()) {

@@ -398,15 +398,8 @@ fn is_word(text: &str) -> bool {
 
 /// Returns a question about the most similar of the `known` names; `None` if none is similar.
 fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<String> {
-    let distances = known.map(|known| {
-        (strsim::damerau_levenshtein(&name.to_lowercase(), &known.to_lowercase()), known)
-    });
-    let (distance, nearest) = distances.min()?;
-    if distance <= name.len().div_ceil(3).min(2) {
-        Some(format!("did you mean `{nearest}`?"))
-    } else {
-        None
-    }
+    let nearest = switchyard_service::spelling::nearest(name, known)?;
+    Some(format!("did you mean `{nearest}`?"))
 }
 
 fn warn(problems: &[Problem], files: &ProjectFiles<'_>) {

@@ -1502,8 +1502,8 @@ type PlanSource struct {
 	// effects.
 	HasNeeds bool `protobuf:"varint,8,opt,name=has_needs,json=hasNeeds,proto3" json:"has_needs,omitempty"`
 	// Admission webhooks that another deployment creates or changes before this one runs, each by its name, or by its Service as
-	// `NAME.NAMESPACE.svc`. If one of them refuses a dry run or a comparison, the result is unknown. Other runs, and an executor without
-	// the feature `needs`, ignore them. Empty: none. No separate limit.
+	// `NAME.NAMESPACE.svc`. If one of them refuses a dry run or a comparison, the result is unknown. Other runs ignore them.
+	// Empty: none. No separate limit.
 	ProvidedWebhooks []string `protobuf:"bytes,9,rep,name=provided_webhooks,json=providedWebhooks,proto3" json:"provided_webhooks,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

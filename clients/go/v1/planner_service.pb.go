@@ -1125,8 +1125,8 @@ type File struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name for messages, such as its path. The planner never opens it. Required; at most 1 KiB.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// YAML or JSON in UTF-8 or UTF-16, or an archive that Meshery has exported. May be empty. No separate limit. May contain secret
-	// values.
+	// YAML or JSON in UTF-8, or in UTF-16 with a byte order mark, or an archive that Meshery has exported. May be empty. No separate
+	// limit. May contain secret values.
 	Content []byte `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
 	// Whether the manifests in the file get the annotation `switchyard.dev/keep`, so that no undeploy, prune or rollback deletes their
 	// objects. The `crds` folder of a chart is sent like this. False: they are deleted like any other. No effect on a design.

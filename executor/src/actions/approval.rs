@@ -17,6 +17,7 @@ use super::{
     shown::ShownUnit,
 };
 use crate::{
+    kubernetes::client::read_error::ReadError,
     plan::{
         ExpectedTokens, Work,
         target::{ClusterIx, Clusters},
@@ -48,7 +49,7 @@ pub(crate) struct Changed {
 pub(crate) enum ApprovalRefusal {
     Changed(Vec<Changed>),
     /// A message about the first object that cannot be read.
-    Unreadable(String),
+    Unreadable(ReadError),
 }
 
 /// A basis, and what its entries stand for.
@@ -256,7 +257,7 @@ impl DirectActions {
     }
 
     /// Collects the basis. It takes the tokens that the run has shown, and reads the others.
-    async fn collect(&self, deadline: Instant) -> Result<CollectedBasis, String> {
+    async fn collect(&self, deadline: Instant) -> Result<CollectedBasis, ReadError> {
         let cx = &self.cx;
         let plan = &cx.plan;
         let units = content::units(plan);

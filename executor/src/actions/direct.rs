@@ -308,7 +308,7 @@ impl DirectActions {
         let unknown = match error {
             discovery::Error::NoVersion => return Err(classify::no_version(&subject)),
             discovery::Error::Failed(why) => {
-                return Err(classify::discovery_failed(&subject, &why));
+                return Err(classify::discovery_failed(&subject, &why.to_string()));
             }
             discovery::Error::Unknown { .. } if cx.plan.undeploys() => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
@@ -322,7 +322,7 @@ impl DirectActions {
                         classify::kind_unknown(&subject, None, None)
                     }
                     Ok(Absence::Proven) => return Ok(None),
-                    Err(why) => return Err(classify::discovery_failed(&subject, &why)),
+                    Err(why) => return Err(classify::discovery_failed(&subject, &why.to_string())),
                 }
             }
             discovery::Error::Unknown { near } => {

@@ -18,13 +18,14 @@ use super::{
     inventory::{Inventory, Labelled},
 };
 use crate::{
-    backoff::Backoff,
+    kubernetes::client::read_error::ReadError,
     kubernetes::objects::{
         dependents::DependentSearch,
         finalizing::{self, CustomResources},
         listing::ListError,
         pods::{FRESH, ListedPod},
     },
+    pauses,
     plan::{
         kind::{self, group},
         relations::{Name, is_custom, may_serve_an_operator},
@@ -36,7 +37,8 @@ use crate::{
 };
 
 /// Pauses between looks at the objects that an operator finalizes.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+const BACKOFF: backon::ExponentialBuilder =
+    pauses::doubling(Duration::from_millis(100), Duration::from_secs(2));
 /// Time that the garbage collector gets to delete the first pod of a workload that is gone.
 const COLLECTION: Duration = Duration::from_secs(10);
 /// Time for which a dry run repeats a look that fails.
@@ -67,11 +69,11 @@ enum Remaining {
     /// The object with this name is still there.
     Object(String),
     /// The last look has failed for this reason.
-    Unknown(String),
+    Unknown(ReadError),
 }
 
-impl From<String> for Remaining {
-    fn from(why: String) -> Self {
+impl From<ReadError> for Remaining {
+    fn from(why: ReadError) -> Self {
         Self::Unknown(why)
     }
 }
@@ -234,7 +236,7 @@ impl RemovalWait<'_> {
         crds: &BTreeSet<&str>,
         until: Instant,
     ) -> Result<Option<String>, Remaining> {
-        let mut backoff = BACKOFF;
+        let mut pauses = pauses::until(until, BACKOFF);
         loop {
             let remaining = match self.look(crds).await {
                 Ok(kept) => return Ok(kept),
@@ -245,10 +247,10 @@ impl RemovalWait<'_> {
                 Remaining::Object(object) => format!("the operator to finalize {object}"),
                 Remaining::Unknown(why) => format!("a list of what operators finalize: {why}"),
             };
-            if !self.pause(awaited, backoff.pause(), until).await {
+            let Some(pause) = pauses.next() else { return Err(remaining) };
+            if !self.pause(awaited, pause, until).await {
                 return Err(remaining);
             }
-            backoff.grow();
         }
     }
 

@@ -11,6 +11,7 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::{context::Context, diff::describe_owner, inventory::Inventory};
 use crate::{
+    kubernetes::client::read_error::ReadError,
     kubernetes::{
         client::discovery::{self, Absence, Resource},
         objects::{
@@ -69,7 +70,7 @@ struct UnlistedObjects {
 
 impl<'a> LiveStateReader<'a> {
     /// Returns the states in the order of `units`, or why one of them cannot be read.
-    pub(super) async fn all(self, units: &[ObjectUnit]) -> Result<Vec<LiveState>, String> {
+    pub(super) async fn all(self, units: &[ObjectUnit]) -> Result<Vec<LiveState>, ReadError> {
         let lookups: Vec<_> = units.iter().map(|&unit| self.listed(unit).boxed()).collect();
         let listed: Vec<_> = stream::iter(lookups).buffered(AT_ONCE).collect().await;
 
@@ -90,7 +91,7 @@ impl<'a> LiveStateReader<'a> {
             reads.push(read.boxed());
         }
         let states = stream::iter(reads).buffered(AT_ONCE).try_collect().await;
-        states.map_err(|verdict: Verdict| verdict.failure().message.clone())
+        states.map_err(|verdict: Verdict| verdict.into())
     }
 
     /// Returns a sentence on an object as it is now: how it differs from its manifest, and who has
@@ -219,11 +220,13 @@ impl<'a> LiveStateReader<'a> {
                 match cluster.absence(api_version, kind, self.deadline).await {
                     Ok(Absence::Proven) => Ok(None),
                     Ok(Absence::Elsewhere(version, resource)) => Ok(Some((version, resource))),
-                    Err(why) => Err(classify::discovery_failed(subject, &why)),
+                    Err(why) => Err(classify::discovery_failed(subject, &why.to_string())),
                 }
             }
             Err(discovery::Error::NoVersion) => Err(classify::no_version(subject)),
-            Err(discovery::Error::Failed(why)) => Err(classify::discovery_failed(subject, &why)),
+            Err(discovery::Error::Failed(why)) => {
+                Err(classify::discovery_failed(subject, &why.to_string()))
+            }
         }
     }
 }

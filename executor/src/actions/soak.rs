@@ -14,6 +14,7 @@ use super::{
     status::{ObjectStatus, StatusReader},
 };
 use crate::{
+    kubernetes::client::read_error::ReadError,
     kubernetes::objects::{
         diagnosis,
         lease::list::RecordedDeployment,
@@ -61,7 +62,7 @@ impl SoakWatch {
     pub(crate) async fn look(
         &mut self,
         status: &StatusReader<'_>,
-    ) -> Result<SoakObservation, String> {
+    ) -> Result<SoakObservation, ReadError> {
         let mut objects = status.of(&self.recorded).await.objects;
         objects.retain(|object| object.counts);
         self.compare(status, &objects).await?;
@@ -96,7 +97,7 @@ impl SoakWatch {
         &mut self,
         status: &StatusReader<'_>,
         objects: &[ObjectStatus],
-    ) -> Result<(), String> {
+    ) -> Result<(), ReadError> {
         let mut reads = Vec::new();
         let mut outdated = Vec::new();
         for ObjectStatus { object, is_paused, .. } in
@@ -115,7 +116,7 @@ impl SoakWatch {
             {
                 let comparing = async move {
                     let comparison = applied.compare(&read(status, object).await?);
-                    Ok::<_, String>((
+                    Ok::<_, ReadError>((
                         object.uid.clone(),
                         (object.resource_version.clone(), comparison),
                     ))
@@ -204,13 +205,15 @@ impl SoakWatch {
 async fn read(
     StatusReader { cluster, deadline, .. }: &StatusReader<'_>,
     id: &ObjectId,
-) -> Result<Value, String> {
+) -> Result<Value, ReadError> {
     let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
     let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
     match object::read(cluster, &subject, &resource, "application/json", *deadline).await {
         Ok(ReadResult::There(object)) => Ok(object),
-        Ok(ReadResult::NotThere) => Err(format!("{} {} has just been deleted", id.kind, id.name)),
-        Err(verdict) => Err(verdict.failure().message.clone()),
+        Ok(ReadResult::NotThere) => {
+            Err(ReadError::JustDeleted { kind: id.kind.clone(), name: id.name.clone() })
+        }
+        Err(verdict) => Err(verdict.into()),
     }
 }
 
@@ -240,7 +243,7 @@ async fn pods_of(
             None if health == PodHealth::Ready && pod.restarts == 0 => continue,
             None => owners.find(metadata, &judge).await,
         };
-        if parent == Ok(None) {
+        if matches!(parent, Ok(None)) {
             continue;
         }
         pods.push(SoakPod {
@@ -252,7 +255,7 @@ async fn pods_of(
                 .as_ref()
                 .is_some_and(pod_health::was_restarted_by_node),
             health,
-            owner_error: parent.clone().err(),
+            owner_error: parent.as_ref().err().map(ReadError::to_string),
             parent: parent.ok().flatten().unwrap_or_default(),
         });
     }

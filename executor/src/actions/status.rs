@@ -214,22 +214,16 @@ impl StatusReader<'_> {
     ) -> (Vec<ObjectStatus>, Option<String>) {
         let query = self.query(&deployment.design, &deployment.namespaces);
         let unlisted = |why: ListError| {
-            Some(capped(&format!(
-                "there may be more objects of kind {}: {}",
-                name.1,
-                String::from(why)
-            )))
+            Some(capped(&format!("there may be more objects of kind {}: {why}", name.1)))
         };
         let kind = match query.served(&name).await {
             Ok(Some(kind)) => kind,
             unserved => {
                 let why = unserved.err();
                 let each = |object: &&RecordedObject| match &why {
-                    Some(why) => ObjectStatus::unread(
-                        id(object, &object.namespace),
-                        String::from(why.clone()),
-                        true,
-                    ),
+                    Some(why) => {
+                        ObjectStatus::unread(id(object, &object.namespace), why.to_string(), true)
+                    }
                     None if deployment.acknowledged.has(object) => {
                         ObjectStatus::acknowledged(id(object, &object.namespace))
                     }

@@ -104,9 +104,12 @@ pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
 /// Returns the shipped health rules, with those of the file at `path` if there is one.
 pub(crate) fn health_rules(path: Option<&Path>) -> Result<HealthRules, program::Error> {
     let Some(path) = path else { return Ok(HealthRules::default()) };
-    let text = file::text(path).map_err(|error| format!("it cannot be read: {error}"));
-    text.and_then(|text| HealthRules::parse(&text))
-        .map_err(|why| program::Error::usage(format!("--health-rules {}: {why}", path.display())))
+    let usage = |why: &dyn std::fmt::Display| {
+        program::Error::usage(format!("--health-rules {}: {why}", path.display()))
+    };
+
+    let text = file::text(path).map_err(|error| usage(&format!("it cannot be read: {error}")))?;
+    HealthRules::parse(&text).map_err(|error| usage(&error))
 }
 
 /// Returns the Prometheus servers of `file`, if there is one.

@@ -6,11 +6,7 @@
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use switchyard_service::{
-    Shutdown,
-    budget::Budget,
-    config::{MAX_HELD_BYTES, duration},
-    program,
-    wording::WordingLayer,
+    Shutdown, budget::Budget, config::MAX_HELD_BYTES, program, wording::WordingLayer,
 };
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -85,6 +81,11 @@ pub struct Settings {
     pub max_held_bytes: usize,
 }
 
+/// Reason why the cluster of a context cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ClusterError(tower::BoxError);
+
 /// An executor in this process. End it with [`finish`](Self::finish).
 pub struct Embedded {
     engine: Arc<Engine>,
@@ -109,7 +110,7 @@ impl Default for Settings {
             interactive: false,
             store: None,
             store_key_file: None,
-            retention: duration(config::RETENTION).expect("the default is valid"),
+            retention: humantime::parse_duration(config::RETENTION).expect("the default is valid"),
             max_plan_bytes: config::MAX_PLAN_BYTES.bytes(),
             max_held_bytes: MAX_HELD_BYTES.bytes(),
         }
@@ -184,7 +185,8 @@ impl Embedded {
         // In the background, because the folder for temporary files can be large.
         engine.tasks.spawn_blocking(helm::sweep);
         let max_bytes = config::MAX_PLAN_BYTES.bytes();
-        let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
+        let timeout =
+            humantime::parse_duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let incoming = grpc::Incoming::new(engine.clone(), max_plan_bytes, timeout);
         let limits = (Arc::new(incoming), max_bytes);
         let rollouts = Rollouts::open(&engine);
@@ -251,11 +253,13 @@ impl Embedded {
     /// # Errors
     ///
     /// Returns why the cluster cannot be used.
-    pub async fn client(&self, context: &str) -> Result<kube::Client, String> {
+    pub async fn client(&self, context: &str) -> Result<kube::Client, ClusterError> {
         let id = uuid::Uuid::new_v4().to_string();
         let connection =
             preflight::check(&self.engine, (context, &AccessSource::Name), &id, None, false).await;
-        connection.map(|connection| connection.watching()).map_err(|error| error.to_string())
+        connection
+            .map(|connection| connection.watching())
+            .map_err(|error| ClusterError(error.into()))
     }
 
     /// Returns the names of all contexts.

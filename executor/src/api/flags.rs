@@ -7,7 +7,7 @@ use std::{
 
 use switchyard_service::{
     auth::AuthArgs,
-    config::{ByteSize, ServeArgs, duration},
+    config::{ByteSize, ServeArgs},
 };
 
 use super::config::{self, RunLock};
@@ -68,7 +68,7 @@ pub struct Flags {
         env = "SWITCHYARD_PLAN_TIMEOUT",
         value_name = "DURATION",
         default_value = config::PLAN_TIMEOUT,
-        value_parser = duration,
+        value_parser = humantime::parse_duration,
     )]
     pub(crate) plan_timeout: Duration,
     /// Namespace of the Leases that prevent concurrent runs of a design on one cluster, across
@@ -164,7 +164,7 @@ pub struct Flags {
         env = "SWITCHYARD_RETENTION",
         value_name = "DURATION",
         default_value = config::RETENTION,
-        value_parser = duration,
+        value_parser = humantime::parse_duration,
     )]
     pub retention: Duration,
     /// Time at which the store was restored from a backup, such as 2026-12-28T09:00:00Z. Runs that
@@ -205,7 +205,7 @@ pub struct Flags {
         env = "SWITCHYARD_PLANNER_TIMEOUT",
         value_name = "DURATION",
         default_value = config::PLANNER_TIMEOUT,
-        value_parser = duration,
+        value_parser = humantime::parse_duration,
     )]
     pub(crate) planner_timeout: Duration,
     /// The flags for authenticating callers.

@@ -140,7 +140,7 @@ fn remote_planner(
 
     // Only Deploy needs these files, so the other methods are served without them.
     if let Some(trouble) = planner.trouble() {
-        tracing::warn!(trouble, "Deploy is refused until --planner can be used");
+        tracing::warn!(%trouble, "Deploy is refused until --planner can be used");
     }
     Ok(Some(planner))
 }

@@ -7,26 +7,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, header};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{self, Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
-use serde::de::DeserializeOwned;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
+use reqwest::{Body, Url};
 use switchyard_service::{
-    cluster::{
-        Version, connector,
-        proxy::{Connector, Proxy},
-        token::{self, Bearer},
-    },
-    file, telemetry, tls,
+    cluster::{proxy, token::Bearer},
+    http_client::{self, TlsOptions},
+    status::chain,
+    telemetry,
 };
 
 use super::user_agent;
-use crate::mask::Secrets;
+use crate::mask::{Secrets, sources};
 
 /// Least length of a header's value that is masked. A shorter one, such as the name of a tenant, is
 /// often in labels too.
@@ -40,78 +31,77 @@ pub(super) struct Credentials {
 }
 
 pub(super) struct Endpoint {
-    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    client: reqwest::Client,
     headers: HeaderMap,
     bearer: Bearer,
+    has_proxy: bool,
 }
 
-/// Reads the items of a file. `keys` says which they have. The error quotes no value of the file,
-/// which holds secrets.
-pub(super) fn read_items<T: DeserializeOwned>(path: &Path, keys: &str) -> Result<Vec<T>, String> {
-    let text = file::text(path).map_err(|error| format!("it cannot be read: {error}"))?;
-    let lists: Vec<Vec<T>> =
-        file::documents(&text, serde_saphyr::Options::default()).map_err(|error| {
-            let why = unknown_key(&error, &text).unwrap_or_else(|| file::unparsed(&error));
-            format!("{why}; it must be a list whose items have {keys}")
-        })?;
-    Ok(lists.into_iter().flatten().collect())
-}
-
-/// Names the key that an error is about. Within `{}`, YAML takes what follows a comma in a secret
-/// for a key, so only a short word before a colon is named.
-fn unknown_key(error: &serde_saphyr::Error, text: &str) -> Option<String> {
-    const LONGEST_KEY: usize = 24;
-    let serde_saphyr::Error::SerdeUnknownField { field, location, .. } = error.without_snippet()
-    else {
-        return None;
-    };
-
-    let is_word = field.chars().all(|letter| letter.is_ascii_alphabetic() || "_-".contains(letter));
-    if !is_word || field.len() > LONGEST_KEY || !text.contains(&format!("{field}:")) {
-        return None;
-    }
-    Some(format!("line {} has the unknown key `{field}`", location.line()))
+/// Reason why no client can be built. The messages quote neither the URL nor a header's value.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("`ca` cannot be used: {}", chain(.0))]
+    Authority(http_client::Error),
+    #[error("`url` cannot be used: {}", chain(&**.0))]
+    Client(tower::BoxError),
+    #[error("`tokenFile` cannot be used: {0}")]
+    TokenFile(kube::client::AuthError),
+    #[error(transparent)]
+    Proxy(#[from] proxy::Error),
+    #[error("a key of `headers` is not the name of a header")]
+    HeaderName,
+    #[error("the header {0} must have one line of text")]
+    HeaderValue(HeaderName),
 }
 
 impl Endpoint {
-    /// The paths of the credentials are relative to `file`. The error does not quote the URL.
+    /// The paths of the credentials are relative to `file`.
     pub(super) fn new(
-        url: Uri,
+        url: &Url,
         Credentials { token_file, ca, headers }: Credentials,
         file: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let folder = file.parent().unwrap_or(file);
-        let mut config = kube::Config::new(url);
-        if let Some(ca) = ca {
-            let authorities = tls::certificates(&folder.join(ca)).map_err(|error| {
-                format!("`ca` cannot be used: {:#}", anyhow::Error::from(error))
-            })?;
-            config.root_cert =
-                Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
-        } else if config.cluster_url.scheme_str() == Some("http") {
-            // A machine without any authorities can still use plaintext.
-            config.root_cert = Some(Vec::new());
-        }
-        config.auth_info.token_file =
-            token_file.map(|file| folder.join(file).display().to_string());
-        let (bearer, _) = token::credentials(&config)
-            .map_err(|error| format!("`tokenFile` cannot be used: {error}"))?;
-        let proxy = Proxy::of(&config.cluster_url, None)?;
-        let https = connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1)
-            .map_err(|error| format!("TLS cannot be set up for `url`: {error}"))?;
-        let client =
-            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(https);
-        Ok(Self { client, headers: header_map(headers)?, bearer })
+
+        let tls = TlsOptions { ca_file: ca.map(|ca| folder.join(ca)), ..TlsOptions::default() };
+        let builder = http_client::builder(url, &tls).map_err(|error| match error {
+            http_client::Error::Authority(_) => Error::Authority(error),
+            _ => Error::Client(error.into()),
+        })?;
+        let has_proxy = http_client::proxy_for(url)?.is_some();
+        let client = builder
+            .proxy(http_client::environment_proxy())
+            .build()
+            .map_err(|error| Error::Client(error.into()))?;
+
+        let bearer = match token_file {
+            Some(name) => Bearer::from_file(folder.join(name)).map_err(Error::TokenFile)?,
+            None => Bearer::default(),
+        };
+        Ok(Self { client, headers: header_map(headers)?, bearer, has_proxy })
     }
 
     /// Sends a request with the credentials, in the current trace. Redirects are not followed.
-    pub(super) async fn send(
-        &self,
-        request: Request<Bytes>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        let mut request = self.with_credentials(request.map(Full::new));
+    pub(super) async fn send(&self, request: Request<Bytes>) -> reqwest::Result<Response<Body>> {
+        let mut request = self.with_credentials(request);
         telemetry::inject_current(request.headers_mut());
-        self.client.request(request).await
+
+        let response = self.client.execute(request.try_into()?).await;
+        response.map(Response::from).map_err(reqwest::Error::without_url)
+    }
+
+    /// Returns why a request has no response, with the `secrets` masked.
+    pub(super) fn cause(
+        &self,
+        error: &(dyn std::error::Error + 'static),
+        secrets: &Secrets,
+    ) -> String {
+        let cause = secrets.render(&sources::innermost(error));
+        if self.has_proxy && error.downcast_ref().is_some_and(reqwest::Error::is_connect) {
+            format!("no connection through its proxy: {cause}")
+        } else {
+            cause
+        }
     }
 
     pub(super) fn with_credentials<B>(&self, mut request: Request<B>) -> Request<B> {
@@ -129,17 +119,15 @@ impl Endpoint {
     }
 }
 
-fn header_map(headers: BTreeMap<String, String>) -> Result<HeaderMap, String> {
+fn header_map(headers: BTreeMap<String, String>) -> Result<HeaderMap, Error> {
     let mut map = HeaderMap::new();
     map.extend(
         HeaderValue::try_from(user_agent::program()).map(|agent| (header::USER_AGENT, agent)),
     );
     for (name, value) in headers {
-        let name = HeaderName::try_from(name)
-            .map_err(|_| "a key of `headers` is not the name of a header")?;
+        let name = HeaderName::try_from(name).map_err(|_| Error::HeaderName)?;
         let value = HeaderValue::try_from(value.trim()).ok().filter(|value| !value.is_empty());
-        let mut value =
-            value.ok_or_else(|| format!("the header {name} must have one line of text"))?;
+        let mut value = value.ok_or_else(|| Error::HeaderValue(name.clone()))?;
         value.set_sensitive(true);
         map.insert(name, value);
     }

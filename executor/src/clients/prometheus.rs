@@ -12,15 +12,15 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::Deserialize;
-use switchyard_service::checks::Address;
+use switchyard_service::checks::{Address, AddressError};
 use tokio::{sync::Semaphore, time::timeout};
 use tower::BoxError;
 
 use super::{
-    endpoint::{Credentials, Endpoint, read_items},
-    handshake,
+    endpoint::{self, Credentials, Endpoint},
+    handshake, server_list,
 };
-use crate::mask::{Secrets, sources};
+use crate::mask::Secrets;
 
 /// Number of queries that one executor has in flight at one URL. By default, Prometheus works on 20
 /// at once.
@@ -33,6 +33,22 @@ pub(crate) enum PrometheusError {
     /// A setting or a certificate is wrong.
     Unusable(String),
     TooLarge,
+}
+
+/// Reason why there is no client for a URL.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ServerError {
+    #[error(transparent)]
+    Address(#[from] AddressError),
+    #[error(transparent)]
+    Endpoint(#[from] endpoint::Error),
+    #[error("an earlier item has the same `url`; remove one")]
+    RepeatedUrl,
+    #[error(
+        "the executor may not send queries to {0}; its operator can add that URL to \
+         --prometheus-config, or the fleet can name a `service` instead"
+    )]
+    Unlisted(String),
 }
 
 /// What becomes of a URL that the file does not list.
@@ -69,20 +85,21 @@ pub(crate) struct PrometheusServer {
 }
 
 impl Servers {
-    /// The error says what is wrong with the file, and quotes none of its values.
-    pub(crate) fn read(file: Option<&Path>, unlisted: UnlistedUrlPolicy) -> Result<Self, String> {
+    pub(crate) fn read(
+        file: Option<&Path>,
+        unlisted: UnlistedUrlPolicy,
+    ) -> Result<Self, server_list::Error<ServerError>> {
+        const KEYS: &str = "`url`, and may have `tokenFile`, `ca` and `headers`";
+
         let mut servers = Self { listed: BTreeMap::new(), unlisted, others: Mutex::default() };
         let Some(file) = file else { return Ok(servers) };
-        let items = read_items(file, "`url`, and may have `tokenFile`, `ca` and `headers`")?;
-        for (settings, number) in items.into_iter().zip(1..) {
-            let server = PrometheusServer::new(settings, file)
-                .map_err(|why| format!("item {number}: {why}"))?;
-            if servers.listed.insert(server.url.clone(), Arc::new(server)).is_some() {
-                return Err(format!(
-                    "item {number}: an earlier item has the same `url`; remove one"
-                ));
+        server_list::read(file, KEYS, |settings| {
+            let server = PrometheusServer::new(settings, file)?;
+            match servers.listed.insert(server.url.clone(), Arc::new(server)) {
+                Some(_) => Err(ServerError::RepeatedUrl),
+                None => Ok(()),
             }
-        }
+        })?;
         Ok(servers)
     }
 
@@ -90,16 +107,12 @@ impl Servers {
         self.listed.contains_key(url)
     }
 
-    /// The error says why the URL cannot be used.
-    pub(crate) fn get(&self, url: &str) -> Result<Arc<PrometheusServer>, String> {
+    pub(crate) fn get(&self, url: &str) -> Result<Arc<PrometheusServer>, ServerError> {
         if let Some(server) = self.listed.get(url) {
             return Ok(server.clone());
         }
         if self.unlisted == UnlistedUrlPolicy::Refused {
-            return Err(format!(
-                "the executor may not send queries to {url}; its operator can add that URL to \
-                 --prometheus-config, or the fleet can name a `service` instead"
-            ));
+            return Err(ServerError::Unlisted(url.to_owned()));
         }
         let mut others = self.others();
         if !others.contains_key(url) {
@@ -121,10 +134,10 @@ impl PrometheusServer {
     fn new(
         PrometheusSettings { url, token_file, ca, headers }: PrometheusSettings,
         file: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ServerError> {
         let url = Address::base_url(&url)?;
         let parsed = url.parse().expect("the URL has been checked");
-        let endpoint = Endpoint::new(parsed, Credentials { token_file, ca, headers }, file)?;
+        let endpoint = Endpoint::new(&parsed, Credentials { token_file, ca, headers }, file)?;
         Ok(Self { url, endpoint, places: Semaphore::new(AT_ONCE) })
     }
 
@@ -170,7 +183,7 @@ impl PrometheusServer {
             return PrometheusError::Unusable(format!("{url} cannot be used: {why}"));
         }
 
-        let cause = self.secrets().render(&sources::innermost(&**error));
+        let cause = self.endpoint.cause(&**error, &self.secrets());
         PrometheusError::Unavailable(format!("no response from {url}: {cause}"))
     }
 
@@ -190,6 +203,7 @@ mod tests {
         std::fs::write(folder.path().join("token"), "planted-token\n").unwrap();
         std::fs::write(folder.path().join("servers.yaml"), text).unwrap();
         Servers::read(Some(&folder.path().join("servers.yaml")), unlisted)
+            .map_err(|error| error.to_string())
     }
 
     #[tokio::test]

@@ -11,14 +11,14 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
+use reqwest::Body;
 use ring::hmac;
 use serde::{Deserialize, Deserializer};
 use switchyard_proto::v1;
 use switchyard_service::{
-    checks::has_valid_port,
     cluster::throttle,
+    http_url,
     status::capped,
     text::{design_name, is_unsafe},
 };
@@ -26,10 +26,10 @@ use tokio::time::timeout;
 use wildmatch::WildMatch;
 
 use super::{
-    endpoint::{Credentials, Endpoint, read_items},
-    handshake,
+    endpoint::{self, Credentials, Endpoint},
+    handshake, server_list,
 };
-use crate::mask::{Secrets, sources};
+use crate::mask::Secrets;
 
 /// Time limit for the response to one event. Standard Webhooks recommends 15 to 30 seconds.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
@@ -82,6 +82,7 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 
 pub(crate) struct Webhook {
     pub(crate) name: String,
+    /// The URL as it is written. The store knows a receiver by a digest of this form.
     pub(crate) url: Uri,
     /// What is added to the commands in an event.
     pub(crate) flags: String,
@@ -111,28 +112,72 @@ impl FailedAttempt {
     }
 }
 
-/// Reads the file. `types` are those that events can have. The error says what is wrong, and quotes
-/// none of the file's values.
-pub(crate) fn read(file: &Path, types: &[&str]) -> Result<Vec<Webhook>, String> {
+/// A mistake in an item of the file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WebhookSettingError {
+    #[error("`name` must have 1 to {MAX_NAME} letters, digits, `-`, `_` and `.`")]
+    Name,
+    #[error("an earlier item has the same `name`; choose another")]
+    RepeatedName,
+    #[error("`url` {0}")]
+    Url(http_url::Error),
+    #[error(
+        "`url` must have no user or password; send them in `headers`, as `Authorization: Basic …`"
+    )]
+    CredentialsInUrl,
+    #[error("an item of `events` matches no type; the types are {types}")]
+    UnknownEvent { types: String },
+    #[error("`{0}` is empty, or has an empty item; leave it out to get all")]
+    EmptyFilter(&'static str),
+    #[error("`flags` must be one line, such as --executor https://switchyard.example")]
+    Flags,
+    #[error("`previousSecret` needs `secret`, which has the new one")]
+    OnlyPreviousSecret,
+    #[error(
+        "`{0}` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand -base64 32` prints"
+    )]
+    ShortSecret(&'static str),
+    #[error(transparent)]
+    Endpoint(#[from] endpoint::Error),
+}
+
+impl From<http_url::Error> for WebhookSettingError {
+    fn from(error: http_url::Error) -> Self {
+        match error {
+            http_url::Error::Credentials => Self::CredentialsInUrl,
+            http_url::Error::Malformed | http_url::Error::Port => Self::Url(error),
+        }
+    }
+}
+
+/// Reads the file. `types` are those that events can have.
+pub(crate) fn read(
+    file: &Path,
+    types: &[&str],
+) -> Result<Vec<Webhook>, server_list::Error<WebhookSettingError>> {
     let mut webhooks = Vec::<Webhook>::new();
-    for (settings, number) in read_items(file, KEYS)?.into_iter().zip(1..) {
-        let webhook =
-            Webhook::new(settings, file, types).map_err(|why| format!("item {number}: {why}"))?;
+    server_list::read(file, KEYS, |settings| {
+        let webhook = Webhook::new(settings, file, types)?;
         if webhooks.iter().any(|earlier| earlier.name == webhook.name) {
-            return Err(format!(
-                "item {number}: an earlier item has the same `name`; choose another"
-            ));
+            return Err(WebhookSettingError::RepeatedName);
         }
         webhooks.push(webhook);
-    }
+        Ok(())
+    })?;
+
     if webhooks.is_empty() {
-        return Err(format!("it names no webhook; it must be a list whose items have {KEYS}"));
+        let cause = "it names no webhook".to_owned();
+        return Err(server_list::Error::Malformed { cause, keys: KEYS });
     }
     Ok(webhooks)
 }
 
 impl Webhook {
-    fn new(settings: WebhookSettings, file: &Path, types: &[&str]) -> Result<Self, String> {
+    fn new(
+        settings: WebhookSettings,
+        file: &Path,
+        types: &[&str],
+    ) -> Result<Self, WebhookSettingError> {
         let WebhookSettings {
             name,
             url,
@@ -151,29 +196,25 @@ impl Webhook {
         let is_plain =
             name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_plain || !(1..=MAX_NAME).contains(&name.len()) {
-            return Err(format!(
-                "`name` must have 1 to {MAX_NAME} letters, digits, `-`, `_` and `.`"
-            ));
+            return Err(WebhookSettingError::Name);
         }
         let events = patterns("events", events)?;
         if !events.iter().all(|pattern| types.iter().any(|name| pattern.matches(name))) {
-            return Err(format!(
-                "an item of `events` matches no type; the types are {}",
-                types.join(", ")
-            ));
+            return Err(WebhookSettingError::UnknownEvent { types: types.join(", ") });
         }
         if flags.contains(is_unsafe) {
-            return Err(
-                "`flags` must be one line, such as --executor https://switchyard.example".into()
-            );
+            return Err(WebhookSettingError::Flags);
         }
         if secret.is_none() && previous_secret.is_some() {
-            return Err("`previousSecret` needs `secret`, which has the new one".into());
+            return Err(WebhookSettingError::OnlyPreviousSecret);
         }
 
-        let url = checked_url(url.trim())?;
+        let address = http_url::parse(url.trim())?;
+        let url: Uri = url.trim().parse().map_err(|_| http_url::Error::Malformed)?;
         let mut keys = Vec::new();
-        let mut private_texts = parts_of(&url);
+        // The receiver gets the normalized URL, and may repeat that form.
+        let normalized = address.as_str().parse().map_err(|_| http_url::Error::Malformed)?;
+        let mut private_texts = [parts_of(&url), parts_of(&normalized)].concat();
         for (setting, secret) in [("secret", secret), ("previousSecret", previous_secret)] {
             let Some(secret) = secret else { continue };
             let encoded = secret.trim().strip_prefix("whsec_").unwrap_or(secret.trim());
@@ -190,7 +231,7 @@ impl Webhook {
             callers: patterns("callers", callers)?,
             keys,
             private_texts,
-            endpoint: Endpoint::new(url.clone(), Credentials { token_file, ca, headers }, file)?,
+            endpoint: Endpoint::new(&address, Credentials { token_file, ca, headers }, file)?,
             url,
         })
     }
@@ -213,7 +254,7 @@ impl Webhook {
             Ok(Err(error)) => {
                 // An error may name the host, which is the secret part of some URLs.
                 let cause = handshake::explain(&error, "--webhooks").unwrap_or_else(|| {
-                    Secrets::of_values(self.url.host()).render(&sources::innermost(&error))
+                    self.endpoint.cause(&error, &Secrets::of_values(self.url.host()))
                 });
                 Err(FailedAttempt::without_response(format!("there was no response: {cause}")))
             }
@@ -224,7 +265,7 @@ impl Webhook {
         }
     }
 
-    async fn explain(&self, response: Response<Incoming>) -> FailedAttempt {
+    async fn explain(&self, response: Response<Body>) -> FailedAttempt {
         let (head, body) = response.into_parts();
         let status = head.status;
         let mut why = format!("the response was {status}");
@@ -295,38 +336,21 @@ fn parts_of(url: &Uri) -> Vec<String> {
 }
 
 /// Without the key, everything matches.
-fn patterns(key: &str, given: Option<Vec<String>>) -> Result<Vec<WildMatch>, String> {
+fn patterns(
+    key: &'static str,
+    given: Option<Vec<String>>,
+) -> Result<Vec<WildMatch>, WebhookSettingError> {
     let texts = given.unwrap_or_else(|| vec!["*".into()]);
     if texts.is_empty() || texts.iter().any(String::is_empty) {
-        return Err(format!("`{key}` is empty, or has an empty item; leave it out to get all"));
+        return Err(WebhookSettingError::EmptyFilter(key));
     }
     Ok(texts.iter().map(|text| WildMatch::new(text)).collect())
 }
 
-fn checked_url(url: &str) -> Result<Uri, &'static str> {
-    const FORM: &str = "`url` must be a whole URL that begins with http:// or https://";
-    let parsed: Uri = url.parse().map_err(|_| FORM)?;
-    let authority = parsed.authority().ok_or(FORM)?;
-    if authority.as_str().contains('@') {
-        return Err("`url` must have no user or password; send them in `headers`, as \
-                    `Authorization: Basic …`");
-    }
-    if !matches!(parsed.scheme_str(), Some("http" | "https"))
-        || authority.host().is_empty()
-        || !has_valid_port(&parsed)
-    {
-        return Err(FORM);
-    }
-    Ok(parsed)
-}
-
-fn key(setting: &str, encoded: &str) -> Result<hmac::Key, String> {
+fn key(setting: &'static str, encoded: &str) -> Result<hmac::Key, WebhookSettingError> {
     match BASE64_STANDARD.decode(encoded) {
         Ok(bytes) if bytes.len() >= LEAST_SECRET => Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes)),
-        _ => Err(format!(
-            "`{setting}` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand \
-             -base64 32` prints"
-        )),
+        _ => Err(WebhookSettingError::ShortSecret(setting)),
     }
 }
 
@@ -339,6 +363,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
         super::read(file.path(), &["rollout.paused", "rollout.failed"])
+            .map_err(|error| error.to_string())
     }
 
     fn with(keys: &str) -> Result<Webhook, String> {

@@ -32,7 +32,7 @@ impl Engine {
         let connection = connected.map_err(|error| unusable(error.to_string()))?;
 
         let read = capabilities::read(&connection, Instant::now() + CHECK_TIMEOUT).await;
-        let apis = read.map_err(unusable)?;
+        let apis = read.map_err(|error| unusable(error.to_string()))?;
         let warnings = apis.stale.iter().map(|api_version| {
             let shown: String = api_version.chars().take(MAX_INFO).collect();
             format!("the kinds of {shown} cannot be read, because its server does not respond")

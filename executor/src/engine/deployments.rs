@@ -21,6 +21,7 @@ use super::{
 use crate::{
     actions::status::StatusReader,
     clients::user_agent,
+    kubernetes::client::read_error::ReadError,
     kubernetes::{
         client::{self, Connection, access::AccessSource},
         objects::{
@@ -41,6 +42,21 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the objects in one message, in bytes.
 const MOST_OBJECTS: usize = 3 * 1024 * 1024;
+
+/// Reason why a request names no revision that can be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MissingRevision {
+    #[error(
+        "cluster {cluster} has no revision {number} of {DESIGN} {design_id} in namespace \
+         {namespace}"
+    )]
+    NotRecorded { cluster: String, design_id: String, namespace: String, number: u32 },
+    #[error(
+        "the Secrets of revision {number} in namespace {namespace} on cluster {cluster} are gone \
+         or damaged; deploy that version from its files"
+    )]
+    Damaged { cluster: String, namespace: String, number: u32 },
+}
 
 /// A revision as a cluster keeps it.
 pub(crate) struct Loaded {
@@ -72,10 +88,14 @@ impl Engine {
             v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
         match self.records(caller, (cluster, source), None, &filter.namespace).await {
             Err(ListError::Forbidden(error)) => {
-                vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }]
+                vec![v1::ListDeploymentsResponse {
+                    error: error.to_string(),
+                    forbidden: true,
+                    ..response
+                }]
             }
             Err(ListError::Failed(error)) => {
-                vec![v1::ListDeploymentsResponse { error, ..response }]
+                vec![v1::ListDeploymentsResponse { error: error.to_string(), ..response }]
             }
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
@@ -101,7 +121,7 @@ impl Engine {
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
         let (cluster, mut records) = match self.records_for(caller, (name, source), filter).await {
             Ok(found) => found,
-            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
+            Err(why) => return vec![v1::GetStatusResponse { error: why.to_string(), ..response }],
         };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status = StatusReader {
@@ -153,13 +173,13 @@ impl Engine {
         (name, source): (&String, &AccessSource),
         v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
         extent: Extent,
-    ) -> Result<Result<Loaded, String>, Error> {
+    ) -> Result<Result<Loaded, MissingRevision>, Error> {
         let needed =
             permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
         let listed = self.records(caller, (name, source), Some(design_id), namespace).await;
-        let (cluster, records) = listed.map_err(|why| unusable(why.into()))?;
+        let (cluster, records) = listed.map_err(|why| unusable(why.to_string()))?;
         let mut all = records.all.iter().map(|recorded| &recorded.deployment);
         let deployment = all.find(|deployment| {
             deployment.design == *design_id && deployment.namespace == *namespace
@@ -167,10 +187,12 @@ impl Engine {
         let Some(revision) = deployment.and_then(|deployment| {
             deployment.revisions.iter().find(|revision| revision.number == *number)
         }) else {
-            return Ok(Err(format!(
-                "cluster {name} has no revision {number} of {DESIGN} {design_id} in namespace \
-                 {namespace}"
-            )));
+            return Ok(Err(MissingRevision::NotRecorded {
+                cluster: name.clone(),
+                design_id: design_id.clone(),
+                namespace: namespace.clone(),
+                number: *number,
+            }));
         };
         let revisions = RevisionStore {
             cluster: &cluster,
@@ -189,11 +211,11 @@ impl Engine {
         let content = content.transpose().map_err(unread)?;
         let source = source.transpose().map_err(unread)?;
         if matches!(content, Some(None)) || matches!(source, Some(None)) {
-            return Ok(Err(format!(
-                "the Secrets of revision {number} in namespace {} on cluster {name} are gone or \
-                 damaged; deploy that version from its files",
-                revision.namespace
-            )));
+            return Ok(Err(MissingRevision::Damaged {
+                cluster: name.clone(),
+                namespace: revision.namespace.clone(),
+                number: *number,
+            }));
         }
 
         let numbers = deployment.iter().flat_map(|deployment| &deployment.revisions);
@@ -229,7 +251,7 @@ impl Engine {
                 if namespace.is_empty() {
                     why += &format!(", or {SET_NAMESPACE_OF_FILTER}");
                 }
-                Err(ListError::Forbidden(why))
+                Err(ListError::Forbidden(ReadError::Unusable(why)))
             }
             listed => listed,
         }
@@ -263,7 +285,9 @@ impl Engine {
         design: Option<&str>,
         namespace: &str,
     ) -> Result<(Arc<Cluster>, RecordedDeployments), ListError> {
-        let failed = |error: client::Error| ListError::Failed(capped(&error.to_string()));
+        let failed = |error: client::Error| {
+            ListError::Failed(ReadError::Unusable(capped(&error.to_string())))
+        };
         let (mut cluster_config, known) =
             preflight::cluster_config(self, (name, source), caller).await.map_err(failed)?;
         cluster_config

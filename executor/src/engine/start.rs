@@ -3,6 +3,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
+use backon::Retryable as _;
 use bytes::Bytes;
 use switchyard_proto::v1;
 use switchyard_service::telemetry;
@@ -35,6 +36,7 @@ use crate::{
     actions::{ApprovalRefusal, Changed, ClusterHandle, Context, DirectActions},
     kubernetes::{locks::Locks, objects::lease::ReleaseReason},
     mask::OfDesign,
+    pauses,
     policy::{
         deployment::Deployment,
         resume::{ResumeState, inherited},
@@ -117,7 +119,7 @@ fn not_held(refusal: ApprovalRefusal, changed: fn(Vec<(String, String)>) -> Erro
         ApprovalRefusal::Changed(changes) => {
             changed(changes.into_iter().map(|Changed { subject, what }| (subject, what)).collect())
         }
-        ApprovalRefusal::Unreadable(why) => Error::ExpectationUnchecked(why),
+        ApprovalRefusal::Unreadable(why) => Error::ExpectationUnchecked(why.to_string()),
     }
 }
 
@@ -317,7 +319,8 @@ impl StartingRun {
                 .recorded(&self.recording.deployments.raw[0], cluster)
                 .instrument(self.span.clone())
                 .await;
-            let lookup = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
+            let lookup =
+                read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why.to_string())]))?;
             record = child.check_lookup(&cluster.name, lookup)?;
         }
         if child.inherited.is_empty() {
@@ -512,9 +515,9 @@ impl StartingRun {
         if claim.is_err() && new.parent.is_none() {
             let run_id = run.id.clone();
             let cancelling = tokio::time::timeout(claims::term() * 4, async move {
-                while history.store.cancel(&run_id, "its start was refused").await.is_err() {
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                }
+                (|| history.store.cancel(&run_id, "its start was refused"))
+                    .retry(pauses::constant(Duration::from_secs(1)))
+                    .await
             });
             self.engine
                 .tasks

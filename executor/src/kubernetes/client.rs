@@ -15,6 +15,7 @@ pub(crate) mod impersonation;
 pub(crate) mod kept;
 mod obstacle;
 pub(crate) mod plugin;
+pub(crate) mod read_error;
 mod schemas;
 mod spread;
 mod transport;

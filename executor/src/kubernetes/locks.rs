@@ -201,6 +201,15 @@ struct Taking {
     errors: Vec<(String, lease::Error)>,
 }
 
+/// The record of a deployment in its Lease cannot be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("cannot read its Lease: {0}")]
+    Read(String),
+    #[error("cannot write its Lease in namespace {namespace}: {why}")]
+    Write { namespace: String, why: String },
+}
+
 /// The result of looking for the record of a deployment.
 pub(crate) enum Lookup {
     Found(Box<Deployment>),
@@ -352,7 +361,7 @@ impl Locking {
         &self,
         run: &Deployment,
         cluster: &Cluster,
-    ) -> Result<Lookup, String> {
+    ) -> Result<Lookup, RecordError> {
         let mut all = Vec::new();
         // Whether the last Lease is forbidden, the one beside the objects. That of the lock
         // namespace says nothing, since many teams may never read it.
@@ -368,7 +377,7 @@ impl Locking {
                     deployment::merge(&mut all, lease.deployments_before(&run.design, ""))
                 }
                 Err(lease::Error::Failed(why)) => {
-                    return Err(format!("cannot read its Lease: {why}"));
+                    return Err(RecordError::Read(why));
                 }
                 Ok(None) | Err(_) => {}
             }
@@ -387,7 +396,7 @@ impl Locking {
         deployment: &Deployment,
         run: &str,
         cluster: &Cluster,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecordError> {
         let verify = |all: &mut [Deployment]| all.iter_mut().any(|recorded| recorded.verify(run));
         for claim in self.leases_of(deployment, run) {
             let written = claim.amend(cluster, verify, &mut lease::deadline()).await;
@@ -397,10 +406,7 @@ impl Locking {
                 lease::Error::Failed(why) | lease::Error::Denied(why) | lease::Error::Barred(why),
             ) = written
             {
-                return Err(format!(
-                    "cannot write its Lease in namespace {}: {why}",
-                    claim.namespace
-                ));
+                return Err(RecordError::Write { namespace: claim.namespace, why });
             }
         }
         Ok(())

@@ -30,6 +30,36 @@ pub(crate) enum RolloutCommand {
     },
 }
 
+/// Reason why a rollout refuses a command.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum OrderError {
+    #[error("the rollout has ended; start a new one")]
+    Ended,
+    #[error(
+        "no stage of the rollout waits for an approval at the moment; its status shows how to go on"
+    )]
+    NoApprovalAwaited,
+    #[error("stage {stage} must be approved by somebody other than {by}, who started the rollout")]
+    OwnApproval { stage: String, by: String },
+    #[error("the diff of stage {stage} has another digest; look at it again, and approve that")]
+    OtherDigest { stage: String },
+    #[error("the rollout has reached another stage; look at it again")]
+    OtherStage,
+    #[error("the rollout is not paused; pause it to retry or skip clusters")]
+    NotPaused,
+    #[error(
+        "no stage is in progress, so no cluster can be retried or skipped; resume without that"
+    )]
+    NoStageInProgress,
+    #[error("{why}; retry or skip the failed clusters, or abort the rollout")]
+    FailedClustersRemain { why: String },
+    #[error(
+        "{why}; a cluster with no plan, or with a run from outside, cannot be retried, so skip the \
+         failed clusters, or abort the rollout"
+    )]
+    CannotRetry { why: String },
+}
+
 impl Machine {
     /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without
     /// authentication.
@@ -38,13 +68,13 @@ impl Machine {
         order: &RolloutCommand,
         by: &str,
         now: SystemTime,
-    ) -> Result<Vec<RolloutLogEntry>, String> {
+    ) -> Result<Vec<RolloutLogEntry>, OrderError> {
         let is_interrupted = self.head.info.interrupted;
         if matches!(order, RolloutCommand::ResumeIfInterrupted) && !is_interrupted {
             return Ok(Vec::new());
         }
         if self.has_ended() {
-            return Err("the rollout has ended; start a new one".into());
+            return Err(OrderError::Ended);
         }
         let before = self.snapshot();
         let consent = self.consent_in(order, by);
@@ -89,27 +119,20 @@ impl Machine {
         self.settings(self.current()).separate_approver && caller == self.head.info.caller
     }
 
-    fn approve(&mut self, digest: &str, by: &str, now: SystemTime) -> Result<(), String> {
+    fn approve(&mut self, digest: &str, by: &str, now: SystemTime) -> Result<(), OrderError> {
         let needs_another_approver = self.needs_another_approver_than(by);
         let current = self.current();
         let settings = self.settings(current);
         let name = &settings.name;
         let stage = &mut self.stages[current];
         if stage.state() != StageState::AwaitingApproval {
-            return Err("no stage of the rollout waits for an approval at the moment; its status \
-                        shows how to go on"
-                .into());
+            return Err(OrderError::NoApprovalAwaited);
         }
         if needs_another_approver {
-            return Err(format!(
-                "stage {name} must be approved by somebody other than {by}, who started the \
-                 rollout"
-            ));
+            return Err(OrderError::OwnApproval { stage: name.clone(), by: by.to_owned() });
         }
         if stage.digest != digest {
-            return Err(format!(
-                "the diff of stage {name} has another digest; look at it again, and approve that"
-            ));
+            return Err(OrderError::OtherDigest { stage: name.clone() });
         }
         stage.approved = Some(now.into());
         stage.approved_by = by.to_owned();
@@ -122,23 +145,21 @@ impl Machine {
         Ok(())
     }
 
-    fn resume(&mut self, failed: FailedClusters) -> Result<(), String> {
+    fn resume(&mut self, failed: FailedClusters) -> Result<(), OrderError> {
         if !self.head.is_paused {
             // A command also resumes a rollout that is not paused, to go on after the command that
             // ran it was killed.
             if failed == FailedClusters::Unspecified {
                 return Ok(());
             }
-            return Err("the rollout is not paused; pause it to retry or skip clusters".into());
+            return Err(OrderError::NotPaused);
         }
         match self.head.phase() {
             RolloutPhase::Stages => self.resume_stage(failed)?,
             RolloutPhase::GoingBack => self.resume_rollback(failed),
             RolloutPhase::Checking | RolloutPhase::Pruning | RolloutPhase::Ended => {
                 if failed != FailedClusters::Unspecified {
-                    let why = "no stage is in progress, so no cluster can be retried or skipped; \
-                               resume without that";
-                    return Err(why.into());
+                    return Err(OrderError::NoStageInProgress);
                 }
             }
         }
@@ -157,7 +178,7 @@ impl Machine {
         }
     }
 
-    fn resume_stage(&mut self, failed: FailedClusters) -> Result<(), String> {
+    fn resume_stage(&mut self, failed: FailedClusters) -> Result<(), OrderError> {
         let stage = self.current();
         if failed == FailedClusters::Skip {
             for ix in self.find(only(stage), |cluster| cluster.shown.failed) {
@@ -179,15 +200,11 @@ impl Machine {
         if let Some(stop) =
             self.stop_of(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster))
         {
-            let advice = if retries_all {
-                "a cluster with no plan, or with a run from outside, cannot be retried, so"
+            return Err(if retries_all {
+                OrderError::CannotRetry { why: stop.why }
             } else {
-                "retry or"
-            };
-            return Err(format!(
-                "{}; {advice} skip the failed clusters, or abort the rollout",
-                stop.why
-            ));
+                OrderError::FailedClustersRemain { why: stop.why }
+            });
         }
         for ix in self.find(stage..self.stages.len(), is_retried) {
             self.retry(ix);

@@ -36,7 +36,6 @@ use std::{
 };
 
 use self::phases::Phases;
-use crate::backoff::Backoff;
 use crate::plan::{
     RunMode,
     outcome::{PredecessorState, RetryPolicy, UnitOutcome},
@@ -905,8 +904,8 @@ fn shortest_attempt(timeout: Duration) -> Duration {
 /// a quarter, so that steps which were refused together do not come back together.
 /// The addition is computed from step and attempt, so that a run can be reproduced.
 fn backoff(step: StepIx, attempts: u32) -> Duration {
-    const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-    let base = BACKOFF.after(attempts.saturating_sub(1)).pause();
+    let factor = 2_u32.saturating_pow(attempts.saturating_sub(1));
+    let base = (Duration::from_millis(100) * factor).min(Duration::from_secs(5));
     let spread = (usize::from(step) as u32)
         .wrapping_mul(2_654_435_761)
         .wrapping_add(attempts.wrapping_mul(40_503))

@@ -3,6 +3,7 @@
 
 use std::{fmt, path::PathBuf};
 
+use super::postgres::SettingError;
 use super::{Error, postgres::PostgresServer};
 
 /// Where a database is. It is displayed without user and password.
@@ -11,14 +12,29 @@ pub(super) enum Location {
     Postgres(Box<PostgresServer>),
 }
 
+#[derive(Debug, thiserror::Error)]
+enum UrlError {
+    #[error("write sqlite://PATH or postgres://USER:PASSWORD@HOST:PORT/DATABASE")]
+    Scheme,
+    #[error("a shell does not expand the ~ in it; write $HOME")]
+    Tilde,
+    #[error(
+        "sqlite:// takes the path of a file and nothing else, as in \
+         sqlite:///var/lib/switchyard/runs.db"
+    )]
+    NotAFile,
+    #[error(transparent)]
+    Postgres(#[from] SettingError),
+}
+
 impl Location {
     pub(super) fn parse(url: &str) -> Result<Self, Error> {
         let location = match url.trim().split_once("://") {
             Some(("sqlite", path)) => sqlite(path),
-            Some(("postgres" | "postgresql", rest)) => {
-                PostgresServer::parse(rest).map(|server| Self::Postgres(Box::new(server)))
-            }
-            _ => Err("write sqlite://PATH or postgres://USER:PASSWORD@HOST:PORT/DATABASE".into()),
+            Some(("postgres" | "postgresql", rest)) => PostgresServer::parse(rest)
+                .map(|server| Self::Postgres(Box::new(server)))
+                .map_err(UrlError::from),
+            _ => Err(UrlError::Scheme),
         };
         location
             .map_err(|advice| Error::Config(format!("the URL of the store is not valid: {advice}")))
@@ -41,16 +57,14 @@ impl fmt::Display for Location {
     }
 }
 
-fn sqlite(path: &str) -> Result<Location, String> {
+fn sqlite(path: &str) -> Result<Location, UrlError> {
     let first = path.split('/').next().unwrap_or(path);
     let last = path.rsplit('/').next().unwrap_or(path);
     if first == "~" {
-        return Err("a shell does not expand the ~ in it; write $HOME".into());
+        return Err(UrlError::Tilde);
     }
     let is_file = !last.is_empty() && !last.contains('?') && !first.contains(':');
     // SQLite gives some relative names a meaning of their own.
     let absolute = std::path::absolute(path).ok().filter(|_| is_file);
-    let advice = "sqlite:// takes the path of a file and nothing else, as in \
-                  sqlite:///var/lib/switchyard/runs.db";
-    absolute.map(Location::Sqlite).ok_or_else(|| advice.into())
+    absolute.map(Location::Sqlite).ok_or(UrlError::NotAFile)
 }

@@ -7,7 +7,7 @@ use std::{
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use super::{
@@ -21,6 +21,9 @@ use super::{
     location::Location,
     sqlite::BUSY_TIMEOUT,
 };
+use crate::pauses;
+use backon::Retryable as _;
+use tokio::time::Instant;
 
 /// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is
 /// never edited.
@@ -237,17 +240,10 @@ fn cannot_create(path: &Path, error: &io::Error) -> Error {
 /// Turns on the write-ahead log, with which readers and the writer do not block each other. The
 /// file remembers it.
 async fn use_wal(database: &Database) -> Result<(), Error> {
-    let start = Instant::now();
-    loop {
-        let result = database.writer().await?.script("PRAGMA journal_mode = WAL").await;
-        match result {
-            // If two processes change the mode at once, SQLite fails one of them without waiting.
-            Err(Error::Unavailable(cause))
-                if cause.contains("is locked") && start.elapsed() < BUSY_TIMEOUT =>
-            {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            result => return result,
-        }
-    }
+    let deadline = Instant::now() + BUSY_TIMEOUT;
+    (|| async { database.writer().await?.script("PRAGMA journal_mode = WAL").await })
+        .retry(pauses::until(deadline, pauses::constant(Duration::from_millis(5))))
+        // If two processes change the mode at once, SQLite fails one of them without waiting.
+        .when(|error| matches!(error, Error::Unavailable(cause) if cause.contains("is locked")))
+        .await
 }

@@ -1,6 +1,7 @@
 //! Connects to PostgreSQL as psql does with the same URL: which host, with which password, and with
 //! or without TLS.
 
+mod error;
 mod handshake;
 mod passfile;
 mod tls;
@@ -24,6 +25,7 @@ use tokio_postgres::{
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
+pub(super) use self::error::SettingError;
 use self::{tls::Tls, url::Parameters};
 
 /// Default time limit for one of several hosts: two can be silent before a claim is lost.
@@ -77,7 +79,7 @@ pub(super) enum Error {
     Driver(#[from] tokio_postgres::Error),
     /// What is wrong with a file for TLS.
     #[error("{0}")]
-    File(String),
+    File(SettingError),
     #[error(
         "the server asks for a password, and the password file is ignored, because others have \
          access to it"
@@ -90,8 +92,8 @@ pub(super) enum Error {
 }
 
 impl PostgresServer {
-    /// Reads what follows `postgres://`. The error is advice.
-    pub(super) fn parse(rest: &str) -> Result<Self, String> {
+    /// Reads what follows `postgres://`.
+    pub(super) fn parse(rest: &str) -> Result<Self, SettingError> {
         let parameters = Parameters::parse(rest, |name| env::var(name).ok())?;
         parameters.choice("gssencmode", &[("disable", ()), ("prefer", ())])?;
         parameters.choice("replication", &[("false", ()), ("off", ()), ("no", ()), ("0", ())])?;
@@ -206,13 +208,13 @@ impl PostgresServer {
     }
 }
 
-fn config(parameters: &Parameters) -> Result<Config, String> {
+fn config(parameters: &Parameters) -> Result<Config, SettingError> {
     let mut config = Config::new();
     let user = parameters
         .get("user")
         .map(String::from)
         .or_else(|| whoami::username().ok())
-        .ok_or("it names no user")?;
+        .ok_or(SettingError::NoUser)?;
     let name = parameters.get("application_name").or(parameters.get("fallback_application_name"));
     let bindings = [
         ("disable", ChannelBinding::Disable),
@@ -220,7 +222,7 @@ fn config(parameters: &Parameters) -> Result<Config, String> {
         ("require", ChannelBinding::Require),
     ];
     let number = |name, default| {
-        Ok::<_, String>(
+        Ok::<_, SettingError>(
             parameters.number::<u32>(name)?.filter(|number| *number > 0).unwrap_or(default),
         )
     };
@@ -241,19 +243,19 @@ fn config(parameters: &Parameters) -> Result<Config, String> {
     Ok(config)
 }
 
-fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
+fn hosts(parameters: &Parameters) -> Result<Vec<Host>, SettingError> {
     let [names, addresses, ports] = ["host", "hostaddr", "port"].map(|name| parameters.list(name));
     let count = names.len().max(addresses.len()).max(1);
     if [&names, &addresses].iter().any(|list| ![0, count].contains(&list.len()))
         || ![0, 1, count].contains(&ports.len())
     {
-        return Err("its lists of hosts, addresses and ports differ in length".into());
+        return Err(SettingError::ListLengths);
     }
     let host = |position: usize| {
         let [name, address, port] = [&names, &addresses, &ports].map(|all| {
             all.get(position).or(all.first()).copied().filter(|setting| !setting.is_empty())
         });
-        let port: u16 = port.map_or(Ok(5432), str::parse).map_err(|_| url::malformed())?;
+        let port: u16 = port.map_or(Ok(5432), str::parse).map_err(|_| SettingError::Malformed)?;
         let socket = || {
             SOCKETS
                 .into_iter()
@@ -261,10 +263,7 @@ fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
         };
         Ok(Host {
             name: name.or(address).or_else(socket).unwrap_or("localhost").to_owned(),
-            address: address
-                .map(str::parse)
-                .transpose()
-                .map_err(|_| "hostaddr must be an IP address")?,
+            address: address.map(str::parse).transpose().map_err(|_| SettingError::HostAddress)?,
             port,
         })
     };

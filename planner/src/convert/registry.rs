@@ -24,7 +24,9 @@ pub(super) fn values(
             Ok(None) => {}
             // That is no mistake in the values. Planning reports it.
             Err(_) if budget.check().is_err() => break,
-            Err(message) => mistakes.add(format!("registry.models[{index}].chart.values"), message),
+            Err(message) => {
+                mistakes.add(format!("registry.models[{index}].chart.values"), message.to_string())
+            }
         }
     }
     all

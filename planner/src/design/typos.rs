@@ -452,5 +452,7 @@ fn folded_resembles(folded: &str, right: &str) -> bool {
         4..8 => 1,
         _ => 2,
     };
-    folded.len().abs_diff(length) <= reach && strsim::osa_distance(folded, &fold(right)) <= reach
+    // Comparing the lengths first saves folding `right`, which is the case for nearly all keys.
+    folded.len().abs_diff(length) <= reach
+        && switchyard_service::spelling::edits_within(folded, &fold(right), reach).is_some()
 }

@@ -1,5 +1,5 @@
-//! Reads the settings in the files that users write for Switchyard itself: fleets and projects.
-//! A mistake is a sentence, which the caller reports at the value's position.
+//! Reads the settings in the files that users write for Switchyard itself: fleets, projects and
+//! registries. The caller reports a mistake at the value's position.
 
 use std::{fmt::Display, ops::RangeInclusive, time::Duration};
 
@@ -15,31 +15,48 @@ pub const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a select
 /// Number of bytes before a value in which its key is looked for. A file of JSON may be one line.
 const NEAR: usize = 4_096;
 
+/// A mistake in a setting.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum SettingMistake {
+    #[error("{subject} is {found}; it must be {wanted}")]
+    Type { subject: String, found: &'static str, wanted: String },
+    #[error("`{name}` has no value; give it one, or remove it")]
+    NoValue { name: String },
+    #[error(
+        "`{name}` must be a duration with its unit, such as 90s or 5m, of at most {}",
+        in_words(*longest)
+    )]
+    Duration { name: String, longest: Duration },
+    #[error("`{name}` is {given}; write {listed}")]
+    Choice { name: String, given: String, listed: String },
+}
+
 /// A value, with the key or the path by which messages call it.
 #[derive(Debug)]
 pub struct Setting<'n, Name> {
     name: Name,
-    node: &'n Node<'static>,
+    node: &'n Node<'n>,
 }
 
 impl<'n, Name: Display> Setting<'n, Name> {
     /// Returns the setting with this name and this value.
-    pub fn new(name: Name, node: &'n Node<'static>) -> Self {
+    pub fn new(name: Name, node: &'n Node<'n>) -> Self {
         Self { name, node }
     }
 
     /// Returns the mistake of a value that has another type than the `wanted` one.
-    pub fn wrong(&self, wanted: &str) -> String {
+    pub fn wrong(&self, wanted: &str) -> SettingMistake {
         wrong_type(&format!("`{}`", self.name), self.node, wanted)
     }
 
     /// Returns the mistake of a key without a value, as in a file that was cut short.
-    pub fn without_value(&self) -> String {
-        format!("`{}` has no value; give it one, or remove it", self.name)
+    pub fn without_value(&self) -> SettingMistake {
+        SettingMistake::NoValue { name: self.name.to_string() }
     }
 
     /// Reads a string.
-    pub fn text(&self) -> Result<&'n str, String> {
+    pub fn text(&self) -> Result<&'n str, SettingMistake> {
         match &self.node.value {
             Value::String(text) => Ok(text),
             Value::Bool(_) | Value::Number(_) => Err(self.wrong("a string; put it in quotes")),
@@ -48,7 +65,7 @@ impl<'n, Name: Display> Setting<'n, Name> {
     }
 
     /// Reads a boolean.
-    pub fn flag(&self) -> Result<bool, String> {
+    pub fn flag(&self) -> Result<bool, SettingMistake> {
         match self.node.value {
             Value::Bool(flag) => Ok(flag),
             _ => Err(self.wrong("true or false")),
@@ -56,19 +73,15 @@ impl<'n, Name: Display> Setting<'n, Name> {
     }
 
     /// Reads a duration such as `90s`.
-    pub fn duration(&self, allowed: RangeInclusive<Duration>) -> Result<Duration, String> {
+    pub fn duration(&self, allowed: RangeInclusive<Duration>) -> Result<Duration, SettingMistake> {
         let parsed = humantime::parse_duration(scalar(self.node)).ok();
         parsed.filter(|duration| allowed.contains(duration)).ok_or_else(|| {
-            format!(
-                "`{}` must be a duration with its unit, such as 90s or 5m, of at most {}",
-                self.name,
-                in_words(*allowed.end())
-            )
+            SettingMistake::Duration { name: self.name.to_string(), longest: *allowed.end() }
         })
     }
 
     /// Reads one of some words, and returns what it stands for.
-    pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, String> {
+    pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, SettingMistake> {
         let text = self.text()?;
         let chosen = choices.iter().find(|(word, _)| *word == text);
 
@@ -78,15 +91,23 @@ impl<'n, Name: Display> Setting<'n, Name> {
                 Some((last, others @ [_, ..])) => format!("{} or {last}", others.join(", ")),
                 _ => words.concat(),
             };
-            format!("`{}` is {}; write {listed}", self.name, quoted(text))
+            SettingMistake::Choice {
+                name: self.name.to_string(),
+                given: quoted(text).to_string(),
+                listed,
+            }
         })
     }
 }
 
 /// Returns the mistake of a value that has another type than the `wanted` one. `subject` begins the
 /// sentence.
-pub fn wrong_type(subject: &str, node: &Node<'_>, wanted: &str) -> String {
-    format!("{subject} is {}; it must be {wanted}", node.value.type_name())
+pub fn wrong_type(subject: &str, node: &Node<'_>, wanted: &str) -> SettingMistake {
+    SettingMistake::Type {
+        subject: subject.to_owned(),
+        found: node.value.type_name(),
+        wanted: wanted.to_owned(),
+    }
 }
 
 /// Returns a string or a number as text, and nothing for other values.

@@ -196,7 +196,9 @@ impl Tried<'_> {
                 self.advice = Some(format!("did you mean {}?", quoted(name)));
             } else if container == by.name {
                 self.advice = Some(image::instead_of_container(name, by));
-            } else if self.advice.is_none() && strsim::osa_distance(name, &by.name) == 1 {
+            } else if self.advice.is_none()
+                && switchyard_service::spelling::edits_within(name, &by.name, 1) == Some(1)
+            {
                 self.advice = Some(format!("did you mean {}?", quoted(name)));
             }
         });

@@ -22,9 +22,34 @@ impl<'t> Reference<'t> {
     }
 }
 
-/// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does. The error
-/// says what is wrong.
-pub fn parse_image(text: &str) -> Result<v1::Image, String> {
+/// A mistake in the replacement of an image.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ImageError {
+    #[error("{} has an empty tag or digest", quoted(.0))]
+    EmptyTag(String),
+    #[error(
+        "the image to replace has no name; write the name that the manifests have, without its tag"
+    )]
+    NoName,
+    #[error(
+        "the image {} gets no new name, tag or digest; give it one, as in web:1.4.2",
+        quoted(.0)
+    )]
+    NoChange(String),
+    #[error(
+        "{} is not the name of an image without its tag, such as registry.example/web",
+        quoted(.0)
+    )]
+    Name(String),
+    #[error("{} is not a tag, which has at most 128 letters, digits and `_.-`", quoted(.0))]
+    Tag(String),
+    #[error("{} is not a digest, which is `sha256:` and a hash", quoted(.0))]
+    Digest(String),
+}
+
+/// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does.
+pub fn parse_image(text: &str) -> Result<v1::Image, ImageError> {
     let (name, new) = match text.split_once('=') {
         Some((name, new)) => (name, Reference::parse(new)),
         None => {
@@ -34,7 +59,7 @@ pub fn parse_image(text: &str) -> Result<v1::Image, String> {
     };
     // An unset variable must not leave the old tag in place.
     if text.ends_with([':', '@']) || text.contains(":@") {
-        return Err(format!("{} has an empty tag or digest", quoted(text)));
+        return Err(ImageError::EmptyTag(text.to_owned()));
     }
     let new_name = if new.name == "*" { "" } else { new.name };
     let image = v1::Image {
@@ -49,31 +74,20 @@ pub fn parse_image(text: &str) -> Result<v1::Image, String> {
 /// Returns an error that says why an override would do nothing, or would make an invalid image.
 pub(super) fn check(
     v1::Image { name, new_name, new_tag, digest }: &v1::Image,
-) -> Result<(), String> {
+) -> Result<(), ImageError> {
     let is_of = |text: &str, others: &str| {
         text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
     };
     if name.is_empty() {
-        Err("the image to replace has no name; write the name that the manifests have, without \
-             its tag"
-            .into())
+        Err(ImageError::NoName)
     } else if new_name.is_empty() && new_tag.is_empty() && digest.is_empty() {
-        Err(format!(
-            "the image {} gets no new name, tag or digest; give it one, as in web:1.4.2",
-            quoted(name)
-        ))
+        Err(ImageError::NoChange(name.clone()))
     } else if Reference::parse(new_name).name != new_name || !is_of(new_name, "_.-/:[]") {
-        Err(format!(
-            "{} is not the name of an image without its tag, such as registry.example/web",
-            quoted(new_name)
-        ))
+        Err(ImageError::Name(new_name.clone()))
     } else if !is_of(new_tag, "_.-") || new_tag.len() > 128 {
-        Err(format!(
-            "{} is not a tag, which has at most 128 letters, digits and `_.-`",
-            quoted(new_tag)
-        ))
+        Err(ImageError::Tag(new_tag.clone()))
     } else if !is_of(digest, ":") || (!digest.is_empty() && !digest.contains(':')) {
-        Err(format!("{} is not a digest, which is `sha256:` and a hash", quoted(digest)))
+        Err(ImageError::Digest(digest.clone()))
     } else {
         Ok(())
     }

@@ -8,6 +8,7 @@ mod selectors;
 mod stages;
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -389,7 +390,7 @@ impl<'b> FleetReader<'b> {
         self.refuse(field, form::wrong_type(&what, field.0, wanted))
     }
 
-    fn accept<T>(&mut self, field: &FleetField<'_>, read: Result<T, String>) -> Option<T> {
+    fn accept<T>(&mut self, field: &FleetField<'_>, read: Result<T, impl Display>) -> Option<T> {
         read.map_or_else(|why| self.refuse(field, why), Some)
     }
 
@@ -399,9 +400,9 @@ impl<'b> FleetReader<'b> {
         }
     }
 
-    fn refuse<T>(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) -> Option<T> {
+    fn refuse<T>(&mut self, (node, path): &FleetField<'_>, why: impl Display) -> Option<T> {
         if self.problems.len() < MAX_PROBLEMS {
-            self.problems.push(problem(path.clone(), node.at, why));
+            self.problems.push(problem(path.clone(), node.at, why.to_string()));
         }
         None
     }

@@ -28,7 +28,7 @@ pub(crate) fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
         return Vec::new();
     }
     let edges = declared.edges().chain(candidates.iter().map(|c| (c.before, c.after)));
-    let knots = knots(&Graph::new(declared.len(), edges));
+    let knots = Graph::new(declared.len(), edges).knots();
     let mut kept = vec![false; candidates.len()];
     let mut trial = Trial {
         declared,
@@ -91,61 +91,6 @@ impl Trial<'_> {
         }
         false
     }
-}
-
-/// Returns the number of each component's strongly connected component, found by Tarjan's algorithm
-/// with an explicit stack.
-fn knots(graph: &Graph) -> Vec<u32> {
-    const NONE: u32 = u32::MAX;
-    let size = graph.len();
-    let mut number = vec![NONE; size];
-    let mut low = vec![0; size];
-    let mut knot = vec![NONE; size];
-    let mut open: Vec<u32> = Vec::new();
-    let mut path: Vec<(u32, usize)> = Vec::new();
-    let mut numbers = 0;
-    let mut knots = 0;
-    for start in 0..size as u32 {
-        if number[start as usize] != NONE {
-            continue;
-        }
-        path.push((start, 0));
-        while let Some((component, visited)) = path.last_mut() {
-            let here = *component as usize;
-            if *visited == 0 {
-                number[here] = numbers;
-                low[here] = numbers;
-                numbers += 1;
-                open.push(*component);
-            }
-            if let Some(&next) = graph.before(*component).get(*visited) {
-                *visited += 1;
-                let next_index = next as usize;
-                if number[next_index] == NONE {
-                    path.push((next, 0));
-                } else if knot[next_index] == NONE {
-                    low[here] = low[here].min(number[next_index]);
-                }
-                // The walk returns here with `visited` above 0, or not at all if nothing is left to
-                // visit.
-                continue;
-            }
-            path.pop();
-            if let Some(&(parent, _)) = path.last() {
-                low[parent as usize] = low[parent as usize].min(low[here]);
-            }
-            if low[here] == number[here] {
-                while let Some(member) = open.pop() {
-                    knot[member as usize] = knots;
-                    if member as usize == here {
-                        break;
-                    }
-                }
-                knots += 1;
-            }
-        }
-    }
-    knot
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use switchyard_service::spelling;
+
 /// The components with a name. It is nearly always one, which then needs no list.
 #[derive(Debug)]
 enum NamedComponents {
@@ -124,48 +126,17 @@ impl<'n> Slips<'n> {
         if let Some(name) = self.folded.get(&fold(wrong)) {
             return Some(name);
         }
-        nearest(wrong, self.names.iter().copied(), &mut self.compared)
+
+        let affordable = self.names.iter().copied().take_while(|name| {
+            self.compared += 1 + name.len().min(spelling::LONGEST_NAME);
+            self.compared <= MOST_COMPARED
+        });
+        spelling::nearest(wrong, affordable)
     }
 }
 
 fn fold(name: &str) -> String {
     name.trim().to_lowercase()
-}
-
-/// Returns the candidate that is most similar to `wrong`, the first of several, or `None` if none
-/// is within a typo or two.
-fn nearest<'c>(
-    wrong: &str,
-    candidates: impl IntoIterator<Item = &'c str>,
-    compared: &mut usize,
-) -> Option<&'c str> {
-    // Names this long are not typed by hand, and comparing costs the product of the lengths.
-    const LONGEST: usize = 100;
-    if wrong.len() > LONGEST {
-        return None;
-    }
-    let reach = (wrong.chars().count() / 4).max(1);
-    let mut best: Option<(usize, &str)> = None;
-    for candidate in candidates {
-        // Reading a name costs something too, even if its length alone rules it out.
-        *compared += 1;
-        if *compared > MOST_COMPARED {
-            break;
-        }
-        if candidate.len() > LONGEST || candidate.len().abs_diff(wrong.len()) > reach * 4 {
-            continue;
-        }
-        *compared += candidate.len();
-        let distance = strsim::osa_distance(wrong, candidate);
-        // Any two names of one or two letters are about as similar as each other.
-        if distance <= reach
-            && distance < candidate.chars().count()
-            && best.is_none_or(|(least, _)| distance < least)
-        {
-            best = Some((distance, candidate));
-        }
-    }
-    best.map(|(_, candidate)| candidate)
 }
 
 #[cfg(test)]
@@ -213,37 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn nearest_is_within_a_typo_for_every_four_letters() {
-        let find = |wrong: &str, candidates: &[&'static str]| {
-            nearest(wrong, candidates.iter().copied(), &mut 0)
-        };
-        assert_eq!(
-            find("abcdefg", &["abcdeXY", "abcdefX", "Xbcdefg"]),
-            Some("abcdefX"),
-            "the first of the nearest"
-        );
-        assert_eq!(find("abcdefg", &["abcdeXY"]), None);
-        assert_eq!(find("abcdefgh", &["abcdefXY", "abcdefgX"]), Some("abcdefgX"));
-        assert_eq!(find("abcdefgh", &["abcdefXY"]), Some("abcdefXY"));
-        // A letter may have four bytes.
-        assert_eq!(find("abcd", &["abcd😀"]), Some("abcd😀"));
-        assert_eq!(find("abcdefgh", &["abcdefgh😀😀"]), Some("abcdefgh😀😀"));
-        assert_eq!(find("a", &["b"]), None, "any two names of one letter are as similar");
-        assert_eq!(find("abc", &["ab"]), Some("ab"));
-    }
-
-    #[test]
-    fn search_for_the_nearest_is_bounded() {
-        let name = |length: usize| -> &'static str { "n".repeat(length).leak() };
-        let find = |wrong: &str, candidate: &'static str| nearest(wrong, [candidate], &mut 0);
-        assert_eq!(find(name(100), name(99)), Some(name(99)));
-        assert_eq!(find(name(99), name(100)), Some(name(100)));
-        assert_eq!((find(name(101), name(100)), find(name(100), name(101))), (None, None));
-        // Each candidate costs one, and its length if it is compared.
-        let mut compared = 0;
-        nearest("abcd", ["abcx", "abcdefghijkl"], &mut compared);
-        assert_eq!(compared, 1 + 4 + 1);
-        let after = |mut compared: usize| nearest("abcd", ["abcx"], &mut compared);
-        assert_eq!((after(MOST_COMPARED - 1), after(MOST_COMPARED)), (Some("abcx"), None));
+    fn search_ends_when_its_budget_is_spent() {
+        let find_after =
+            |compared: usize| Slips { compared, ..Slips::new(vec!["abcx"]) }.find("abcd");
+        assert_eq!(find_after(MOST_COMPARED - 5), Some("abcx"));
+        assert_eq!(find_after(MOST_COMPARED - 4), None);
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use switchyard_service::removed_apis;
+use switchyard_service::{removed_apis, spelling::nearest};
 
 use super::values;
 use crate::document::{self, At, Limits, Map, Node, Path, Text, Value};
@@ -363,13 +363,4 @@ fn is_set(node: &Node<'_>, key: &str) -> bool {
 
 fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {
     schema.get(&[key]).and_then(Node::as_list).unwrap_or_default().iter().filter_map(Node::as_str)
-}
-
-/// Returns the name that `wrong` is most likely a typo of, ignoring case.
-fn nearest<'n>(wrong: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
-    let reach = (wrong.len() / 4).clamp(1, 3);
-    let wrong = wrong.to_lowercase();
-    let names = names.filter(|name| name.len().abs_diff(wrong.len()) <= reach);
-    let distances = names.map(|name| (strsim::osa_distance(&wrong, &name.to_lowercase()), name));
-    distances.min().filter(|(distance, _)| *distance <= reach).map(|(_, name)| name)
 }

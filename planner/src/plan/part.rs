@@ -161,41 +161,38 @@ impl<'a> Table<'a> {
     ) -> Vec<(usize, u32)> {
         let mut numbers = Vec::with_capacity(entries.len());
         for (index, entry) in entries.iter().enumerate() {
-            match self.find(entry) {
-                Ok(number) => numbers.extend(number.map(|number| (index, number))),
-                Err(message) => {
-                    problems.push(Problem::new(
-                        ProblemCode::SelectionInvalid,
-                        format!("{field}[{index}]"),
-                        At::START,
-                        message,
-                    ));
+            let message = match self.find(entry).as_deref() {
+                None => continue,
+                Some(&[number]) => {
+                    numbers.push((index, number));
+                    continue;
                 }
-            }
+                Some([]) => self.unknown(entry),
+                Some(several) => format!(
+                    "{} {COMPONENT}s are named {}: {}; use the id of the one you mean",
+                    several.len(),
+                    quoted(entry),
+                    self.some_ids(several)
+                ),
+            };
+
+            let field = format!("{field}[{index}]");
+            problems.push(Problem::new(ProblemCode::SelectionInvalid, field, At::START, message));
         }
         numbers
     }
 
-    fn find(&mut self, entry: &str) -> Result<Option<u32>, String> {
+    /// Returns the components that an entry can mean, or `None` if it means a drawing.
+    fn find(&mut self, entry: &str) -> Option<Vec<u32>> {
         if let Some(number) = self.ids.get(entry) {
-            return Ok(*number);
+            return number.map(|number| vec![number]);
         }
 
-        let found = match self.names.resolve(entry) {
-            Resolution::Edge(number) => vec![number],
-            Resolution::Satisfied => return Ok(None),
-            Resolution::Ambiguous(several) => several.to_vec(),
-            Resolution::Unknown => self.with_kind(entry),
-        };
-        match found[..] {
-            [] => Err(self.unknown(entry)),
-            [number] => Ok(Some(number)),
-            _ => Err(format!(
-                "{} {COMPONENT}s are named {}: {}; use the id of the one you mean",
-                found.len(),
-                quoted(entry),
-                self.some_ids(&found)
-            )),
+        match self.names.resolve(entry) {
+            Resolution::Edge(number) => Some(vec![number]),
+            Resolution::Satisfied => None,
+            Resolution::Ambiguous(several) => Some(several.to_vec()),
+            Resolution::Unknown => Some(self.with_kind(entry)),
         }
     }
 

@@ -4,6 +4,7 @@
 //! name. Unknown keys are refused, so that a typo is not silently ignored.
 
 use super::{Address, Chart, Error, KUBERNETES, Port, Protocol, Registrant};
+use crate::document::form::{self, Setting, SettingMistake};
 use crate::document::{Map, Node, Path, Value};
 use crate::problem::quoted;
 
@@ -144,59 +145,53 @@ impl<'n, 't> Fields<'n, 't> {
         }
     }
 
-    fn wrong(&self, name: &str, node: &Node<'_>, wanted: &str) -> Error {
-        let message = format!("must be {wanted}, not {}", node.value.type_name());
-        Error { field: self.path.clone().key(name).into(), message }
+    /// Reads a field. Returns `None` if it is absent or null.
+    fn read<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(Setting<'n, &str>, &'n Node<'t>) -> Result<T, SettingMistake>,
+    ) -> Result<Option<T>, Error> {
+        let Some(node) = self.get(name).filter(|node| !node.is_null()) else { return Ok(None) };
+        let value = read(Setting::new(name, node), node);
+        value.map(Some).map_err(|mistake| at(self.path.clone().key(name), &mistake))
     }
 
     fn text(&self, name: &str) -> Result<String, Error> {
-        match self.get(name).map(|node| (node, &node.value)) {
-            None | Some((_, Value::Null)) => Ok(String::new()),
-            Some((_, Value::String(text))) => Ok(text.to_string()),
+        let text = self.read(name, |setting, node| match &node.value {
             // `version: 1.20` in YAML.
-            Some((_, Value::Number(text))) if name == "version" => Ok(text.to_string()),
-            Some((node, _)) => Err(self.wrong(name, node, "a string")),
-        }
+            Value::Number(text) if name == "version" => Ok(&**text),
+            _ => setting.text(),
+        })?;
+        Ok(text.unwrap_or_default().to_owned())
     }
 
     fn flag(&self, name: &str) -> Result<bool, Error> {
-        match self.get(name).map(|node| (node, &node.value)) {
-            None | Some((_, Value::Null)) => Ok(false),
-            Some((_, Value::Bool(value))) => Ok(*value),
-            Some((node, _)) => Err(self.wrong(name, node, "true or false")),
-        }
+        Ok(self.read(name, |setting, _| setting.flag())?.unwrap_or_default())
     }
 
     fn map(&self, name: &str) -> Result<Option<Fields<'n, 't>>, Error> {
-        match self.get(name).map(|node| (node, &node.value)) {
-            None | Some((_, Value::Null)) => Ok(None),
-            Some((_, Value::Map(map))) => {
-                Ok(Some(Fields { map, path: self.path.clone().key(name) }))
-            }
-            Some((node, _)) => Err(self.wrong(name, node, "a map")),
-        }
+        let map =
+            self.read(name, |setting, node| node.as_map().ok_or_else(|| setting.wrong("a map")))?;
+        Ok(map.map(|map| Fields { map, path: self.path.clone().key(name) }))
     }
 
     fn maps(&self, name: &str) -> Result<Vec<Fields<'n, 't>>, Error> {
-        let list = match self.get(name).map(|node| (node, &node.value)) {
-            None | Some((_, Value::Null)) => return Ok(Vec::new()),
-            Some((_, Value::List(list))) => list,
-            Some((node, _)) => return Err(self.wrong(name, node, "a list")),
-        };
+        let list =
+            self.read(name, |setting, node| node.as_list().ok_or_else(|| setting.wrong("a list")))?;
 
-        let mut maps = Vec::with_capacity(list.len());
-        for (index, node) in list.iter().enumerate() {
+        let items = list.unwrap_or_default().iter().enumerate().map(|(index, node)| {
             let path = self.path.clone().key(name).index(index);
             match node.as_map() {
-                Some(map) => maps.push(Fields { map, path }),
-                None => {
-                    let message = format!("must be a map, not {}", node.value.type_name());
-                    return Err(Error { field: path.into(), message });
-                }
+                Some(map) => Ok(Fields { map, path }),
+                None => Err(at(path, &form::wrong_type("the item", node, "a map"))),
             }
-        }
-        Ok(maps)
+        });
+        items.collect()
     }
+}
+
+fn at(path: Path, mistake: &SettingMistake) -> Error {
+    Error { field: path.into(), message: mistake.to_string() }
 }
 
 /// Converts a field name to `camelCase`, as in proto3 JSON.

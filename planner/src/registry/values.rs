@@ -49,7 +49,7 @@ impl ModelValues {
         // false to helm.
         let budget = Budget::unlimited();
         let root = as_helm(text, limits, &budget)
-            .map_err(|message| Error { field: "models".into(), message })?;
+            .map_err(|error| Error { field: "models".into(), message: error.to_string() })?;
 
         for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
             let json = match values {
@@ -57,9 +57,9 @@ impl ModelValues {
                 Some(Node { value: Value::String(text), .. }) => of_text(text, &budget),
                 Some(node) => json(node, &budget).map(Some),
             };
-            let json = json.map_err(|message| Error {
+            let json = json.map_err(|error| Error {
                 field: format!("models[{index}].chart.values"),
-                message,
+                message: error.to_string(),
             })?;
             if let Some(json) = json {
                 self.insert(&model.name, &model.version, json);
@@ -76,11 +76,28 @@ fn of_models<'n, 't>(root: &'n Node<'t>) -> impl Iterator<Item = Option<&'n Node
     models.iter().map(|model| model.get(&["chart", "values"]).filter(|values| !values.is_null()))
 }
 
-/// Converts values in YAML or JSON. Returns none if the text has no content. The error says what is
-/// wrong.
-pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Option<Arc<str>>, String> {
+/// A mistake in the values of a chart. The message follows the name of their field.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ValuesError {
+    #[error("cannot be read as YAML or JSON ({0}); check the syntax, and that no key is repeated")]
+    Syntax(document::Place),
+    #[error("must be one document, not {0}; merge them")]
+    Documents(usize),
+    #[error("must be a map with the content of a values file, not {0}")]
+    NotAMap(&'static str),
+    #[error(
+        "the values have {0} bytes; the limit is {MAX_CHART_VALUES}, because helm records them in \
+         one object"
+    )]
+    TooLarge(usize),
+    #[error(transparent)]
+    Budget(#[from] crate::budget::Spent),
+}
+
+/// Converts values in YAML or JSON. Returns none if the text has no content.
+pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Option<Arc<str>>, ValuesError> {
     if text.len() > MAX_CHART_VALUES {
-        return Err(too_large(text.len()));
+        return Err(ValuesError::TooLarge(text.len()));
     }
     as_helm(text, &Limits::default(), budget)?.map(|node| json(&node, budget)).transpose()
 }
@@ -90,41 +107,30 @@ fn as_helm<'t>(
     text: &'t str,
     limits: &Limits,
     budget: &Budget,
-) -> Result<Option<Node<'t>>, String> {
+) -> Result<Option<Node<'t>>, ValuesError> {
     let mut stream = Stream::default();
-    stream
-        .read(text, 0..text.len(), |_| true, limits, budget)
-        .map_err(|spent| spent.to_string())?;
+    stream.read(text, 0..text.len(), |_| true, limits, budget)?;
 
     if let Some(problem) = stream.problems.kept().first() {
         let place = Text::new(text).places().find(problem.at);
-        return Err(format!(
-            "cannot be read as YAML or JSON ({place}); check the syntax, and that no key is \
-             repeated"
-        ));
+        return Err(ValuesError::Syntax(place));
     }
     if stream.documents.len() > 1 {
-        return Err(format!("must be one document, not {}; merge them", stream.documents.len()));
+        return Err(ValuesError::Documents(stream.documents.len()));
     }
 
     Ok(stream.documents.pop())
 }
 
-fn json(node: &Node<'_>, budget: &Budget) -> Result<Arc<str>, String> {
+fn json(node: &Node<'_>, budget: &Budget) -> Result<Arc<str>, ValuesError> {
     let Some(map) = node.as_map() else {
-        return Err(format!(
-            "must be a map with the content of a values file, not {}",
-            node.value.type_name()
-        ));
+        return Err(ValuesError::NotAMap(node.value.type_name()));
     };
 
-    let json = document::entries_to_json(map.iter(), budget).map_err(|spent| spent.to_string())?;
-    if json.len() > MAX_CHART_VALUES { Err(too_large(json.len())) } else { Ok(json.into()) }
-}
-
-fn too_large(bytes: usize) -> String {
-    format!(
-        "the values have {bytes} bytes; the limit is {MAX_CHART_VALUES}, because helm records \
-         them in one object"
-    )
+    let json = document::entries_to_json(map.iter(), budget)?;
+    if json.len() > MAX_CHART_VALUES {
+        Err(ValuesError::TooLarge(json.len()))
+    } else {
+        Ok(json.into())
+    }
 }

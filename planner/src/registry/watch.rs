@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::Registry;
 use super::file::{self, Error, Paths, Stamp};
+use switchyard_service::status::chain;
 
 /// A registry that can be replaced while it is in use.
 #[derive(Debug, Clone)]
@@ -172,21 +173,6 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
         );
     }
     Ok(registry)
-}
-
-/// Returns an error and its causes in one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
 }
 
 #[cfg(test)]

@@ -59,12 +59,10 @@ pub(crate) fn layout(folder: &str, layers: &[(&str, &[u8])]) -> Vec<u8> {
         .collect::<Vec<_>>())
 }
 
-/// Returns a text in UTF-8 and in UTF-16 of both byte orders, each without and with a byte order
-/// mark.
+/// Returns a text in UTF-8 without a byte order mark, and with one in UTF-8 and in UTF-16 of both
+/// byte orders.
 pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
-    let all = |text: String| {
-        let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect();
-        [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
-    };
-    [text.to_owned(), format!("\u{feff}{text}")].into_iter().flat_map(all).collect()
+    let marked = format!("\u{feff}{text}");
+    let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect();
+    vec![text.into(), marked.clone().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
 }

@@ -139,10 +139,11 @@ fn size_entries_and_nesting_are_limited() {
 fn bytes_that_are_not_text_are_refused_with_their_line() {
     for (bytes, start) in [
         (&b"a: 1\r\nb: caf\xe9\n"[..], "line 2 is not valid UTF-8"),
-        (b"\xff\xfea\0\n\0\n\0\x00\xd8a\0", "line 3 is not valid UTF-16"),
-        (b"\xfe\xff\0a\0", "line 1 is not valid UTF-16"),
+        (b"\xff\xfea\0\n\0\n\0\x00\xd8a\0", "line 3 is not valid UTF-16LE"),
+        (b"\xfe\xff\0a\0", "line 1 is not valid UTF-16BE"),
         (b"a: 1\nb\0:\0", "line 2 has a zero byte"),
-        (b"\xff\xfe\0\0a\0\0\0", "line 1 is UTF-32"),
+        (b"\xff\xfe\0\0a\0\0\0", "line 1 has a zero byte"),
+        (b"a\0:\0 \0\xe9\0", "line 1 has a zero byte"),
     ] {
         let message = decode(bytes).unwrap_err().to_string();
         assert!(

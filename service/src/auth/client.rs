@@ -22,7 +22,11 @@ use tokio::{
 use tower::{BoxError, ServiceBuilder};
 
 use crate::{
-    cluster::{Version, connector, kubeconfig, proxy::Proxy, throttle, token},
+    cluster::{
+        Version, connector, kubeconfig,
+        proxy::{self, Proxy},
+        throttle, token,
+    },
     status::chain,
     tls,
 };
@@ -38,6 +42,30 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// keep a NAT from forgetting the connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
+/// Reason why the auth cluster cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("give --kubeconfig with this context, or use {IN_CLUSTER}")]
+    NoKubeconfig,
+    #[error("could not read {}: {error}", path.display())]
+    Kubeconfig { path: PathBuf, error: kubeconfig::ReadError },
+    #[error("--kubeconfig has no such context")]
+    UnknownContext,
+    #[error(transparent)]
+    Context(#[from] kubeconfig::LoadError),
+    #[error(transparent)]
+    Proxy(#[from] proxy::Error),
+    #[error("the program does not run in a pod: {}", chain(.0))]
+    NotInAPod(kube::config::InClusterError),
+    #[error("the credentials of the context cannot be loaded")]
+    Credentials,
+    #[error("the request is invalid")]
+    InvalidRequest,
+    /// An error of kube, without the output of credential plugins.
+    #[error("{0}")]
+    Client(String),
+}
+
 pub(super) struct Client {
     context: String,
     kubeconfig: Option<PathBuf>,
@@ -47,7 +75,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Creates the client, or returns why the context cannot be used.
-    pub(super) async fn new(context: &str, kubeconfig: Option<&Path>) -> Result<Self, String> {
+    pub(super) async fn new(context: &str, kubeconfig: Option<&Path>) -> Result<Self, Error> {
         tls::install_crypto();
         let current = Mutex::new((load(context, kubeconfig).await?, None));
         Ok(Self {
@@ -59,7 +87,7 @@ impl Client {
 
     /// Sends JSON. If the server cannot be reached, is silent or refuses the credentials, reloads
     /// the context, which drops all connections, and tries once more.
-    pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Response<Body>, String> {
+    pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Response<Body>, Error> {
         let (client, reloaded) = self.current.lock().await.clone();
         let anew = async {
             loop {
@@ -97,20 +125,20 @@ impl Client {
             current.1 = Some(Instant::now());
             let loaded = load(&self.context, self.kubeconfig.as_deref()).await;
             current.0 = loaded
-                .inspect_err(|why| tracing::warn!(why, "cannot reload the auth cluster's context"))
+                .inspect_err(|why| tracing::warn!(%why, "cannot reload the auth cluster's context"))
                 .ok()?;
         }
         Some(current.0.clone())
     }
 }
 
-async fn send(client: kube::Client, path: &str, body: &[u8]) -> Result<Response<Body>, String> {
+async fn send(client: kube::Client, path: &str, body: &[u8]) -> Result<Response<Body>, Error> {
     let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-    let request = request.body(Body::from(body.to_vec())).map_err(|_| "the request is invalid")?;
-    client.send(request).await.map_err(|error| describe(&error))
+    let request = request.body(Body::from(body.to_vec())).map_err(|_| Error::InvalidRequest)?;
+    client.send(request).await.map_err(|error| Error::Client(describe(&error)))
 }
 
-async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String> {
+async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, Error> {
     let all = path.map(read_kubeconfig).transpose()?;
     let named =
         all.iter().flat_map(|all| &all.contexts).find(|named| named.name == context).cloned();
@@ -120,33 +148,31 @@ async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String
             let name = named.context.map(|context| context.cluster);
             let cluster = all.clusters.iter().find(|named| Some(&named.name) == name.as_ref());
             let proxy_url = cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.clone());
-            let config = kubeconfig::load(all, context.to_owned())
-                .await
-                .map_err(|error| error.to_string())?;
+            let config = kubeconfig::load(all, context.to_owned()).await?;
             let proxy = Proxy::of(&config.cluster_url, proxy_url.as_deref())?;
             (config, proxy)
         }
         _ if context == IN_CLUSTER => {
-            let config = Config::incluster()
-                .map_err(|error| format!("the program does not run in a pod: {}", chain(&error)))?;
+            let config = Config::incluster().map_err(Error::NotInAPod)?;
             (config, None)
         }
-        (Some(_), None) => return Err("--kubeconfig has no such context".to_owned()),
+        (Some(_), None) => return Err(Error::UnknownContext),
         (None, _) => {
-            return Err(format!("give --kubeconfig with this context, or use {IN_CLUSTER}"));
+            return Err(Error::NoKubeconfig);
         }
     };
 
     // kube waits for an exec plugin on the calling thread.
     tokio::task::spawn_blocking(move || {
-        build(&config, proxy.as_ref()).map_err(|error| describe_build_error(&config, error))
+        build(&config, proxy.as_ref())
+            .map_err(|error| Error::Client(describe_build_error(&config, error)))
     })
     .await
-    .map_err(|_| "the credentials of the context cannot be loaded")?
+    .map_err(|_| Error::Credentials)?
 }
 
-fn read_kubeconfig(path: &Path) -> Result<kube::config::Kubeconfig, String> {
-    kubeconfig::read(path).map_err(|why| format!("could not read {}: {why}", path.display()))
+fn read_kubeconfig(path: &Path) -> Result<kube::config::Kubeconfig, Error> {
+    kubeconfig::read(path).map_err(|error| Error::Kubeconfig { path: path.to_owned(), error })
 }
 
 fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::Error> {

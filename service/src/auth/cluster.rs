@@ -30,7 +30,7 @@ impl AuthCluster {
         context: &str,
         kubeconfig: Option<&Path>,
         audiences: &[String],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, super::client::Error> {
         Ok(Self {
             client: Arc::new(Client::new(context, kubeconfig).await?),
             audiences: audiences.into(),
@@ -79,7 +79,7 @@ impl AuthCluster {
 
         let response =
             self.client.post(&format!("/apis/{group}/v1/{resource}?timeout=10s"), review).await;
-        let response = response.map_err(|why| review_failed(resource, &why))?;
+        let response = response.map_err(|why| review_failed(resource, &why.to_string()))?;
         let code = response.status();
         if !code.is_success() {
             let advice = match code {

@@ -2,6 +2,8 @@
 
 use switchyard_proto::v1;
 
+use crate::http_url;
+
 /// Maximum length of an address, in bytes.
 const MAX_ADDRESS: usize = 1024;
 
@@ -14,27 +16,60 @@ pub enum Address {
     Url(String),
 }
 
+/// A mistake in an address. The messages do not quote the address, which may have a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    /// Both `service` and `url` are set, or neither.
+    #[error(
+        "`prometheus` needs either `service` or `url`, as in {{service: \
+         \"monitoring/prometheus:9090\"}}"
+    )]
+    NotOneForm,
+    /// `service` is malformed.
+    #[error(
+        "`service` must be NAMESPACE/NAME:PORT, such as monitoring/prometheus:9090; `https:` may \
+         stand before the name, and a path after the port"
+    )]
+    Service,
+    /// `url` is malformed.
+    #[error(
+        "`url` must begin with http:// or https:// and have no query, such as \
+         https://metrics.example/prometheus"
+    )]
+    Url,
+    /// `url` contains a user or a password.
+    #[error("`url` must have no credentials; put them into the file of --prometheus-config")]
+    Credentials,
+    /// The port in `url` is invalid.
+    #[error("the port in `url` must be a number up to 65535, such as 9090")]
+    Port,
+    /// `url` includes the path of the API.
+    #[error("`url` must end before /api/v1, which is added to it")]
+    ApiPath,
+}
+
 impl Address {
-    /// The error says what is wrong. It does not quote the address, which may have a password.
-    pub fn of(v1::Prometheus { service, url }: &v1::Prometheus) -> Result<Self, &'static str> {
+    /// Checks the address in a fleet or a strategy.
+    pub fn of(v1::Prometheus { service, url }: &v1::Prometheus) -> Result<Self, AddressError> {
         match (service.is_empty(), url.is_empty()) {
             (false, true) => Self::proxy_path(service).map(Self::Proxy),
             (true, false) => Self::base_url(url).map(Self::Url),
-            _ => Err("`prometheus` needs either `service` or `url`, as in {service: \
-                      \"monitoring/prometheus:9090\"}"),
+            _ => Err(AddressError::NotOneForm),
         }
     }
 
     /// Every part is checked, since `..` or `?` in one would lead the executor's credentials to
     /// another path of the API server.
-    fn proxy_path(service: &str) -> Result<String, &'static str> {
-        const FORM: &str = "`service` must be NAMESPACE/NAME:PORT, such as \
-                            monitoring/prometheus:9090; `https:` may stand before the name, and a \
-                            path after the port";
+    fn proxy_path(service: &str) -> Result<String, AddressError> {
         let segments: Vec<_> = service.trim_end_matches('/').split('/').collect();
-        let [namespace, target, path @ ..] = &segments[..] else { return Err(FORM) };
-        let (name, port) =
-            target.strip_prefix("https:").unwrap_or(target).split_once(':').ok_or(FORM)?;
+        let [namespace, target, path @ ..] = &segments[..] else {
+            return Err(AddressError::Service);
+        };
+        let (name, port) = target
+            .strip_prefix("https:")
+            .unwrap_or(target)
+            .split_once(':')
+            .ok_or(AddressError::Service)?;
         let is_plain = |segment: &&str| {
             let has_plain_bytes =
                 segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
@@ -42,47 +77,27 @@ impl Address {
         };
         if service.len() > MAX_ADDRESS || ![*namespace, name, port].iter().chain(path).all(is_plain)
         {
-            return Err(FORM);
+            return Err(AddressError::Service);
         }
         let path: String = path.iter().flat_map(|segment| ["/", segment]).collect();
         Ok(format!("/api/v1/namespaces/{namespace}/services/{target}/proxy{path}"))
     }
 
     /// Returns the form in which URLs are compared.
-    pub fn base_url(url: &str) -> Result<String, &'static str> {
-        const FORM: &str = "`url` must begin with http:// or https:// and have no query, such as \
-                            https://metrics.example/prometheus";
-        let parsed: http::Uri = url.parse().map_err(|_| FORM)?;
-        if parsed.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err(
-                "`url` must have no credentials; put them into the file of --prometheus-config",
-            );
+    pub fn base_url(url: &str) -> Result<String, AddressError> {
+        match http_url::parse(url) {
+            Ok(_) if !url.contains(['?', '#', ' ']) && url.len() <= MAX_ADDRESS => {}
+            Ok(_) | Err(http_url::Error::Malformed) => return Err(AddressError::Url),
+            Err(http_url::Error::Credentials) => return Err(AddressError::Credentials),
+            Err(http_url::Error::Port) => return Err(AddressError::Port),
         }
-        let is_http = matches!(parsed.scheme_str(), Some("http" | "https"));
-        if !is_http
-            || parsed.host().is_none_or(str::is_empty)
-            || url.contains(['?', '#'])
-            || url.len() > MAX_ADDRESS
-        {
-            return Err(FORM);
-        }
-        if !has_valid_port(&parsed) {
-            return Err("the port in `url` must be a number up to 65535, such as 9090");
-        }
+
         let base = url.trim_end_matches('/');
         if base.ends_with("/api/v1/query") || base.ends_with("/api/v1") {
-            return Err("`url` must end before /api/v1, which is added to it");
+            return Err(AddressError::ApiPath);
         }
         Ok(base.to_owned())
     }
-}
-
-/// Reports whether the port of a URL is absent or a number. With any other, a client would go to
-/// the default port.
-pub fn has_valid_port(url: &http::Uri) -> bool {
-    url.authority().is_none_or(|authority| {
-        authority.port().is_some() || authority.as_str() == authority.host()
-    })
 }
 
 #[cfg(test)]

@@ -9,9 +9,34 @@ use serde_saphyr::options::DuplicateKeyPolicy;
 
 use crate::file;
 
+/// Reason why a kubeconfig cannot be read. The messages never quote its content.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The file cannot be read, or is not text.
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    /// The file does not parse. The text gives the position.
+    #[error("{0}")]
+    Syntax(String),
+    /// The documents of the file cannot be merged.
+    #[error("it is not a kubeconfig")]
+    NotAKubeconfig,
+    /// The file cannot be merged with the earlier files of a list.
+    #[error(transparent)]
+    Merge(#[from] Box<kube::config::KubeconfigError>),
+    /// One file of a list has an error.
+    #[error("{}: {error}", path.display())]
+    InList {
+        /// The file.
+        path: std::path::PathBuf,
+        /// Its error.
+        error: Box<Self>,
+    },
+}
+
 /// Reads a file, or a list of files as in `KUBECONFIG`. In a list, the first file that sets a value
 /// wins, and missing files are skipped if at least one exists.
-pub fn read(path: &Path) -> Result<Kubeconfig, String> {
+pub fn read(path: &Path) -> Result<Kubeconfig, ReadError> {
     let list: Vec<_> =
         std::env::split_paths(path).filter(|path| !path.as_os_str().is_empty()).collect();
     let existing: Vec<_> = list.iter().filter(|path| path.exists()).collect();
@@ -20,17 +45,17 @@ pub fn read(path: &Path) -> Result<Kubeconfig, String> {
     }
 
     existing.into_iter().try_fold(Kubeconfig::default(), |merged, path| {
-        let next = read_file(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        merged.merge(next).map_err(|error| format!("{}: {error}", path.display()))
+        let result = read_file(path).and_then(|next| Ok(merged.merge(next).map_err(Box::new)?));
+        result.map_err(|error| ReadError::InList { path: path.clone(), error: Box::new(error) })
     })
 }
 
 /// Reads one file, whose documents are merged.
-fn read_file(path: &Path) -> Result<Kubeconfig, String> {
-    let text = file::text(path).map_err(|error| error.to_string())?; // Only the operator sees this.
+fn read_file(path: &Path) -> Result<Kubeconfig, ReadError> {
+    let text = file::text(path)?;
     let mut merged = Kubeconfig::default();
     for document in documents(&text)? {
-        merged = merged.merge(document).map_err(|_| "it is not a kubeconfig")?;
+        merged = merged.merge(document).map_err(|_| ReadError::NotAKubeconfig)?;
     }
 
     // kubectl writes an empty name if there is no current context. That name must not hide the
@@ -40,13 +65,14 @@ fn read_file(path: &Path) -> Result<Kubeconfig, String> {
     Ok(merged)
 }
 
-fn documents(text: &str) -> Result<Vec<Kubeconfig>, String> {
+fn documents(text: &str) -> Result<Vec<Kubeconfig>, ReadError> {
     let values: Vec<Value> = file::documents(text, yaml_options()).unwrap_or_default();
     match values.into_iter().map(of_value).collect::<Option<Vec<Kubeconfig>>>() {
         Some(documents) if !documents.is_empty() => Ok(documents),
         // Read the text again, straight into the types of a kubeconfig. That way a name such as
         // `1.10` or `no` stays a text, and a mistake has a position.
-        _ => file::documents(text, yaml_options()).map_err(|error| file::unparsed(&error)),
+        _ => file::documents(text, yaml_options())
+            .map_err(|error| ReadError::Syntax(file::unparsed(&error))),
     }
 }
 
@@ -206,7 +232,7 @@ contexts:
     fn read_text(text: &str) -> Result<Kubeconfig, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
-        read(file.path())
+        read(file.path()).map_err(|error| error.to_string())
     }
 
     async fn config(text: &str) -> Result<Config, LoadError> {

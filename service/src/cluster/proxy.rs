@@ -1,4 +1,7 @@
 //! Proxies between a program and the clusters of its own kubeconfig, chosen as Go chooses them.
+//!
+//! hyper-util's matcher has other rules: it knows no ports in `NO_PROXY`, and sends requests for
+//! loopback addresses to the proxy.
 
 use std::net::IpAddr;
 
@@ -17,6 +20,13 @@ use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 /// it leads to an `https://` proxy.
 pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
+/// The URL of a proxy is malformed. The message does not quote the URL, which may have a password.
+#[derive(Debug, thiserror::Error)]
+#[error("{setting} must be an http://, https:// or socks5:// URL")]
+pub struct Error {
+    setting: &'static str,
+}
+
 /// A proxy. Not `Debug`, because its URL may have a password.
 #[derive(Clone)]
 pub struct Proxy {
@@ -27,10 +37,9 @@ pub struct Proxy {
 
 impl Proxy {
     /// Returns the proxy for `server`: the one in `proxy-url`, or else the one in the environment.
-    /// The error does not quote the URL.
-    pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
+    pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, Error> {
         let no_proxy = read_variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
-        let (source, url) = match (
+        let (setting, url) = match (
             proxy_url.filter(|url| !url.is_empty()),
             read_variable(["HTTPS_PROXY", "https_proxy"]),
         ) {
@@ -43,9 +52,7 @@ impl Proxy {
             _ => return Ok(None),
         };
 
-        Self::parse(&url)
-            .map(Some)
-            .ok_or_else(|| format!("{source} must be an http://, https:// or socks5:// URL"))
+        Self::parse(&url).map(Some).ok_or(Error { setting })
     }
 
     fn parse(url: &str) -> Option<Self> {
@@ -220,6 +227,6 @@ mod tests {
         let error = Proxy::of(&Uri::from_static("https://a.test"), Some("ftp://u:canary@p.test"))
             .err()
             .unwrap();
-        assert_eq!(error, "`proxy-url` must be an http://, https:// or socks5:// URL");
+        assert_eq!(error.to_string(), "`proxy-url` must be an http://, https:// or socks5:// URL");
     }
 }

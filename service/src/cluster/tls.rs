@@ -19,7 +19,7 @@ use rustls::{
 use secrecy::ExposeSecret;
 
 /// Returns the TLS configuration for a cluster.
-pub(super) fn config(config: &Config) -> Result<ClientConfig, kube::Error> {
+pub(crate) fn config(config: &Config) -> Result<ClientConfig, kube::Error> {
     let mut tls = config
         .rustls_client_config()
         .or_else(|error| with_unparsed_certificate(config).ok_or(error))?;

@@ -53,10 +53,7 @@ pub fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>),
 fn source(user: &AuthInfo) -> Result<Option<TokenSource>, AuthError> {
     match (&user.token, user.token_file.as_ref().map(PathBuf::from)) {
         (Some(token), _) => Ok(Some(TokenSource::Inline(header(token.expose_secret())?))),
-        (None, Some(path)) => {
-            let last = Mutex::new((read(&path)?, Instant::now()));
-            Ok(Some(TokenSource::File(Arc::new((path, last)))))
-        }
+        (None, Some(path)) => Ok(Bearer::from_file(path)?.0),
         (None, None) => Ok(None),
     }
 }
@@ -81,6 +78,12 @@ fn header(token: &str) -> Result<HeaderValue, AuthError> {
 }
 
 impl Bearer {
+    /// Reads the token from a file, which is read again from time to time.
+    pub fn from_file(path: PathBuf) -> Result<Self, AuthError> {
+        let last = Mutex::new((read(&path)?, Instant::now()));
+        Ok(Self(Some(TokenSource::File(Arc::new((path, last))))))
+    }
+
     /// Returns the request with the current token. If its file can no longer be read, the last
     /// token stays in use.
     pub fn add_to<B>(&self, mut request: Request<B>) -> Request<B> {

@@ -27,7 +27,7 @@ use switchyard_proto::v1::ExecutorServiceGetCapabilitiesRequest;
 use switchyard_tests::{
     client::{self, Client},
     plan::Draft,
-    programs::{Program, Running},
+    programs::{self, Program, Running},
     sandbox::{
         Folder, Sandbox, Tool, Toolbox,
         certs::{Authority, Identity},
@@ -456,6 +456,40 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
             assert_eq!(seen, expected, "{name}, {by:?}: {said}");
             assert!(!said.contains("p%40ss"), "{name}: {said}");
         }
+    }
+}
+
+#[tokio::test]
+async fn download_uses_the_same_proxies_as_a_cluster_and_presents_its_certificate() {
+    let folder = Folder::new("kubeconfigs").unwrap();
+    let authority = Authority::new("authority").unwrap();
+    let issued = authority.server(&["127.0.0.1", "files.invalid"]).unwrap();
+    let user = authority.client("me", &[]).unwrap();
+    let files = [
+        ("--ca-file", folder.write("ca.pem", authority.certificate()).unwrap()),
+        ("--cert-file", folder.write("me.pem", &format!("\u{feff}{}", user.certificate)).unwrap()),
+        ("--key-file", folder.write("me.key", &user.key).unwrap()),
+    ];
+
+    for (scheme, host, expected) in [
+        (Scheme::Http, "files.invalid", &["certificate", "proxy"][..]),
+        (Scheme::Https(&issued), "files.invalid", &["certificate", "proxy"]),
+        (Scheme::Socks5, "files.invalid", &["certificate", "socks to files.invalid"]),
+        (Scheme::Http, "127.0.0.1", &["certificate"]),
+    ] {
+        let seen = Seen::default();
+        let port = server(&issued, seen.clone()).await;
+        let mut command = tokio::process::Command::new(programs::command().await.unwrap());
+        command.env_clear().env("HTTPS_PROXY", proxy(scheme, port, seen.clone()).await);
+        command.args(["render", "files", "-f", &format!("https://{host}:{port}/a.yaml")]);
+        for (flag, path) in &files {
+            command.arg(flag).arg(path);
+        }
+
+        let said = String::from_utf8(command.output().await.unwrap().stderr).unwrap();
+
+        assert!(said.contains("401") && !said.contains("p%40ss"), "{said}");
+        assert_eq!(Vec::from_iter(seen.lock().unwrap().iter()), expected, "{said}");
     }
 }
 

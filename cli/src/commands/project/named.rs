@@ -33,7 +33,7 @@ pub(in crate::commands) async fn place(
     let executor = connect(&named).await?;
     let found = find(&project, &named, &executor).await;
     let (namespace, clusters) = executor.finish(found).await?;
-    command.place(namespace, clusters).map_err(Error::Usage)
+    command.place(namespace, clusters).map_err(Error::usage)
 }
 
 async fn connect(named: &NamedDeployment<'_>) -> Result<Executor, Error> {

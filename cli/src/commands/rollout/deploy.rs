@@ -313,7 +313,7 @@ async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::
 
 async fn why_unreachable(cluster: &str, executor: &Executor) -> Option<String> {
     if !executor.is_server() {
-        return executor.cluster(cluster).await.err();
+        return executor.cluster(cluster).await.err().map(|error| error.to_string());
     }
     match executor.describe(cluster).await {
         Err(Error::Refused(status)) if status.code() == tonic::Code::FailedPrecondition => {

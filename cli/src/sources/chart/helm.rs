@@ -15,7 +15,6 @@ use tokio::{
 
 use super::{helm_version::RememberedVersion, words};
 use crate::sources::{
-    download,
     error::ReadError,
     home::IN_CLUSTER,
     program::{self, Pipes, ProgramFailure},
@@ -130,7 +129,7 @@ impl Helm {
             ProgramFailure::Missing => ReadError::NoHelm { program: self.named_program() },
             ProgramFailure::Said(said) => ReadError::Program {
                 what: format!("helm cannot {purpose}"),
-                said: download::without_credentials(words::read(&said).cause),
+                said: switchyard_proto::with_presentable_urls(words::read(&said).cause),
             },
         })
     }

@@ -134,16 +134,18 @@ impl<'a> ProjectFiles<'a> {
     }
 
     /// Returns the content of a file, decrypted if it is encrypted, or why it cannot be read.
-    pub(super) async fn text(&mut self, path: &Path) -> Result<Result<String, String>, ReadError> {
+    pub(super) async fn text(
+        &mut self,
+        path: &Path,
+    ) -> Result<Result<String, ReadError>, ReadError> {
         let file = match input::one_file(path).await {
             Ok(file) => file,
-            Err(error) => return Ok(Err(error.to_string())),
+            Err(error) => return Ok(Err(error)),
         };
 
         let content = self.sops.plain(&file.name, file.content).await?;
         self.secret_values.extend(self.sops.take_secret_values());
-        Ok(String::from_utf8(content.into())
-            .map_err(|_| format!("{} is not UTF-8; keep it in base64", file.name)))
+        Ok(String::from_utf8(content.into()).map_err(|_| ReadError::NotUtf8 { file: file.name }))
     }
 
     /// Reads the project or a fleet. `named_at` is where the project names the file.

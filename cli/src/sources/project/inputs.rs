@@ -170,7 +170,9 @@ pub(super) async fn read_files(
         let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let path = reader.text(MappingField { key: "file", node });
         let text = match reader.finish(path) {
-            Ok(path) => files.text(&files.path(Path::new(&path))).await?,
+            Ok(path) => {
+                files.text(&files.path(Path::new(&path))).await?.map_err(|error| error.to_string())
+            }
             Err(problems) => Err(problems.into_iter().next().unwrap_or_default().message),
         };
         let value = text.and_then(|text| {

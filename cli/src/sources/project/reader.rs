@@ -1,6 +1,6 @@
 //! Reads the values of a project's file with their variables, and collects their problems.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use switchyard_planner::document::{
     At, Map, Node, Value,
@@ -203,12 +203,12 @@ impl<'a> ProjectReader<'a> {
         self.refuse(node.at, Setting::new(key, node).wrong(wanted))
     }
 
-    fn accept<T>(&mut self, at: At, read: Result<T, String>) -> Option<T> {
+    fn accept<T>(&mut self, at: At, read: Result<T, form::SettingMistake>) -> Option<T> {
         read.map_or_else(|why| self.refuse(at, why), Some)
     }
 
-    pub(super) fn refuse<T>(&mut self, at: At, message: impl Into<String>) -> Option<T> {
-        self.add(self.map.problem("PROJECT_INVALID", at, message));
+    pub(super) fn refuse<T>(&mut self, at: At, message: impl Display) -> Option<T> {
+        self.add(self.map.problem("PROJECT_INVALID", at, message.to_string()));
         None
     }
 

@@ -174,8 +174,7 @@ pub(super) fn set(variables: &mut Variables, given: &Given) -> Result<(), ReadEr
 
     let mut node = variables.declared.entry(name.to_owned()).or_insert_with(null);
     for key in keys {
-        node = child(node, key)
-            .map_err(|why| ReadError::VariablePath { path: path.to_string(), why })?;
+        node = child(node, key, &path.to_string())?;
     }
 
     let is_untyped = typed.is_none() && (node.is_null() || node.as_str().is_some_and(has_variable));
@@ -204,18 +203,31 @@ fn null() -> Node<'static> {
 }
 
 /// Returns the value of a key in a map, and adds the key unless it looks like a misspelling.
-fn child<'n>(parent: &'n mut Node<'static>, key: &str) -> Result<&'n mut Node<'static>, String> {
+/// `path` is the whole path of `--var`, for errors.
+fn child<'n>(
+    parent: &'n mut Node<'static>,
+    key: &str,
+    path: &str,
+) -> Result<&'n mut Node<'static>, ReadError> {
     if parent.is_null() {
         parent.value = Value::Map(Map::default());
     }
     let type_name = parent.value.type_name();
     let Value::Map(map) = &mut parent.value else {
-        return Err(format!("`{key}` cannot be set in {type_name}; give the whole value"));
+        return Err(ReadError::VariableNotAMap {
+            path: path.to_owned(),
+            key: key.to_owned(),
+            parent: type_name,
+        });
     };
 
     if map.get(key).is_none() {
         if let Some(advice) = suggestion(key, map.iter().map(|entry| &*entry.key)) {
-            return Err(format!("the map has no key `{key}`; {advice} If not, add it in `vars`"));
+            return Err(ReadError::VariableKey {
+                path: path.to_owned(),
+                key: key.to_owned(),
+                advice,
+            });
         }
         map.set(key.to_owned(), null());
     }

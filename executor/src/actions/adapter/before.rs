@@ -285,7 +285,10 @@ impl ByAdapter<'_> {
                         )
                         .await
                     }
-                    Err(why) => StateBeforeCall::Barred(classify::discovery_failed(&subject, &why)),
+                    Err(why) => StateBeforeCall::Barred(classify::discovery_failed(
+                        &subject,
+                        &why.to_string(),
+                    )),
                 }
             }
         }

@@ -129,8 +129,7 @@ pub(in crate::actions) async fn loss(
             Err(why) => {
                 return Some(format!(
                     "it lacks fields or versions, and the objects could not be checked for them: \
-                     {}",
-                    String::from(why)
+                     {why}"
                 ));
             }
         };

@@ -134,6 +134,6 @@ async fn list(task: &ObjectTask<'_>, kind: &Kind) -> Result<Vec<Metadata>, Verdi
             );
             Verdict::Refused(Failure::new(Reason::Forbidden, text))
         }
-        ListError::Failed(why) => classify::owned_unknown(subject, &why),
+        ListError::Failed(why) => classify::owned_unknown(subject, &why.to_string()),
     })
 }

@@ -2,15 +2,17 @@
 
 use std::path::PathBuf;
 
+use backon::Retryable as _;
 use base64::{Engine, prelude::BASE64_STANDARD};
+use futures::FutureExt as _;
 use percent_encoding::percent_decode_str;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, sleep};
 
 use super::{ChartKey, identity::version};
 use crate::{
-    backoff::Backoff,
     clients::helm::{self, Bounds, Folder, Helm, HelmCall, archive},
     mask::Secrets,
+    pauses,
     policy::responses::{
         classify,
         failure::{Failure, Reason},
@@ -22,9 +24,10 @@ use crate::{
 const MEMORY: u64 = 512 * 1024 * 1024;
 
 /// Pauses before the retries if the host is busy.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
+const BACKOFF: backon::ExponentialBuilder =
+    pauses::doubling(Duration::from_millis(500), Duration::from_secs(4));
 /// Number of these retries. After that the fetch fails.
-const RETRIES: u32 = 4;
+const RETRIES: usize = 4;
 
 /// Reports whether the host answered that it is busy, so that a retry may succeed.
 fn is_busy(error: &helm::Error) -> bool {
@@ -72,15 +75,13 @@ pub(super) async fn fetch(
     arguments.push(format!("--destination={}", destination.display()));
     let about = helm::HelmSpanFields { chart: &shown, ..Default::default() };
     let call = HelmCall { command: "pull", arguments, waits: false, files, memory: MEMORY, about };
-    let mut retries = 0;
-    while let Err(error) = helm.call(&call, bounds).await {
-        let pause = BACKOFF.after(retries).pause();
-        if !is_busy(&error) || retries == RETRIES || Instant::now() + pause >= bounds.deadline {
-            return Err(unfetchable(error));
-        }
-        bounds.stop.run_until_cancelled(sleep(pause)).await;
-        retries += 1;
-    }
+    let stop = bounds.stop.clone();
+    (|| helm.call(&call, bounds))
+        .retry(pauses::until(bounds.deadline, BACKOFF.with_max_times(RETRIES)))
+        .when(is_busy)
+        .sleep(move |pause| stop.clone().run_until_cancelled_owned(sleep(pause)).map(drop))
+        .await
+        .map_err(unfetchable)?;
     // The check unpacks the archive, which would block the runtime.
     let checked = tokio::task::spawn_blocking(move || {
         let mut files =

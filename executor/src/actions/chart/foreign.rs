@@ -197,7 +197,7 @@ impl ChartInstaller {
                 let text = format!(
                     "{what}: cannot determine whether its definitions and namespaces hold objects \
                      of others: {}",
-                    failure::capped(&why)
+                    failure::capped(&why.to_string())
                 );
                 Failure::new(Reason::ApiUnavailable, text)
             })?;

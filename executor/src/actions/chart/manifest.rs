@@ -78,6 +78,14 @@ impl ChartInstaller {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum ManifestError {
+    #[error("a part of it is not valid YAML")]
+    InvalidYaml,
+    #[error(transparent)]
+    Panic(#[from] tokio::task::JoinError),
+}
+
 /// Parses a manifest on a blocking thread: the largest have some MiB.
 async fn parsed(
     task: &ChartTask<'_>,
@@ -85,7 +93,7 @@ async fn parsed(
     manifest: String,
 ) -> Result<Vec<ReleaseObject>, Failed> {
     let read = tokio::task::spawn_blocking(move || read(&manifest)).await;
-    let read = read.unwrap_or_else(|error| Err(error.to_string()));
+    let read = read.map_err(ManifestError::from).and_then(|objects| objects);
     read.map_err(|why| {
         let text = format!("the manifest of {} cannot be read: {why}", task.place(release));
         Failure::new(Reason::ChartFailed, text).into()
@@ -93,11 +101,11 @@ async fn parsed(
 }
 
 /// Parses a manifest: YAML documents, some of which may be lists.
-fn read(manifest: &str) -> Result<Vec<ReleaseObject>, String> {
+fn read(manifest: &str) -> Result<Vec<ReleaseObject>, ManifestError> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
         let value: Value = crate::clients::helm::archive::read_yaml(&document)
-            .ok_or("a part of it is not valid YAML")?;
+            .ok_or(ManifestError::InvalidYaml)?;
         gather(&value, &mut objects);
     }
     Ok(objects)

@@ -167,7 +167,7 @@ impl Dropped {
                 "only the plan's namespaces were searched, because listing all is forbidden",
             ),
             Err(ListError::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
-            Err(ListError::Failed(why)) => self.gap(kind, why),
+            Err(ListError::Failed(why)) => self.gap(kind, &why.to_string()),
         }
     }
 
@@ -288,7 +288,7 @@ impl LeftOverSearch<'_> {
     /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.
     async fn unrecorded_kinds(&mut self, lists: &ClusterListings) -> Vec<(String, String)> {
         let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
-        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why));
+        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", &why.to_string()));
         let listed: HashSet<_> =
             lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
         let rest =

@@ -7,6 +7,7 @@ use switchyard_service::budget::Budget;
 use tokio::time::Instant;
 
 use crate::{
+    kubernetes::client::read_error::ReadError,
     kubernetes::{
         client::discovery::{self, Absence},
         objects::{
@@ -62,7 +63,7 @@ impl Query<'_> {
                     }
                 }
                 Err(discovery::Error::NoVersion) => {
-                    return Err(ListError::Failed("no version of its group is served".into()));
+                    return Err(ListError::Failed(ReadError::GroupNotServed));
                 }
                 Err(discovery::Error::Failed(why)) => return Err(ListError::Failed(why)),
             };

@@ -121,8 +121,10 @@ impl PlannerClient {
                 call.wait(self.open(routes.clone(), request)).await?
             }
             PlannerPlace::Remote(remote) => {
-                let channel =
-                    remote.channel().await.map_err(|why| refuse::planner_unusable(&why))?;
+                let channel = remote
+                    .channel()
+                    .await
+                    .map_err(|why| refuse::planner_unusable(&why.to_string()))?;
                 call.wait(self.open(channel, request)).await?
             }
         };

@@ -112,6 +112,7 @@ pub(crate) fn unknown_run(run_id: &str) -> Status {
 }
 
 /// Refuses a request for a revision that a cluster does not have.
-pub(super) fn revision(what: String) -> Status {
+pub(super) fn revision(why: impl std::fmt::Display) -> Status {
+    let what = why.to_string();
     intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what })
 }

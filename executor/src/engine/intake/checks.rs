@@ -43,7 +43,7 @@ pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
         return invalid("strategy.on_failure", why);
     }
     if let Err(why) = Address::of(&strategy.prometheus.clone().unwrap_or_default()) {
-        return invalid("strategy.prometheus", why);
+        return invalid("strategy.prometheus", why.to_string());
     }
     let all = strategy.stages.iter().flat_map(|stage| &stage.checks);
     if all.map(v1::PlannedCheck::encoded_len).sum::<usize>() > MAX_BYTES {
@@ -66,27 +66,40 @@ pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
             if let Err(why) =
                 check_settings(stage, position).and_then(|()| check_query(stage, check, &labels))
             {
-                return invalid(field, why);
+                return invalid(field, why.to_string());
             }
         }
     }
     Ok(())
 }
 
-fn check_settings(stage: &v1::PlannedStage, position: usize) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error("`name` must be unique in its stage, and have 1 to 63 letters, digits and `-_./`")]
+    Name,
+    #[error("its stage needs a soak, and `after` must lie within that")]
+    OutsideSoak,
+    #[error("`query` must have 1 to {MAX_QUERY} bytes")]
+    QueryLength,
+    #[error("its query names the label `{key}`, which `labeled` does not give cluster `{cluster}`")]
+    MissingLabel { key: String, cluster: String },
+    /// The bounds or the query break a rule that the planner applies too.
+    #[error("{0}")]
+    Invalid(&'static str),
+}
+
+fn check_settings(stage: &v1::PlannedStage, position: usize) -> Result<(), CheckError> {
     let v1::PlannedCheck { name, min, max, after, .. } = &stage.checks[position];
     if !start::is_name(name) || stage.checks[..position].iter().any(|earlier| earlier.name == *name)
     {
-        return Err("`name` must be unique in its stage, and have 1 to 63 letters, digits and \
-                    `-_./`"
-            .into());
+        return Err(CheckError::Name);
     }
-    check_bounds(*min, *max)?;
+    check_bounds(*min, *max).map_err(CheckError::Invalid)?;
     let soak = Duration::try_from(stage.soak.unwrap_or_default()).unwrap_or_default();
     if soak.is_zero()
         || !Duration::try_from(after.unwrap_or_default()).is_ok_and(|after| after <= soak)
     {
-        return Err("its stage needs a soak, and `after` must lie within that".into());
+        return Err(CheckError::OutsideSoak);
     }
     Ok(())
 }
@@ -95,18 +108,15 @@ fn check_query(
     stage: &v1::PlannedStage,
     check: &v1::PlannedCheck,
     labels: &Labels<'_>,
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     if !(1..=MAX_QUERY).contains(&check.query.len()) {
-        return Err(format!("`query` must have 1 to {MAX_QUERY} bytes"));
+        return Err(CheckError::QueryLength);
     }
-    for key in Query::parse(&check.query)?.labels() {
+    for key in Query::parse(&check.query).map_err(CheckError::Invalid)?.labels() {
         let has_label =
             |cluster: &str| labels.get(cluster).is_some_and(|labels| labels.contains_key(key));
         if let Some(cluster) = stage.clusters.iter().find(|cluster| !has_label(cluster)) {
-            return Err(format!(
-                "its query names the label `{key}`, which `labeled` does not give cluster \
-                 `{cluster}`"
-            ));
+            return Err(CheckError::MissingLabel { key: key.to_owned(), cluster: cluster.clone() });
         }
     }
     Ok(())

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     engine::{callers, error::Error, history::ProgramKind, permissions::Origin},
     kubernetes::client::access::AccessSource,
+    rollout::OrderError,
     rollout::{RolloutCommand, state::only},
     store::{self, rollouts::By},
     telemetry::attributes,
@@ -310,7 +311,7 @@ impl Rollouts {
             // The permission to approve was checked for the clusters of that stage only.
             let result =
                 if matches!(order, RolloutCommand::Approve { .. }) && machine.current() != stage {
-                    Err("the rollout has reached another stage; look at it again".into())
+                    Err(OrderError::OtherStage)
                 } else {
                     machine.order(&order, by, now)
                 };
@@ -321,7 +322,7 @@ impl Rollouts {
         });
         let info = committing.await?;
         if let Some(why) = refusal {
-            return Err(Error::Rollout(why));
+            return Err(Error::Rollout(why.to_string()));
         }
         tracing::info!(
             { attributes::ROLLOUT_ID } = id,

@@ -53,12 +53,11 @@ impl<'a> Queries<'a> {
         }
         let prometheus = match Address::of(&setup.prometheus) {
             Ok(Address::Proxy(path)) => Prometheus::InCluster(path),
-            Ok(Address::Url(url)) => work
-                .engine
-                .prometheus
-                .get(&url)
-                .map_or_else(Prometheus::Unusable, Prometheus::Shared),
-            Err(why) => Prometheus::Unusable(why.into()),
+            Ok(Address::Url(url)) => match work.engine.prometheus.get(&url) {
+                Ok(server) => Prometheus::Shared(server),
+                Err(error) => Prometheus::Unusable(error.to_string()),
+            },
+            Err(error) => Prometheus::Unusable(error.to_string()),
         };
         Ok(Self { work, queries, prometheus })
     }

@@ -65,7 +65,7 @@ impl Rollouts {
         let targets = self.targets(caller, request).await?;
         let prometheus = request.strategy.prometheus.clone().unwrap_or_default();
         if let Ok(Address::Url(url)) = Address::of(&prometheus) {
-            engine.prometheus.get(&url).map_err(Error::Rollout)?;
+            engine.prometheus.get(&url).map_err(|error| Error::Rollout(error.to_string()))?;
         }
         let info = info(caller, request);
         let masked_stages = masked_stages(request);

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use backon::Retryable as _;
+use futures::TryFutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
@@ -16,6 +18,7 @@ use tracing::Instrument as _;
 use super::{Rollouts, log::Rollout, run, soak, task::RolloutWork};
 use crate::{
     engine::{claims::term, error::Error, tail::POLL},
+    pauses,
     rollout::outcome::TaskOutcome,
     store::{
         self,
@@ -198,13 +201,11 @@ async fn attempt(
         // A second soak might not see the regression that the first has seen, so the outcome waits
         // for a store that is down.
         let mut logged = String::new();
-        while let Err(error) = work.commit(&report).await {
-            if matches!(error, store::Error::Unreadable(_)) {
-                return Err(error.into());
-            }
-            log_once(rollout, &error.into(), &mut logged);
-            sleep(PAUSE).await;
-        }
+        (|| work.commit(&report).map_err(Error::from))
+            .retry(pauses::constant(PAUSE))
+            .when(|error| !matches!(error, Error::Store(store::Error::Unreadable(_))))
+            .notify(|error, _| log_once(rollout, error, &mut logged))
+            .await?;
         Ok(Attempted::Ended)
     };
     let wording = rollout.setup().await?.wording();

@@ -77,7 +77,7 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
         && matches!(outcome, TaskOutcome::Done)
         && let Err(warning) = Box::pin(soak::record_passed(work)).await
     {
-        work.report(run_id, TaskOutcome::Warned(warning)).await?;
+        work.report(run_id, TaskOutcome::Warned(warning.to_string())).await?;
     }
     let mut report = TaskReport { checks, ..work.report_of(run_id, outcome) };
     if work.purpose != Purpose::DryRun {

@@ -6,7 +6,10 @@ use std::time::Duration;
 use switchyard_proto::v1::CheckResult;
 use tokio::time::{Instant, sleep};
 
-use super::{task::RolloutWork, watched::SoakContext};
+use super::{
+    task::RolloutWork,
+    watched::{NotRecorded, SoakContext},
+};
 use crate::{
     engine::error::Error,
     rollout::{
@@ -72,16 +75,9 @@ pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult
 
 /// Records on the cluster that its revision has passed its tests. The error is a warning, since the
 /// cluster has passed all the same.
-pub(super) async fn record_passed(work: &RolloutWork<'_>) -> Result<(), String> {
-    let watched = SoakContext::new(work).await.map_err(|error| not_recorded(&error.to_string()))?;
-    watched.record_passed().await.map_err(|why| not_recorded(&watched.mask(&why)))
-}
-
-fn not_recorded(why: &str) -> String {
-    format!(
-        "the cluster has not recorded that this version has passed, so a later rollback does not \
-         return to it unless you name its revision or deploy it again: {why}"
-    )
+pub(super) async fn record_passed(work: &RolloutWork<'_>) -> Result<(), NotRecorded> {
+    let watched = SoakContext::new(work).await.map_err(|error| NotRecorded(error.to_string()))?;
+    watched.record_passed().await
 }
 
 impl<'a> Soaking<'a> {
@@ -125,9 +121,9 @@ impl<'a> Soaking<'a> {
                     add_warning(&mut self.soak.warning, &warning);
                 }
                 if !work.settings.run_tests
-                    && let Err(why) = self.watched.record_passed().await
+                    && let Err(warning) = self.watched.record_passed().await
                 {
-                    add_warning(&mut self.soak.warning, &not_recorded(&why));
+                    add_warning(&mut self.soak.warning, &warning.to_string());
                 }
                 return Ok(self.report_of(self.progress()));
             }
@@ -164,7 +160,7 @@ impl<'a> Soaking<'a> {
     /// begins with `when`.
     async fn look(&mut self, when: &str) -> Result<Option<TaskOutcome>, Error> {
         let due = self.soak.checks.due(self.elapsed_before.saturating_add(self.began.elapsed()));
-        let look = self.watched.look(&due).await?;
+        let look = self.watched.look(&due).await?.map_err(|error| error.to_string());
         let mut judged = self.soak.take(look.as_ref(), Instant::now().into_std());
         if self.soak.lacks_details
             && let Err(SoakFailure::Regression(why)) = &mut judged

@@ -10,6 +10,8 @@ use super::{checks::Queries, task::RolloutWork};
 use crate::{
     actions::{soak::SoakWatch, status::StatusReader},
     engine::{error::Error, intake::Accepted, preflight},
+    kubernetes::client::read_error::ReadError,
+    kubernetes::locks::RecordError,
     kubernetes::{
         client::{self, access::AccessSource},
         objects::{Cluster, lease::list::RecordedDeployment},
@@ -57,8 +59,31 @@ pub(super) struct SoakContext<'a> {
     cluster: Option<Cluster>,
 }
 
+/// A cluster has passed, but its Lease does not say so. The text is the masked cause.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the cluster has not recorded that this version has passed, so a later rollback does not \
+     return to it unless you name its revision or deploy it again: {0}"
+)]
+pub(super) struct NotRecorded(pub(super) String);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LookError {
+    /// The cluster cannot be used for the rollout, for this reason.
+    #[error("{0}")]
+    Unusable(String),
+    #[error("its API server does not respond")]
+    Timeout,
+    #[error("none of its objects can be read")]
+    NoObjects,
+    #[error(transparent)]
+    Objects(#[from] ReadError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
 /// What a look has seen, or why the cluster cannot be read now.
-type SoakReadResult = Result<SoakObservation, String>;
+type SoakReadResult = Result<SoakObservation, LookError>;
 
 impl<'a> SoakContext<'a> {
     pub(super) async fn new(work: &'a RolloutWork<'a>) -> Result<Self, Error> {
@@ -114,14 +139,14 @@ impl<'a> SoakContext<'a> {
             Some(cluster) => cluster,
             None => match self.connect().await {
                 Ok(cluster) => cluster,
-                Err(error) => return Ok(Err(error.to_string())),
+                Err(error) => return Ok(Err(LookError::Unusable(error.to_string()))),
             },
         };
         // The queries come first, so that the cluster's record shows afterwards whether their
         // values were those of this version.
         let checks = self.queries.evaluate(&cluster, due).await;
         let Ok(look) = timeout(LOOK_LIMIT * 2, self.read(&cluster)).await else {
-            return Ok(Err("its API server does not respond".into()));
+            return Ok(Err(LookError::Timeout));
         };
         let look = look?;
         if look.is_ok() {
@@ -146,13 +171,17 @@ impl<'a> SoakContext<'a> {
         timeout(DETAILS_LIMIT, Box::pin(reading).instrument(unsampled())).await.ok()?
     }
 
-    pub(super) async fn record_passed(&self) -> Result<(), String> {
+    pub(super) async fn record_passed(&self) -> Result<(), NotRecorded> {
         let Some(locking) = &self.work.engine.locking else { return Ok(()) };
         let cluster = match &self.cluster {
             Some(cluster) => cluster,
-            None => &self.connect().await.map_err(|error| error.to_string())?,
+            None => {
+                &self.connect().await.map_err(|error| NotRecorded(self.mask(&error.to_string())))?
+            }
         };
-        locking.verify(&self.deployment, &self.work.cluster.deployed_by, cluster).await
+        let verified =
+            locking.verify(&self.deployment, &self.work.cluster.deployed_by, cluster).await;
+        verified.map_err(|error| NotRecorded(self.mask(&error.to_string())))
     }
 
     pub(super) async fn connect(&self) -> Result<Cluster, client::Error> {
@@ -184,20 +213,21 @@ impl<'a> SoakContext<'a> {
         if let Some(locking) = &engine.locking {
             let lookup = match locking.recorded(deployment, cluster).await {
                 Ok(lookup) => lookup,
-                Err(why) => return Ok(Err(why)),
+                Err(error) => return Ok(Err(error.into())),
             };
             match self.work.child(Vec::new()).check_lookup(&cluster.name, lookup) {
                 Ok(_) => {}
                 Err(Error::Unusable(clusters)) => {
-                    return Ok(Err(clusters.into_iter().map(|(_, why)| why).collect()));
+                    let why = clusters.into_iter().map(|(_, why)| why).collect();
+                    return Ok(Err(LookError::Unusable(why)));
                 }
                 Err(superseded) => return Err(superseded),
             }
         }
         if self.has_objects && seen.as_ref().is_ok_and(|seen| seen.objects.is_empty()) {
-            return Ok(Err("none of its objects can be read".into()));
+            return Ok(Err(LookError::NoObjects));
         }
-        Ok(seen)
+        Ok(seen.map_err(LookError::from))
     }
 }
 

@@ -363,7 +363,7 @@ impl Access {
                     .iter()
                     .find_map(|entry| entry.cluster.as_ref()?.proxy_url.as_deref());
                 let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url)
-                    .map_err(Error::Unusable)?;
+                    .map_err(|error| Error::Unusable(error.to_string()))?;
                 Ok(ClusterConfig { proxy, ..cluster_config })
             }
             kubeconfig if self.user != plugin::PluginUser::Remote => {

@@ -27,7 +27,9 @@ use tokio::{
 };
 
 use super::{Connection, Reply, RequestTarget};
+use crate::kubernetes::client::read_error::ReadError;
 use crate::plan::kind::group;
+use crate::policy::responses::classify::NoResponse;
 
 /// A kind that a cluster serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +50,7 @@ pub(crate) enum Error {
     /// The text is not a valid apiVersion. No request was sent.
     NoVersion,
     /// Discovery failed, for this reason.
-    Failed(String),
+    Failed(ReadError),
 }
 
 /// Result of a search in all versions of a group for a kind that the requested version does not
@@ -139,29 +141,20 @@ impl Connection {
         }
 
         cached.kinds.get(kind).cloned().ok_or_else(|| {
-            let near = cached
-                .kinds
-                .keys()
-                .map(|served| (strsim::damerau_levenshtein(served, kind), served))
-                .min();
-            Error::Unknown {
-                near: near.filter(|(distance, _)| *distance <= 3).map(|(_, served)| served.clone()),
-            }
+            let served = cached.kinds.keys().map(String::as_str);
+            let near = switchyard_service::spelling::nearest(kind, served);
+            Error::Unknown { near: near.map(str::to_owned) }
         })
     }
 
     /// Checks whether any version of its group serves a kind that [`find`](Self::find) did not
     /// find. Only the API server's own lists prove that no version does.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message if it cannot be determined.
     pub(crate) async fn absence(
         &self,
         api_version: &str,
         kind: &str,
         deadline: Instant,
-    ) -> Result<Absence, String> {
+    ) -> Result<Absence, ReadError> {
         for version in groups::versions(self, group(api_version), deadline).await? {
             match self.find(&version, kind, Instant::now(), deadline).await {
                 Ok(resource) => return Ok(Absence::Elsewhere(version, resource)),
@@ -172,9 +165,7 @@ impl Connection {
             let cached = self.discovery.group_version(self, &version, deadline).await;
             let is_served = cached.is_ok_and(|cached| cached.is_served);
             if !is_served && !groups::is_withdrawn(self, &version, deadline).await? {
-                return Err(format!(
-                    "it lists {version} among its API groups but answers 404 for it"
-                ));
+                return Err(ReadError::ListedVersionMissing(version));
             }
         }
         Ok(Absence::Proven)
@@ -241,7 +232,7 @@ impl Discovery {
         .await
         {
             Ok(cached) => cached.cloned(),
-            Err(_) => Err(Error::Failed(format!("no answer within {:.1?}", waited.elapsed()))),
+            Err(_) => Err(Error::Failed(NoResponse::Silent(waited.elapsed()).into())),
         }
     }
 
@@ -315,11 +306,11 @@ async fn get(
     accept: Option<&str>,
     api_version: &str,
     deadline: Instant,
-) -> Result<Reply, String> {
+) -> Result<Reply, ReadError> {
     let request = accept
         .into_iter()
         .fold(Request::get(path), |request, media_type| request.header(header::ACCEPT, media_type));
-    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+    let request = request.body(Body::empty())?;
 
     let target = RequestTarget {
         method: "GET",
@@ -327,7 +318,7 @@ async fn get(
         api_version,
         ..RequestTarget::default()
     };
-    cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())
+    Ok(cluster.send(request, &target, deadline).await?)
 }
 
 async fn ask(

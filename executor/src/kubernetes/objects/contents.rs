@@ -12,7 +12,7 @@ pub(crate) use self::default_objects::Place;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use switchyard_service::wording::phrases::DESIGN;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep};
 
 use self::weigh::{ContainedObject, ContentOwnership, Holder};
 use super::{
@@ -22,10 +22,11 @@ use super::{
     owners,
 };
 use crate::{
-    backoff::Backoff,
     kubernetes::client::discovery::Resource,
+    kubernetes::client::read_error::ReadError,
+    pauses,
     policy::{
-        deletion::{ContentClass, Contents, Live, data::missing_right},
+        deletion::{ContentClass, Contents, Live},
         responses::classify::Subject,
     },
     wire::crd::{Spec, StoredCrd},
@@ -42,7 +43,8 @@ const COLLECTION: Duration = Duration::from_secs(10);
 /// a server may restart.
 const FAILED_LOOKS: u32 = 4;
 /// Pauses between attempts.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
+const BACKOFF: backon::ExponentialBuilder =
+    pauses::doubling(Duration::from_millis(250), Duration::from_secs(2));
 
 /// Says which objects may be deleted with their Namespace or CRD.
 #[derive(Clone, Copy)]
@@ -76,7 +78,7 @@ impl ContentDeletionRules<'_> {
     fn tolerate(
         &self,
         listed: Result<ListResult<ContainedObject>, ListError>,
-    ) -> Result<ListResult<ContainedObject>, String> {
+    ) -> Result<ListResult<ContainedObject>, ReadError> {
         match listed {
             Err(ListError::Forbidden(_)) if self.deletes_foreign => {
                 Ok(ListResult { items: Vec::new(), more: false })
@@ -168,17 +170,13 @@ impl Foreign {
 /// Objects that exist in every namespace (`everywhere`) do not count, nor do objects with an owner
 /// in the namespace: the owner itself is checked. Objects whose owner is outside the namespace
 /// count.
-///
-/// # Errors
-///
-/// Returns a message if they cannot be determined.
 pub(crate) async fn of_namespace(
     cluster: &Cluster,
     namespace: &str,
     rules: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
-) -> Result<Foreign, String> {
+) -> Result<Foreign, ReadError> {
     settled(|| look_into_namespace(cluster, namespace, rules, default_objects, deadline), deadline)
         .await
 }
@@ -186,27 +184,23 @@ pub(crate) async fn of_namespace(
 /// Returns the objects of the kinds of these CRDs, in all namespaces, that do not belong to
 /// the caller. Objects with an owner count too, since the owner may belong to anybody. `names` are
 /// the names of the CRDs, such as `widgets.example.com`; missing CRDs are ignored.
-///
-/// # Errors
-///
-/// Returns a message if they cannot be determined.
 pub(crate) async fn of_crds(
     cluster: &Cluster,
     names: &[&str],
     rules: &ContentDeletionRules<'_>,
     deadline: Instant,
-) -> Result<Foreign, String> {
+) -> Result<Foreign, ReadError> {
     settled(|| look_into_crds(cluster, names, rules, deadline), deadline).await
 }
 
 /// Lists the objects again after a failure, and as long as the garbage collector is about to remove
 /// all that were found.
-async fn settled<F: Future<Output = Result<Foreign, String>>>(
+async fn settled<F: Future<Output = Result<Foreign, ReadError>>>(
     look: impl Fn() -> F,
     deadline: Instant,
 ) -> F::Output {
     let collected = deadline.min(Instant::now() + COLLECTION);
-    let mut backoff = BACKOFF;
+    let mut pauses = pauses::until(deadline, BACKOFF);
     let mut failed = 0;
     let mut uncollected = None;
     let mut earlier_failure = None;
@@ -225,24 +219,22 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(
         earlier_failure = result.as_ref().err().cloned();
         failed = if result.is_err() { failed + 1 } else { 0 };
 
-        let next = Instant::now() + backoff.pause();
-        let may_change = match &result {
-            Ok(foreign) => foreign.orphaned && next < collected,
-            Err(_) => failed < FAILED_LOOKS && next < deadline,
-        };
+        let pause = pauses.next().filter(|pause| match &result {
+            Ok(foreign) => foreign.orphaned && Instant::now() + *pause < collected,
+            Err(_) => failed < FAILED_LOOKS,
+        });
 
-        if !may_change {
+        let Some(pause) = pause else {
             // If there is no time left for another attempt, the objects that an earlier attempt
             // found are still the reason to refuse the deletion.
             return match uncollected {
                 Some(foreign) if result.is_err() && failed < FAILED_LOOKS => Ok(foreign),
                 _ => result,
             };
-        }
+        };
 
         uncollected = result.ok().or(uncollected);
-        sleep_until(next).await;
-        backoff.grow();
+        sleep(pause).await;
     }
 }
 
@@ -252,7 +244,7 @@ async fn look_into_namespace(
     rules: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
-) -> Result<Foreign, String> {
+) -> Result<Foreign, ReadError> {
     let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
     if let Some(why) = unknown.into_iter().next()
         && (!rules.deletes_foreign || kinds.is_empty())
@@ -282,7 +274,7 @@ async fn look_into_namespace(
         }
         match listed {
             Err(ListError::Forbidden(_)) if kind.kind == "PersistentVolumeClaim" => {
-                Err(format!("it may hold PersistentVolumeClaims, {}", missing_right(namespace)))
+                Err(ReadError::ClaimsForbidden { namespace: namespace.to_owned() })
             }
             listed => rules.tolerate(listed),
         }
@@ -297,7 +289,7 @@ async fn look_into_crds(
     names: &[&str],
     rules: &ContentDeletionRules<'_>,
     deadline: Instant,
-) -> Result<Foreign, String> {
+) -> Result<Foreign, ReadError> {
     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
     let per_crd = stream::iter(names)
         .map(|name| async move { of_crd(cluster, &name, rules, deadline).await });
@@ -342,7 +334,7 @@ async fn of_crd(
     name: &str,
     rules: &ContentDeletionRules<'_>,
     deadline: Instant,
-) -> Result<Foreign, String> {
+) -> Result<Foreign, ReadError> {
     let Some(crd) = fetch_crd(cluster, name, deadline).await? else {
         return Ok(Foreign::default());
     };
@@ -353,9 +345,7 @@ async fn of_crd(
         if rules.deletes_foreign {
             return Ok(Foreign::default());
         }
-        return Err(format!(
-            "definition {name} serves no version, so its objects cannot be listed"
-        ));
+        return Err(ReadError::CrdNotServed(name.to_owned()));
     };
 
     let listed = listing::list(
@@ -386,7 +376,7 @@ pub(super) async fn fetch_crd(
     cluster: &Cluster,
     name: &str,
     deadline: Instant,
-) -> Result<Option<StoredCrd>, String> {
+) -> Result<Option<StoredCrd>, ReadError> {
     let subject = Subject::new(
         &cluster.name,
         "apiextensions.k8s.io/v1",
@@ -403,9 +393,10 @@ pub(super) async fn fetch_crd(
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(ReadResult::There(crd)) => Ok(Some(crd)),
         Ok(ReadResult::NotThere) => Ok(None),
-        Err(verdict) => {
-            Err(format!("definition {name} cannot be read: {}", verdict.failure().message))
-        }
+        Err(verdict) => Err(ReadError::Crd {
+            name: name.to_owned(),
+            failure: Box::new(verdict.failure().clone()),
+        }),
     }
 }
 
@@ -440,7 +431,7 @@ mod tests {
         let look = || {
             let orphan = Foreign { count: 1, orphaned: true, ..Foreign::default() };
             std::future::ready(if fails(looks.replace(looks.get() + 1)) {
-                Err("404".into())
+                Err(ReadError::Server("404".into()))
             } else {
                 Ok(orphan)
             })
@@ -448,6 +439,7 @@ mod tests {
         settled(look, Instant::now() + Duration::from_secs(seconds))
             .await
             .map(|foreign| foreign.count)
+            .map_err(|error| error.to_string())
     }
 
     #[tokio::test(start_paused = true)]
@@ -480,12 +472,13 @@ mod tests {
             let look = || async {
                 let number = looks.replace(looks.get() + 1);
                 if number == hanging {
-                    sleep_until(deadline).await;
-                    return Err("no answer".to_owned());
+                    tokio::time::sleep_until(deadline).await;
+                    return Err(ReadError::Server("no answer".to_owned()));
                 }
-                Err(format!("refusal {number}"))
+                Err(ReadError::Server(format!("refusal {number}")))
             };
-            assert_eq!(settled(look, deadline).await, Err(reason.into()), "look {hanging} hangs");
+            let error = settled(look, deadline).await.unwrap_err();
+            assert_eq!(error.to_string(), reason, "look {hanging} hangs");
         }
     }
 }

@@ -4,16 +4,17 @@
 //! The condition `Established` is not enough: the API server sets it before its discovery lists the
 //! kind, and other replicas lag. So discovery is checked too.
 
+use backon::Retryable as _;
 use http::{Request, StatusCode};
 use kube::client::Body;
-use tokio::time::{Duration, Instant, sleep, sleep_until};
+use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use crate::{
-    backoff::Backoff,
     kubernetes::client::{RequestTarget, discovery},
     mask::Unmasked,
+    pauses,
     policy::responses::{
         classify::{NoResponse, Verdict},
         failure::{Failure, Reason},
@@ -25,7 +26,8 @@ use crate::{
 };
 
 /// Pauses between reads. Most CRDs are served within 100 ms.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+const BACKOFF: backon::ExponentialBuilder =
+    pauses::doubling(Duration::from_millis(20), Duration::from_secs(1));
 /// Size in bytes from which discovery is polled before a CRD is read. Reading half a
 /// megabyte costs an API server 100 ms of CPU time, which it needs to establish the CRD.
 const LARGE: usize = 32 * 1024;
@@ -99,11 +101,10 @@ async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant)
 
     let now = Instant::now();
     let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
-    while Instant::now() < end
-        && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err()
-    {
-        sleep(DISCOVERY_PAUSE).await;
-    }
+    (|| cluster.find(&api_version, &spec.names.kind, Instant::now(), end))
+        .retry(pauses::until(end, pauses::constant(DISCOVERY_PAUSE)))
+        .await
+        .ok();
 }
 
 async fn until_served(
@@ -133,7 +134,7 @@ async fn until_served(
         until_discovered(cluster, manifest, deadline).await;
     }
 
-    let mut backoff = BACKOFF;
+    let mut pauses = pauses::until(deadline, BACKOFF);
     let mut not_yet = String::new();
     loop {
         let request = Request::get(&path).body(Body::empty());
@@ -160,8 +161,7 @@ async fn until_served(
             }
         };
 
-        let next = Instant::now() + backoff.pause();
-        if next >= deadline {
+        let Some(pause) = pauses.next() else {
             return Err(Failure::new(
                 Reason::DefinitionNotServed,
                 format!(
@@ -170,10 +170,8 @@ async fn until_served(
                     began.elapsed()
                 ),
             ));
-        }
-
-        sleep_until(next).await;
-        backoff.grow();
+        };
+        sleep(pause).await;
     }
 }
 

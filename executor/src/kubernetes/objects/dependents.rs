@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::aggregated,
+    kubernetes::client::read_error::ReadError,
     plan::relations::is_custom,
     policy::deletion::{
         Live,
@@ -84,12 +85,12 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Returns a message if discovery or a list has failed for another reason than missing rights.
+    /// Fails if discovery or a list has failed for another reason than missing rights.
     pub(crate) async fn dependents(
         &self,
         search: DependentSearch,
         deadline: Instant,
-    ) -> Result<Arc<Dependents>, String> {
+    ) -> Result<Arc<Dependents>, ReadError> {
         let finding = find(self, &search, deadline).boxed();
         self.dependents.get(search.clone(), recent::LONGEST, finding).await
     }
@@ -99,7 +100,7 @@ async fn find(
     cluster: &Cluster,
     search: &DependentSearch,
     deadline: Instant,
-) -> Result<Dependents, String> {
+) -> Result<Dependents, ReadError> {
     let kinds = kinds_to_list(cluster, search, deadline).await?;
     let lists: Vec<_> =
         kinds.iter().map(|kind| list(cluster, kind, search, deadline).boxed()).collect();
@@ -157,7 +158,7 @@ async fn kinds_to_list(
     cluster: &Cluster,
     search: &DependentSearch,
     deadline: Instant,
-) -> Result<Vec<Kind>, String> {
+) -> Result<Vec<Kind>, ReadError> {
     let core = if search.kinds == SearchedKinds::Claims { &[CLAIMS][..] } else { &WITH_DATA };
     let mut kinds: Vec<Kind> =
         core.iter().map(|(kind, plural)| Kind::built_in("v1", kind, plural)).collect();
@@ -216,7 +217,7 @@ async fn list(
 
 /// The owners of each object by its uid, or why the object could not be read.
 #[derive(Default)]
-struct OwnerLinks(HashMap<String, Result<Vec<OwnerReference>, String>>);
+struct OwnerLinks(HashMap<String, Result<Vec<OwnerReference>, ReadError>>);
 
 impl OwnerLinks {
     /// Reads the owners of these objects that are not known yet, and then their owners.
@@ -261,7 +262,7 @@ impl OwnerLinks {
                     chain.has_branches |= owners.len() > 1;
                     pending.extend(owners);
                 }
-                Some(Err(why)) => chain.unread = Some(why.clone()),
+                Some(Err(why)) => chain.unread = Some(why.to_string()),
                 None => unknown.push(owner.clone()),
             }
         }

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::{Resource, aggregated},
+    kubernetes::client::read_error::ReadError,
     plan::{kind::group, relations::is_custom},
     policy::deletion::{Live, owned::OwnedObject},
     wire::{Metadata, OwnerReference},
@@ -82,14 +83,10 @@ impl FinalizedObject {
 }
 
 /// Names an object that a deleted custom resource has owned, and that is still there.
-///
-/// # Errors
-///
-/// Returns a message if that cannot be determined now.
 pub(crate) async fn of_deleted_owners(
     cluster: &Cluster,
     deadline: Instant,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, ReadError> {
     loop {
         let mut awaited = cluster.finalizing.lock().owned.clone();
         let Some(FinalizedObject { kind, namespace, .. }) = awaited.last().cloned() else {
@@ -113,15 +110,11 @@ pub(crate) struct CustomResources(Vec<(Kind, Vec<Metadata>)>);
 
 impl CustomResources {
     /// Lists the objects of the CRDs with these names.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message if they cannot be determined now.
     pub(crate) async fn list(
         cluster: &Cluster,
         crds: &BTreeSet<&str>,
         deadline: Instant,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ReadError> {
         let kinds = kinds_of(cluster, crds, deadline).await?;
         let lists: Vec<_> =
             kinds.iter().map(|kind| visible_objects(cluster, kind, "", deadline).boxed()).collect();
@@ -175,7 +168,7 @@ impl CustomResources {
         &self,
         cluster: &Cluster,
         deadline: Instant,
-    ) -> Result<HashSet<String>, String> {
+    ) -> Result<HashSet<String>, ReadError> {
         let mut converted = HashSet::new();
         for (kind, _) in self.0.iter().filter(|(_, objects)| !objects.is_empty()) {
             let name = kind.crd_name();
@@ -201,7 +194,7 @@ async fn kinds_of(
     cluster: &Cluster,
     crds: &BTreeSet<&str>,
     deadline: Instant,
-) -> Result<Vec<Kind>, String> {
+) -> Result<Vec<Kind>, ReadError> {
     let mut kinds = Vec::new();
     if crds.is_empty() {
         return Ok(kinds);
@@ -226,7 +219,7 @@ async fn visible_objects(
     kind: &Kind,
     namespace: &str,
     deadline: Instant,
-) -> Result<Vec<Metadata>, String> {
+) -> Result<Vec<Metadata>, ReadError> {
     let keep = |metadata| essentials(kind, metadata);
     let why = match listing::list(cluster, kind, namespace, deadline, keep, |_| false).await {
         Ok(listed) => return Ok(listed.items),

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::Resource,
+    kubernetes::client::read_error::ReadError,
     wire::{Bare, List, Metadata},
 };
 
@@ -18,7 +19,7 @@ pub(crate) async fn has_release(
     namespace: &str,
     name: &str,
     deadline: Instant,
-) -> Result<bool, String> {
+) -> Result<bool, ReadError> {
     let (in_secrets, in_config_maps) = tokio::try_join!(
         is_kept_in(cluster, core_kind("Secret", "secrets"), namespace, name, deadline),
         is_kept_in(cluster, core_kind("ConfigMap", "configmaps"), namespace, name, deadline)
@@ -37,7 +38,7 @@ async fn is_kept_in(
     namespace: &str,
     name: &str,
     deadline: Instant,
-) -> Result<bool, String> {
+) -> Result<bool, ReadError> {
     let selector = ListSelector::Label(("owner", "helm"));
     let ask = Ask { accept: METADATA_LIST, selector, whole: true };
     let listing =

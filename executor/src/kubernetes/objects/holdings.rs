@@ -10,7 +10,9 @@ use super::{
     Cluster,
     listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
 };
-use crate::{kubernetes::client::discovery::Resource, wire::List};
+use crate::{
+    kubernetes::client::discovery::Resource, kubernetes::client::read_error::ReadError, wire::List,
+};
 
 /// Objects to list.
 pub(crate) struct ObjectQuery<'a> {
@@ -58,7 +60,7 @@ pub(crate) async fn objects<T>(
         let ask = Ask { accept, selector, whole: true };
         listing::pages(cluster, &kind, namespace, ask, deadline, |kept: &mut Vec<T>, reply| {
             let mut share = room.share(usize::MAX);
-            share.take(reply.body.len()).map_err(|why| ListError::Failed(why.to_string()))?;
+            share.take(reply.body.len()).map_err(|why| ReadError::Unusable(why.to_string()))?;
             let page: List<&RawValue> = listing::page(&kind, reply)?;
             kept.extend(page.items.iter().filter_map(|item| keep(item.get())));
             Ok(page.next())

@@ -16,6 +16,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{Cluster, object};
 use crate::{
+    kubernetes::client::read_error::{ListFailure, ReadError},
     kubernetes::client::{
         Reply, RequestTarget,
         discovery::{Resource, aggregated},
@@ -33,7 +34,6 @@ const PAGE: usize = 500;
 /// Maximum number of restarts of a list whose continue token has expired (410). A token is valid
 /// for about five minutes.
 const RESTARTS: usize = 3;
-const BROKEN_CONVERSION: &str = "because its conversion webhook does not work";
 
 /// Groups that serve only metrics of other objects. Their kinds cannot be deleted, so it does not
 /// matter if a metrics server is down.
@@ -102,21 +102,32 @@ pub(super) enum ListSelector<'a> {
 }
 
 /// Reason why a list is incomplete.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ListError {
     /// The credentials may not list the kind there.
-    Forbidden(String),
-    Failed(String),
+    #[error(transparent)]
+    Forbidden(ReadError),
+    #[error(transparent)]
+    Failed(#[from] ReadError),
 }
 
 impl ListError {
+    fn of(kind: &Kind, cause: ListFailure) -> Self {
+        let api_version = kind.api_version.clone();
+        let error = ReadError::List { api_version, plural: kind.resource.plural.clone(), cause };
+        match cause {
+            ListFailure::Status(StatusCode::FORBIDDEN) => Self::Forbidden(error),
+            _ => Self::Failed(error),
+        }
+    }
+
     /// Reports whether the kind cannot be read because its conversion webhook does not work.
     pub(super) fn blames_conversion(&self) -> bool {
-        matches!(self, Self::Failed(why) if why.ends_with(BROKEN_CONVERSION))
+        matches!(self, Self::Failed(ReadError::List { cause: ListFailure::BrokenConversion, .. }))
     }
 }
 
-impl From<ListError> for String {
+impl From<ListError> for ReadError {
     fn from(why: ListError) -> Self {
         match why {
             ListError::Forbidden(why) | ListError::Failed(why) => why,
@@ -129,7 +140,7 @@ impl From<ListError> for String {
 ///
 /// # Errors
 ///
-/// Returns a message if there is no response for a page, or the response is not a list.
+/// Fails if there is no response for a page, or the response is not a list.
 pub(super) async fn list<T>(
     cluster: &Cluster,
     kind: &Kind,
@@ -209,9 +220,8 @@ pub(super) async fn each_selected<C: Default>(
     pages(cluster, kind, namespace, ask, deadline, |collected: &mut C, reply| {
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
-            let object = serde_json::from_str(item.get()).map_err(|_| {
-                ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural))
-            })?;
+            let object = serde_json::from_str(item.get())
+                .map_err(|_| ListError::of(kind, ListFailure::MalformedItem))?;
             visit(collected, &object);
         }
         Ok(page.next())
@@ -254,17 +264,16 @@ pub(super) async fn pages<C: Default>(
         let request =
             Request::get(page_path(&path, ask.selector, token)).header(header::ACCEPT, ask.accept);
         let reply = async {
-            let request = request
-                .body(Body::empty())
-                .map_err(|error| ListError::Failed(error.to_string()))?;
+            let request = request.body(Body::empty()).map_err(ReadError::from)?;
             let reply = cluster
                 .exchange(request, &target, deadline, |beginning| {
                     // Sending fails only if nobody asks for the next page yet.
                     drop(next_of(beginning).map(|next| tell.send(next)))
                 })
                 .await;
-            reply.map_err(|why| {
-                ListError::Failed(format!("listing {} failed: {why}", kind.resource.plural))
+            reply.map_err(|cause| ReadError::ListWithoutResponse {
+                plural: kind.resource.plural.clone(),
+                cause,
             })
         };
         (reply, next)
@@ -303,10 +312,7 @@ pub(super) async fn pages<C: Default>(
                 match take(&mut collected, &reply)? {
                     None => return Ok(collected),
                     Some(following) if following == token => {
-                        return Err(ListError::Failed(format!(
-                            "the list of {} repeats a page",
-                            kind.resource.plural
-                        )));
+                        return Err(ListError::of(kind, ListFailure::RepeatedPage));
                     }
                     Some(following) => following,
                 }
@@ -354,32 +360,24 @@ pub(super) fn page<'a, T: Deserialize<'a>>(
     kind: &Kind,
     reply: &'a Reply,
 ) -> Result<List<T>, ListError> {
-    let plural = &kind.resource.plural;
     if reply.status != StatusCode::OK {
         let cause = if reply.blames_conversion() {
-            BROKEN_CONVERSION.to_owned()
+            ListFailure::BrokenConversion
         } else {
-            format!("with {}", reply.status)
+            ListFailure::Status(reply.status)
         };
-        let why = format!("listing {plural} of {} failed {cause}", kind.api_version);
-        return Err(match reply.status {
-            StatusCode::FORBIDDEN => ListError::Forbidden(why),
-            _ => ListError::Failed(why),
-        });
+        return Err(ListError::of(kind, cause));
     }
 
     let page = serde_json::from_slice::<List<T>>(&reply.body)
         .ok()
         .filter(|page| page.kind.ends_with("List"));
-    page.ok_or_else(|| {
-        let why = format!("listing {plural} of {} did not return a list", kind.api_version);
-        ListError::Failed(why)
-    })
+    page.ok_or_else(|| ListError::of(kind, ListFailure::NotAList))
 }
 
 /// Returns all kinds that can be listed and deleted, each in the first version of its group that
-/// serves it, and a message for each part of the API whose kinds are unknown.
-pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
+/// serves it, and an error for each part of the API whose kinds are unknown.
+pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<ReadError>) {
     let mut kinds = Vec::new();
     let mut unknown = Vec::new();
     for path in [aggregated::CORE, aggregated::NAMED] {
@@ -394,7 +392,7 @@ pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind
 /// An API group with its kinds that can be listed and deleted, or the reason why they are unknown.
 pub(super) struct ServedGroup {
     pub(super) name: String,
-    pub(super) kinds: Result<Vec<Kind>, String>,
+    pub(super) kinds: Result<Vec<Kind>, ReadError>,
 }
 
 /// Returns the groups at `path`, which is [`aggregated::CORE`] or [`aggregated::NAMED`].
@@ -402,7 +400,7 @@ pub(super) async fn groups_at(
     cluster: &Cluster,
     path: &'static str,
     deadline: Instant,
-) -> Result<Vec<ServedGroup>, String> {
+) -> Result<Vec<ServedGroup>, ReadError> {
     let groups = aggregated::read(cluster, path, deadline).await?;
     let served = groups
         .into_iter()
@@ -411,12 +409,12 @@ pub(super) async fn groups_at(
     Ok(served.collect())
 }
 
-fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String> {
+fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, ReadError> {
     let mut kinds = Vec::<Kind>::new();
     for version in group.versions() {
         let api_version = version.api_version;
         if version.is_stale {
-            return Err(format!("the server of {api_version} does not answer"));
+            return Err(ReadError::StaleVersion(api_version));
         }
         for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in
             version.kinds
@@ -539,7 +537,9 @@ mod tests {
             let status = StatusCode::from_u16(status).unwrap();
             let reply =
                 Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
-            page::<object::Bare>(&kind, &reply).map(|page| page.items.len()).map_err(String::from)
+            page::<object::Bare>(&kind, &reply)
+                .map(|page| page.items.len())
+                .map_err(|error| error.to_string())
         };
         assert_eq!(
             read(200, r#"{"kind":"PartialObjectMetadataList","metadata":{},"items":null}"#),

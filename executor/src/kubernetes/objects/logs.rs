@@ -60,7 +60,9 @@ pub(crate) async fn end(
             let message = log::end(&log::lines(&text, &of_pod.and(secrets())), MOST_SHOWN);
             FailureCause { field, reason: "ContainerLog".into(), message }
         }
-        Err(why) => FailureCause { field, reason: "ContainerLogWithheld".into(), message: why },
+        Err(why) => {
+            FailureCause { field, reason: "ContainerLogWithheld".into(), message: why.to_string() }
+        }
     })
 }
 

@@ -52,7 +52,7 @@ impl Cluster {
             discovery::Error::Unknown { .. } => Unseen::NotServed,
             discovery::Error::NoVersion => Unseen::Unreadable(classify::no_version(subject)),
             discovery::Error::Failed(why) => {
-                Unseen::Unreadable(classify::discovery_failed(subject, &why))
+                Unseen::Unreadable(classify::discovery_failed(subject, &why.to_string()))
             }
         })?;
         Ok(ObjectLocation::new(subject, subject.api_version, resource))
@@ -100,7 +100,7 @@ impl Cluster {
                     ObjectLocation::new(subject, &api_version, resource);
                 object::read(self, &subject, &resource, accept, deadline).await.map(Some)
             }
-            Err(why) => Err(classify::discovery_failed(subject, &why)),
+            Err(why) => Err(classify::discovery_failed(subject, &why.to_string())),
         }
     }
 }

@@ -157,7 +157,7 @@ impl LogCursor {
             let secrets =
                 match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
                     Ok(of_pod) => of_pod.and(secrets()),
-                    Err(why) => return Some(self.close(&why)),
+                    Err(why) => return Some(self.close(&why.to_string())),
                 };
             // Masking a flood of lines here would delay the renewal of the run's Leases, and so
             // cost it its locks.

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::{self, Resource},
+    kubernetes::client::read_error::ReadError,
     policy::{deletion::Live, responses::classify::Subject},
     wire::{Metadata, OwnerReference},
 };
@@ -30,7 +31,7 @@ pub(crate) struct OwnerReader<'a> {
     cluster: &'a Cluster,
     deadline: Instant,
     /// The owners that were read, by uid; `None` for an owner that is gone.
-    read: HashMap<String, Result<Option<Metadata>, String>>,
+    read: HashMap<String, Result<Option<Metadata>, ReadError>>,
 }
 
 impl<'a> OwnerReader<'a> {
@@ -43,12 +44,12 @@ impl<'a> OwnerReader<'a> {
     ///
     /// # Errors
     ///
-    /// Returns a message if an owner cannot be read.
+    /// Fails if an owner cannot be read.
     pub(crate) async fn find<T>(
         &mut self,
         object: &Metadata,
         judge: OwnerVisitor<'_, T>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, ReadError> {
         let mut pending = object.owner_references.clone();
         let mut seen = HashSet::new();
         while let Some(owner) = pending.pop() {
@@ -82,7 +83,7 @@ impl<'a> OwnerReader<'a> {
         &mut self,
         owner: &OwnerReference,
         namespace: &str,
-    ) -> Result<Option<Metadata>, String> {
+    ) -> Result<Option<Metadata>, ReadError> {
         if !self.read.contains_key(&owner.uid) {
             self.read.insert(
                 owner.uid.clone(),
@@ -99,7 +100,7 @@ pub(super) async fn read(
     OwnerReference { api_version, kind, name, uid }: &OwnerReference,
     namespace: &str,
     deadline: Instant,
-) -> Result<Option<Metadata>, String> {
+) -> Result<Option<Metadata>, ReadError> {
     let resource = resource_of(cluster, api_version, kind, deadline).await?;
     let subject = Subject::new(
         &cluster.name,
@@ -111,21 +112,21 @@ pub(super) async fn read(
     match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
         Ok(ReadResult::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
         Ok(_) => Ok(None),
-        Err(verdict) => Err(verdict.failure().message.clone()),
+        Err(verdict) => Err(verdict.into()),
     }
 }
 
-/// Returns the resource of a kind, or a message.
+/// Returns the resource of a kind.
 pub(crate) async fn resource_of(
     cluster: &Cluster,
     api_version: &str,
     kind: &str,
     deadline: Instant,
-) -> Result<Resource, String> {
+) -> Result<Resource, ReadError> {
     cluster.find(api_version, kind, Instant::now(), deadline).await.map_err(|error| match error {
         discovery::Error::Failed(why) => why,
         discovery::Error::NoVersion | discovery::Error::Unknown { .. } => {
-            format!("{kind} of {api_version} is not served")
+            ReadError::KindNotServed { api_version: api_version.to_owned(), kind: kind.to_owned() }
         }
     })
 }

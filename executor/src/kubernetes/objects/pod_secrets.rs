@@ -19,6 +19,26 @@ use crate::{
     },
 };
 
+/// A Secret whose values are not known, so that they cannot be masked.
+#[derive(Debug, thiserror::Error)]
+#[error("it may hold a value of the Secret {name}, which {cause}")]
+pub(super) struct UnknownSecret {
+    name: String,
+    cause: UnknownSecretCause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum UnknownSecretCause {
+    #[error("no longer exists")]
+    Gone,
+    #[error("the credentials may not read")]
+    Forbidden,
+    #[error("could not be read")]
+    Unreadable,
+    #[error("has changed since the container started")]
+    Changed,
+}
+
 /// Returns the secrets to mask in a container's output: the values that the Secrets of its pod have
 /// had `since` the container started, and all that is masked in any text about the pod. The error
 /// says why some values are not known; then none of the output may be shown.
@@ -27,7 +47,7 @@ pub(super) async fn of(
     pod: &Value,
     since: Option<SystemTime>,
     deadline: Instant,
-) -> Result<Secrets, String> {
+) -> Result<Secrets, UnknownSecret> {
     let mut secrets = cluster.secrets_around(pod.to_string().as_bytes());
 
     let mut spec = pod["spec"].clone();
@@ -39,6 +59,7 @@ pub(super) async fn of(
     let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
+        let unknown = |cause| UnknownSecret { name: name.to_owned(), cause };
         let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
         let present =
             match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
@@ -47,28 +68,24 @@ pub(super) async fn of(
                 Ok(ReadResult::There(secret)) => secret,
                 Ok(ReadResult::NotThere) if reference.is_optional => continue,
                 Ok(ReadResult::NotThere) => {
-                    return Err(explain_unmaskable(name, "no longer exists"));
+                    return Err(unknown(UnknownSecretCause::Gone));
                 }
                 Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
-                    return Err(explain_unmaskable(name, "the credentials may not read"));
+                    return Err(unknown(UnknownSecretCause::Forbidden));
                 }
-                Err(_) => return Err(explain_unmaskable(name, "could not be read")),
+                Err(_) => return Err(unknown(UnknownSecretCause::Unreadable)),
             };
 
         let versions: Vec<_> =
             cluster.former_secret(namespace, name).into_iter().chain([present]).collect();
         if since.is_some_and(|since| versions.iter().all(|version| written(version) > Some(since)))
         {
-            return Err(explain_unmaskable(name, "has changed since the container started"));
+            return Err(unknown(UnknownSecretCause::Changed));
         }
 
         secrets = versions.iter().map(Secrets::of_value).fold(secrets, Secrets::and);
     }
     Ok(secrets)
-}
-
-fn explain_unmaskable(name: &str, why: &str) -> String {
-    format!("it may hold a value of the Secret {name}, which {why}")
 }
 
 /// Returns when the values of a Secret may last have been written.

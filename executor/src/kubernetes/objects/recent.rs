@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, hash::Hash, sync::Arc};
 
+use crate::kubernetes::client::read_error::ReadError;
 use tokio::{
     sync::Mutex,
     time::{Duration, Instant},
@@ -16,13 +17,13 @@ const OF_FAILURE: Duration = Duration::from_millis(200);
 /// spend its time on lists.
 const REUSE_FACTOR: u32 = 50;
 
-/// The searches of a run on one cluster. An error is a message.
+/// The searches of a run on one cluster.
 pub(super) struct RecentSearches<K, T>(Mutex<HashMap<K, SharedSearch<T>>>);
 
 type SharedSearch<T> = Arc<Mutex<Option<FinishedSearch<T>>>>;
 
 struct FinishedSearch<T> {
-    result: Result<Arc<T>, String>,
+    result: Result<Arc<T>, ReadError>,
     ended: Instant,
     usable_for: Duration,
 }
@@ -39,8 +40,8 @@ impl<K: Eq + Hash, T> RecentSearches<K, T> {
         &self,
         key: K,
         max_age: Duration,
-        search: impl Future<Output = Result<T, String>>,
-    ) -> Result<Arc<T>, String> {
+        search: impl Future<Output = Result<T, ReadError>>,
+    ) -> Result<Arc<T>, ReadError> {
         let shared = self.0.lock().await.entry(key).or_default().clone();
         let mut last = shared.lock().await;
         if let Some(FinishedSearch { result, ended, usable_for }) = &*last

@@ -17,7 +17,7 @@ use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
 use switchyard_proto::v1::ObjectRef;
 use switchyard_service::wording::phrases::DESIGN;
-use tokio::time::{Duration, Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -31,12 +31,12 @@ use super::{
     object::{self, METADATA_ONLY, ReadResult},
 };
 use crate::{
-    backoff::Backoff,
     kubernetes::client::{
         discovery::{Absence, Resource},
         warnings,
     },
     mask::Secrets,
+    pauses,
     plan::{kind, relations::is_custom},
     policy::{
         deletion::{DeletionDecision, DeletionJudge, KeepDecision, Live, Permit, Purpose},
@@ -49,7 +49,9 @@ use crate::{
 };
 
 /// Pauses between reads of an object that is being deleted, if its deletion is not watched.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+const BACKOFF: backon::ExponentialBuilder =
+    pauses::doubling(Duration::from_millis(20), LONGEST_PAUSE);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Time between reads of an object whose deletion is watched. The reads find what a silently
 /// interrupted watch misses.
 const BETWEEN_CHECKS: Duration = Duration::from_secs(10);
@@ -601,9 +603,8 @@ async fn until_gone(
     let mut end = version.and_then(|version| watch(&version));
 
     // The last check comes before the deadline, to leave time to read why the object still exists.
-    let last_check =
-        deadline - BACKOFF.longest().min(deadline.saturating_duration_since(began) / 4);
-    let mut backoff = BACKOFF;
+    let last_check = deadline - LONGEST_PAUSE.min(deadline.saturating_duration_since(began) / 4);
+    let mut pauses = pauses::until(deadline, BACKOFF);
 
     loop {
         if let Some(wait) = &mut end
@@ -644,9 +645,9 @@ async fn until_gone(
             ) => Err(failure.message),
         };
 
-        let now = Instant::now();
-        let is_last =
-            if end.is_some() { now >= last_check } else { now + backoff.pause() >= deadline };
+        // While a watch is open, waiting for it replaces the pause.
+        let pause = if end.is_some() { None } else { pauses.next() };
+        let is_last = if end.is_some() { Instant::now() >= last_check } else { pause.is_none() };
         if is_last {
             let after = began.elapsed();
             return Err(match why {
@@ -667,9 +668,8 @@ async fn until_gone(
             });
         }
 
-        if end.is_none() {
-            sleep_until(now + backoff.pause()).await;
-            backoff.grow();
+        if let Some(pause) = pause {
+            sleep(pause).await;
         }
     }
 }

@@ -343,7 +343,7 @@ pub(crate) async fn secret_values(
 }
 
 fn unlisted(why: ListError) -> Failure {
-    Failure::new(Reason::UnexpectedAnswer, String::from(why))
+    Failure::new(Reason::UnexpectedAnswer, why.to_string())
 }
 
 fn failure(verdict: Verdict) -> Failure {

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery,
+    kubernetes::client::read_error::ReadError,
     plan::relations::{Name, Relations, claim_ordinal, claim_prefixes},
     policy::{
         deletion::{
@@ -137,7 +138,7 @@ impl<'a> UserSearch<'a> {
                     usage.lacks_pods |= kind.1 == "Pod" && list.is_none();
                     candidates.0.push((kind, list));
                 }
-                Err(why) => usage.failure = Some(why),
+                Err(why) => usage.failure = Some(why.to_string()),
             }
         }
         candidates
@@ -148,7 +149,7 @@ impl<'a> UserSearch<'a> {
         self,
         kind: UserKind,
         namespace: &str,
-    ) -> Result<Arc<Option<Vec<Candidate>>>, String> {
+    ) -> Result<Arc<Option<Vec<Candidate>>>, ReadError> {
         let max_age = if kind.1 == "Pod" { self.max_age_of_pods } else { recent::LONGEST };
         let list_in = |namespace: &str| {
             let search = list(self.cluster, kind, namespace.to_owned(), self.deadline);
@@ -350,7 +351,7 @@ async fn list(
     (api_version, kind, plural): UserKind,
     namespace: String,
     deadline: Instant,
-) -> Result<Option<Vec<Candidate>>, String> {
+) -> Result<Option<Vec<Candidate>>, ReadError> {
     if kind == "Gateway" {
         match cluster.find(api_version, kind, Instant::now(), deadline).await {
             Ok(_) => {}

@@ -1,6 +1,8 @@
 //! Rules per kind in CEL, in the shape of Flux's `healthCheckExprs`: the installation's own, and
 //! those in `rules.yaml`.
 
+mod error;
+
 use std::{
     collections::HashMap,
     sync::{Arc, LazyLock, OnceLock},
@@ -13,6 +15,7 @@ use switchyard_proto::references;
 use switchyard_service::file;
 use wildmatch::WildMatch;
 
+use self::error::{ExpressionError, FileError, RuleError};
 use super::{ReadinessState, is_custom, status};
 use crate::plan::kind::group;
 
@@ -23,9 +26,6 @@ const TYPES: [&str; 10] =
     ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
 /// Prefixes of the functions in CEL's libraries.
 const NAMESPACES: [&str; 4] = ["lists", "math", "optional", "strings"];
-
-const QUOTE_NEGATIONS: &str =
-    "YAML reads a value that begins with `!` as a tag, so put such an expression in quotes";
 
 /// The shipped rules, read when the first custom resource is waited for. Each expression is
 /// compiled when it is first needed.
@@ -66,7 +66,7 @@ pub(super) struct Rule {
 #[serde(try_from = "Value")]
 struct Expression {
     source: String,
-    program: OnceLock<Result<Program, String>>,
+    program: OnceLock<Result<Program, ExpressionError>>,
 }
 
 impl HealthRules {
@@ -76,24 +76,22 @@ impl HealthRules {
     }
 
     /// Reads and checks the installation's own rules.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message that names the rule and what is wrong with it.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, FileError> {
         let own = read(text)?;
         for (at, rule) in own.iter().enumerate() {
             let duplicate = own[..at].iter().position(|other| {
                 other.kind == rule.kind && group(&other.api_version) == group(&rule.api_version)
             });
             let checked = match duplicate {
-                Some(first) => {
-                    Err(format!("rule {} is for the same kind; versions do not count", first + 1))
-                }
-                None if rule.current.is_none() => Err("`current` is missing".to_owned()),
+                Some(first) => Err(RuleError::Duplicate { first: first + 1 }),
+                None if rule.current.is_none() => Err(RuleError::NoCurrent),
                 None => rule.check(),
             };
-            checked.map_err(|why| format!("rule {} ({}): {why}", at + 1, rule.name()))?;
+            checked.map_err(|error| FileError::Rule {
+                number: at + 1,
+                name: rule.name().to_owned(),
+                error,
+            })?;
         }
         Ok(Self { own, omits_shipped: false })
     }
@@ -127,54 +125,50 @@ fn find_exact<'a>(rules: &'a [Rule], api_version: &str, kind: Option<&str>) -> O
 }
 
 /// Reads the lists of rules in all documents. A list may be the value of `healthCheckExprs`.
-fn read(text: &str) -> Result<Vec<Rule>, String> {
-    const NOT_A_LIST: &str = "expected a list of rules, each with apiVersion, kind and current";
-
+fn read(text: &str) -> Result<Vec<Rule>, FileError> {
     let documents = parse_documents(text)?;
     let lists = documents
         .iter()
         .map(|document| document.as_array().or(document["healthCheckExprs"].as_array()));
-    let lists: Vec<&Vec<Value>> = lists.collect::<Option<_>>().ok_or(NOT_A_LIST)?;
+    let lists: Vec<&Vec<Value>> = lists.collect::<Option<_>>().ok_or(FileError::NotAList)?;
     if lists.is_empty() {
-        return Err(NOT_A_LIST.into());
+        return Err(FileError::NotAList);
     }
 
     let rules = lists.into_iter().flatten().enumerate().map(|(at, rule)| {
-        Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1))
+        Rule::deserialize(rule).map_err(|error| FileError::Fields { number: at + 1, error })
     });
     rules.collect()
 }
 
 /// Parses YAML. If an unquoted `!` may be the mistake, the error says so.
-fn parse_documents(text: &str) -> Result<Vec<Value>, String> {
+fn parse_documents(text: &str) -> Result<Vec<Value>, FileError> {
     let strict = serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true };
     file::documents(text, strict).map_err(|error| {
         let lenient = serde_saphyr::options! { with_snippet: false };
         let has_tag = file::documents::<Value>(text, lenient).is_ok();
         let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
-        let advice =
-            if has_tag || has_negation { format!("; {QUOTE_NEGATIONS}") } else { String::new() };
-        format!("not valid YAML: {error}{advice}")
+        if has_tag || has_negation {
+            FileError::UnquotedNegation(error)
+        } else {
+            FileError::Yaml(error)
+        }
     })
 }
 
 /// Refuses a kind that no object has, since its rule would never apply.
-fn check_kind(group: &str, kind: &str) -> Result<(), String> {
+fn check_kind(group: &str, kind: &str) -> Result<(), RuleError> {
     if !kind.starts_with(char::is_uppercase) {
-        return Err("`kind` must be written as in a manifest, with a capital letter, such as \
-                    Deployment"
-            .into());
+        return Err(RuleError::LowerCaseKind);
     }
     if !kind.chars().all(|character| character.is_ascii_alphanumeric() || character == '-') {
-        return Err("`kind` must be the name of one kind, such as Deployment; its group belongs \
-                    in `apiVersion`"
-            .into());
+        return Err(RuleError::MalformedKind);
     }
 
     let right_group =
         ["apps", "batch"].into_iter().find(|candidate| references::is_workload(candidate, kind));
     match right_group.filter(|right| *right != group && !group.contains(['.', '*'])) {
-        Some(right) => Err(format!("the apiVersion of {kind} is {right}/v1")),
+        Some(group) => Err(RuleError::WrongGroup { kind: kind.to_owned(), group }),
         None => Ok(()),
     }
 }
@@ -184,21 +178,18 @@ impl Rule {
         self.kind.as_deref().unwrap_or(&self.api_version)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), RuleError> {
         if !self.api_version.contains('/') && self.api_version != "v1" {
-            return Err(format!(
-                "apiVersion must be GROUP/VERSION, such as {}/v1",
-                self.api_version
-            ));
+            return Err(RuleError::NoVersion { group: self.api_version.clone() });
         }
         if self.kind.as_deref() == Some("") {
-            return Err("`kind` is empty; leave it out for all kinds of the group".into());
+            return Err(RuleError::EmptyKind);
         }
         if let Some(kind) = &self.kind {
             check_kind(group(&self.api_version), kind)?;
         }
 
-        for (name, expression) in [
+        for (key, expression) in [
             ("inProgress", &self.in_progress),
             ("failed", &self.failed),
             ("current", &self.current),
@@ -206,7 +197,7 @@ impl Rule {
             expression
                 .as_ref()
                 .map_or(Ok(()), Expression::check)
-                .map_err(|why| format!("`{name}`: {why}"))?;
+                .map_err(|error| RuleError::Expression { key, error })?;
         }
         Ok(())
     }
@@ -282,20 +273,24 @@ impl TryFrom<Value> for Expression {
 }
 
 impl Expression {
-    fn program(&self) -> Result<&Program, String> {
-        self.program.get_or_init(|| self.compile()).as_ref().map_err(String::clone)
+    fn program(&self) -> Result<&Program, ExpressionError> {
+        self.program.get_or_init(|| self.compile()).as_ref().map_err(Clone::clone)
     }
 
-    fn compile(&self) -> Result<Program, String> {
+    fn compile(&self) -> Result<Program, ExpressionError> {
         ENV.compile(&self.source).map_err(|errors| match errors.errors.first() {
-            Some(error) => format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg),
-            None => "not a CEL expression".to_owned(),
+            Some(error) => ExpressionError::Syntax {
+                line: error.pos.0,
+                column: error.pos.1,
+                message: error.msg.clone(),
+            },
+            None => ExpressionError::NotCel,
         })
     }
 
     /// Finds the mistakes that would make the expression fail on every object. The library has no
     /// type checker.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), ExpressionError> {
         let program = self.program()?;
         let references = program.references();
 
@@ -303,24 +298,27 @@ impl Expression {
         let mut variables = references.variables().into_iter().filter(|name| is_name(name));
         if let Some(name) = variables.find(|name| !is_predefined(name) && !is_bound(name, &compact))
         {
-            return Err(format!("unknown variable `{name}`; there are {}", VARIABLES.join(", ")));
+            return Err(ExpressionError::UnknownVariable {
+                name: name.to_owned(),
+                known: VARIABLES.join(", "),
+            });
         }
 
         let mut functions = references.functions().into_iter().filter(|name| is_name(name));
         if let Some(name) = functions.find(|name| is_unknown_function(name)) {
-            return Err(format!("unknown function `{name}`"));
+            return Err(ExpressionError::UnknownFunction(name.to_owned()));
         }
 
         match program.execute(&Context::with_env(ENV.clone())) {
             Ok(cel::Value::Bool(_)) | Err(_) => Ok(()),
-            Ok(_) => Err("its result is not true or false".into()),
+            Ok(_) => Err(ExpressionError::NotBoolean),
         }
     }
 
-    fn evaluate(&self, context: &Context<'_, '_>) -> Result<bool, String> {
-        match self.program()?.execute(context).map_err(|error| error.to_string())? {
+    fn evaluate(&self, context: &Context<'_, '_>) -> Result<bool, ExpressionError> {
+        match self.program()?.execute(context)? {
             cel::Value::Bool(holds) => Ok(holds),
-            _ => Err("its result is not true or false".into()),
+            _ => Err(ExpressionError::NotBoolean),
         }
     }
 }
@@ -414,8 +412,10 @@ mod tests {
                 "the apiVersion of Deployment is apps/v1",
             ),
         ] {
-            let error =
-                HealthRules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
+            let error = HealthRules::parse(&text)
+                .err()
+                .unwrap_or_else(|| panic!("{text} was accepted"))
+                .to_string();
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }

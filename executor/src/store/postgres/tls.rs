@@ -19,7 +19,7 @@ use switchyard_service::file::lossy_text;
 use tokio_postgres::config::SslMode;
 use x509_parser::prelude::{X509Certificate, X509Version, parse_x509_certificate};
 
-use super::url::Parameters;
+use super::{error::SettingError, url::Parameters};
 
 /// The value of `sslrootcert` that stands for the system's authorities.
 const SYSTEM: &str = "system";
@@ -61,7 +61,7 @@ struct Verifier {
 }
 
 impl Tls {
-    pub(super) fn of(parameters: &Parameters) -> Result<Self, String> {
+    pub(super) fn of(parameters: &Parameters) -> Result<Self, SettingError> {
         let modes = [
             ("disable", PostgresTlsMode::Disable),
             ("allow", PostgresTlsMode::Allow),
@@ -72,7 +72,7 @@ impl Tls {
         ];
         let mode = match (parameters.choice("sslmode", &modes)?, parameters.get("sslrootcert")) {
             (None | Some(PostgresTlsMode::VerifyFull), Some(SYSTEM)) => PostgresTlsMode::VerifyFull,
-            (_, Some(SYSTEM)) => return Err("sslrootcert=system needs sslmode=verify-full".into()),
+            (_, Some(SYSTEM)) => return Err(SettingError::SystemRootsWithoutVerification),
             (mode, _) => mode.unwrap_or(PostgresTlsMode::Prefer),
         };
         // Direct negotiation only saves a round trip, so the usual one serves as well. libpq
@@ -86,9 +86,7 @@ impl Tls {
                 PostgresTlsMode::Disable | PostgresTlsMode::Allow | PostgresTlsMode::Prefer
             )
         {
-            return Err(
-                "sslnegotiation=direct needs sslmode=require, verify-ca or verify-full".into()
-            );
+            return Err(SettingError::DirectWithoutTls);
         }
         let file = |parameter, by_default| File {
             parameter,
@@ -118,7 +116,7 @@ impl Tls {
     }
 
     /// Returns the configuration for an attempt, or what is wrong with a file.
-    pub(super) fn config(&self, attempt: SslMode) -> Result<ClientConfig, String> {
+    pub(super) fn config(&self, attempt: SslMode) -> Result<ClientConfig, SettingError> {
         let provider = Arc::new(ring::default_provider());
         let is_used = attempt != SslMode::Disable;
         let verifier = Verifier {
@@ -128,17 +126,14 @@ impl Tls {
         };
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(self.versions);
-        let builder = builder.map_err(|error| error.to_string())?.dangerous();
+        let builder = builder?.dangerous();
         let mut config =
             builder.with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
         config.enable_sni = self.sends_name;
         if is_used && let Some(chain) = self.certificate.certificates()? {
             let key = self.key.read()?.and_then(|text| PrivateKeyDer::from_pem_slice(&text).ok());
             let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok());
-            let key = key.ok_or(
-                "sslkey must name the key of sslcert, in PEM form and not encrypted; it can be \
-                 RSA, ECDSA with P-256 or P-384, or Ed25519",
-            )?;
+            let key = key.ok_or(SettingError::Key)?;
             config.client_auth_cert_resolver =
                 Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
         }
@@ -146,21 +141,16 @@ impl Tls {
     }
 
     /// A file of authorities counts in every mode, and replaces those of the system.
-    fn trusted(&self) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+    fn trusted(&self) -> Result<Option<Vec<CertificateDer<'static>>>, SettingError> {
         let is_system = self.authorities.named.as_deref() == Some(SYSTEM);
         match (if is_system { None } else { self.authorities.certificates()? }, self.mode) {
             (Some(_), _) if in_home("root.crl").is_some_and(|list| list.exists()) => {
-                Err("~/.postgresql/root.crl exists, and lists of revoked certificates are not \
-                     supported"
-                    .into())
+                Err(SettingError::RevocationList)
             }
             (None, PostgresTlsMode::VerifyFull) => {
                 Ok(Some(rustls_native_certs::load_native_certs().certs))
             }
-            (None, PostgresTlsMode::VerifyCa) => Err("sslmode=verify-ca needs sslrootcert, \
-                                                      because anybody can get a certificate of a \
-                                                      public authority"
-                .into()),
+            (None, PostgresTlsMode::VerifyCa) => Err(SettingError::VerifyCaWithoutRoots),
             (trusted, _) => Ok(trusted),
         }
     }
@@ -168,7 +158,7 @@ impl Tls {
 
 fn versions(
     parameters: &Parameters,
-) -> Result<&'static [&'static SupportedProtocolVersion], String> {
+) -> Result<&'static [&'static SupportedProtocolVersion], SettingError> {
     let names = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
     let lowest = parameters.choice("ssl_min_protocol_version", &names)?.unwrap_or(2);
     let highest = parameters.choice("ssl_max_protocol_version", &names)?.unwrap_or(3);
@@ -176,9 +166,7 @@ fn versions(
         (..=2, 3) => Ok(rustls::ALL_VERSIONS),
         (..=2, 2) => Ok(ONLY_TLS12),
         (_, 3) => Ok(ONLY_TLS13),
-        _ => Err("ssl_max_protocol_version must be TLSv1.2 or TLSv1.3, and not below \
-                  ssl_min_protocol_version"
-            .into()),
+        _ => Err(SettingError::ProtocolVersions),
     }
 }
 
@@ -188,27 +176,25 @@ fn in_home(name: &str) -> Option<PathBuf> {
 
 impl File {
     /// Unlike in libpq, a named file must exist: a slip in its name would turn a check off.
-    fn read(&self) -> Result<Option<Vec<u8>>, String> {
+    fn read(&self) -> Result<Option<Vec<u8>>, SettingError> {
         let path = match &self.named {
             Some(path) => Some(path.into()),
             None => in_home(self.by_default).filter(|path| path.exists()),
         };
-        let unread =
-            |why: ErrorKind| format!("the file of {} cannot be read ({why})", self.parameter);
+        let unread = |kind: ErrorKind| SettingError::Unreadable { parameter: self.parameter, kind };
         path.map(|path: PathBuf| {
             lossy_text(&path).map(String::into_bytes).map_err(|error| unread(error.kind()))
         })
         .transpose()
     }
 
-    fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+    fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, SettingError> {
         let Some(text) = self.read()? else { return Ok(None) };
         let all = CertificateDer::pem_slice_iter(&text)
             .collect::<Result<Vec<_>, _>>()
             .ok()
             .filter(|all| !all.is_empty());
-        all.map(Some)
-            .ok_or_else(|| format!("the file of {} has no certificate in PEM form", self.parameter))
+        all.map(Some).ok_or(SettingError::NoCertificate { parameter: self.parameter })
     }
 }
 

@@ -1,9 +1,10 @@
-//! Reads a URL and the `PG*` variables as libpq does. No error repeats a value: in a URL with a
-//! mistake, the password can be anywhere.
+//! Reads a URL and the `PG*` variables as libpq does.
 
 use std::{collections::BTreeMap, str::FromStr};
 
 use percent_encoding::percent_decode_str;
+
+use super::error::SettingError;
 
 /// The parameters that are understood, each with its variable.
 const KNOWN: [(&str, &str); 38] = [
@@ -63,22 +64,10 @@ const REFUSED: [(&str, &str); 6] = [
 /// The parameters of a connection, by their names in libpq.
 pub(super) struct Parameters(BTreeMap<&'static str, String>);
 
-pub(super) fn malformed() -> String {
-    "write postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, with special characters in \
-     the password percent-encoded (%2F for /, %3F for ?, %23 for #, %40 for @, %26 for &)"
-        .to_owned()
-}
-
-fn unsupported(name: &str) -> String {
-    format!(
-        "{name} is not supported, and ignoring it could make the connection less safe; remove it"
-    )
-}
-
-fn decode(text: &str) -> Result<String, String> {
+fn decode(text: &str) -> Result<String, SettingError> {
     let decoded =
         percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
-    decoded.map(String::from).ok_or_else(malformed)
+    decoded.map(String::from).ok_or(SettingError::Malformed)
 }
 
 impl Parameters {
@@ -86,7 +75,7 @@ impl Parameters {
     pub(super) fn parse(
         rest: &str,
         variable: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SettingError> {
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, database) = address.split_once('/').unwrap_or((address, ""));
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
@@ -97,11 +86,12 @@ impl Parameters {
             || database.contains(['@', '='])
             || hosts.contains('=')
         {
-            return Err(malformed());
+            return Err(SettingError::Malformed);
         }
         let split: Option<(Vec<_>, Vec<_>)> = hosts.split(',').map(host_and_port).collect();
-        let (hosts, ports) =
-            split.map(|(hosts, ports)| (hosts.join(","), ports.join(","))).ok_or_else(malformed)?;
+        let (hosts, ports) = split
+            .map(|(hosts, ports)| (hosts.join(","), ports.join(",")))
+            .ok_or(SettingError::Malformed)?;
         let mut all = BTreeMap::new();
         for (name, value) in [
             ("user", user),
@@ -117,7 +107,7 @@ impl Parameters {
         }
         let is_set = |name: &str| variable(name).filter(|value| !value.is_empty());
         if let Some((_, name)) = REFUSED.iter().find(|(_, name)| is_set(name).is_some()) {
-            return Err(unsupported(&format!("the variable {name}")));
+            return Err(SettingError::Unsupported(format!("the variable {name}")));
         }
         let mut defaults: BTreeMap<_, _> =
             KNOWN.iter().filter_map(|(name, its)| Some((*name, is_set(its)?))).collect();
@@ -136,9 +126,11 @@ impl Parameters {
         self.get(name).into_iter().flat_map(|list| list.split(',')).collect()
     }
 
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, SettingError> {
         self.get(name)
-            .map(|value| value.trim().parse().map_err(|_| format!("{name} must be a whole number")))
+            .map(|value| {
+                value.trim().parse().map_err(|_| SettingError::NotANumber(name.to_owned()))
+            })
             .transpose()
     }
 
@@ -146,14 +138,17 @@ impl Parameters {
         &self,
         name: &str,
         choices: &[(&str, T)],
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, SettingError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let found = choices
             .iter()
             .find(|(word, _)| word.eq_ignore_ascii_case(value))
             .map(|(_, choice)| Some(*choice));
         let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-        found.ok_or_else(|| format!("{name} must be one of {}", words.join(", ")))
+        found.ok_or_else(|| SettingError::NotAChoice {
+            name: name.to_owned(),
+            choices: words.join(", "),
+        })
     }
 }
 
@@ -166,19 +161,18 @@ fn host_and_port(text: &str) -> Option<(&str, &str)> {
     port.bytes().all(|byte| byte.is_ascii_digit()).then_some((host, port))
 }
 
-fn of_query(parameter: &str) -> Result<(&'static str, String), String> {
-    let (name, value) = match parameter.split_once('=').ok_or_else(malformed)? {
+fn of_query(parameter: &str) -> Result<(&'static str, String), SettingError> {
+    let (name, value) = match parameter.split_once('=').ok_or(SettingError::Malformed)? {
         ("ssl", "true") | ("requiressl", "1") => ("sslmode", "require"),
         other => other,
     };
     if REFUSED.iter().any(|(refused, _)| *refused == name) {
-        return Err(unsupported(name));
+        return Err(SettingError::Unsupported(name.to_owned()));
     }
     let names = KNOWN.map(|(name, _)| name);
-    let unknown =
-        || format!("it has an unknown parameter; the known ones are {}", names.join(", "));
+    let unknown = || SettingError::UnknownParameter { known: names.join(", ") };
     match names.into_iter().find(|known| *known == name).ok_or_else(unknown)? {
-        name if value.contains('=') && !name.ends_with("password") => Err(malformed()),
+        name if value.contains('=') && !name.ends_with("password") => Err(SettingError::Malformed),
         name => Ok((name, decode(value)?)),
     }
 }

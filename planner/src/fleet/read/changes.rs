@@ -50,7 +50,7 @@ impl Common {
         }
         for (position, image) in images.iter().enumerate() {
             let field = format!("images[{position}]");
-            image::check(image).map_err(|why| refuse(field.clone(), why))?;
+            image::check(image).map_err(|why| refuse(field.clone(), why.to_string()))?;
             common.changes.push(of_image(image.clone(), field, At::PATCHES));
         }
         Ok(Arc::new(common))
@@ -198,7 +198,7 @@ impl FleetReader<'_> {
     fn checked_image(
         &mut self,
         field: &FleetField<'_>,
-        image: Result<v1::Image, String>,
+        image: Result<v1::Image, image::ImageError>,
     ) -> Option<OverrideChange> {
         match image {
             Ok(image) => Some(of_image(image, field.1.to_string(), field.0.at)),

@@ -1,23 +1,25 @@
 //! OTLP over HTTP: the URL, and the client with its certificates.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri};
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
-use opentelemetry_http::{HttpClient, HttpError, hyper::HyperClient};
+use http::{Request, Response};
+use opentelemetry_http::{HttpClient, HttpError};
 use opentelemetry_otlp::{
     OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, Protocol, SpanExporter, WithExportConfig as _,
     WithHttpConfig as _,
 };
-use rustls::{ClientConfig, RootCertStore};
 use tokio::runtime::Handle;
+use url::Url;
 
 use super::{
     AUTHORITY, CLIENT_CERTIFICATE, CLIENT_KEY, ENDPOINT, TIMEOUT, Trouble, first_of, read,
 };
-use crate::{status::chain, tls};
+use crate::{
+    http_client::{self, TlsOptions},
+    http_url,
+    status::chain,
+};
 
 /// Creates the exporter for `endpoint`, the value of `variable`. Its requests are sent by the
 /// current tokio runtime.
@@ -29,13 +31,7 @@ pub(super) fn exporter(variable: &'static str, endpoint: &str) -> Result<SpanExp
         Some(0) => Duration::MAX,
         Some(milliseconds) => Duration::from_millis(milliseconds),
     };
-    let tls = tls_config(variable, url.starts_with("https:"))?;
-    let connector =
-        HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
-    let client = OnRuntime {
-        client: HyperClient::new(connector, timeout, None),
-        runtime: Handle::current(),
-    };
+    let client = OnRuntime { client: client(variable, &url, timeout)?, runtime: Handle::current() };
     let builder = SpanExporter::builder()
         .with_http()
         .with_protocol(Protocol::HttpBinary)
@@ -49,60 +45,63 @@ pub(super) fn exporter(variable: &'static str, endpoint: &str) -> Result<SpanExp
 
 /// Returns the URL for spans: the endpoint for traces as it is, or `v1/traces` below the endpoint
 /// for all signals.
-fn url(variable: &'static str, endpoint: &str) -> Result<String, Trouble> {
-    let uri: Uri = endpoint.parse().map_err(|_| Trouble::Endpoint { variable })?;
-    let (scheme, authority) =
-        uri.scheme().zip(uri.authority()).ok_or(Trouble::Endpoint { variable })?;
-    // hyper would not send the password, and the SDK would log it.
-    if authority.as_str().contains('@') {
-        return Err(Trouble::User { variable });
-    }
+fn url(variable: &'static str, endpoint: &str) -> Result<Url, Trouble> {
+    let mut url = http_url::parse(endpoint).map_err(|error| match error {
+        // The SDK would log the password.
+        http_url::Error::Credentials => Trouble::User { variable },
+        http_url::Error::Malformed | http_url::Error::Port => Trouble::Endpoint { variable },
+    })?;
+
     let [of_traces, _] = ENDPOINT;
-    if variable == of_traces {
-        return Ok(uri.to_string());
+    if variable != of_traces {
+        url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/')));
     }
-    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    Ok(format!("{scheme}://{authority}{}/v1/traces{query}", uri.path().trim_end_matches('/')))
+    Ok(url)
 }
 
-fn tls_config(endpoint: &'static str, is_used: bool) -> Result<ClientConfig, Trouble> {
-    fn unusable<E: std::error::Error + 'static>(variable: &'static str) -> impl Fn(E) -> Trouble {
-        move |error| Trouble::Tls { variable, why: chain(&error) }
+fn client(
+    endpoint: &'static str,
+    url: &Url,
+    timeout: Duration,
+) -> Result<reqwest::Client, Trouble> {
+    let options = if url.scheme() == "https" { tls_options()? } else { TlsOptions::default() };
+
+    let builder = http_client::builder(url, &options).map_err(|error| {
+        let variables = match error {
+            http_client::Error::Authority(_) => AUTHORITY,
+            http_client::Error::Certificate(_) => CLIENT_CERTIFICATE,
+            http_client::Error::Key(_) | http_client::Error::Setup(_) => CLIENT_KEY,
+        };
+        let variable = first_of(variables).map_or(endpoint, |(variable, _)| variable);
+        Trouble::Tls { variable, why: chain(&error) }
+    })?;
+    builder
+        .timeout(timeout)
+        .build()
+        .map_err(|error| Trouble::Tls { variable: endpoint, why: chain(&error) })
+}
+
+fn tls_options() -> Result<TlsOptions, Trouble> {
+    if let (Some((variable, _)), None) | (None, Some((variable, _))) =
+        (first_of(CLIENT_CERTIFICATE), first_of(CLIENT_KEY))
+    {
+        let why = "set both the client certificate and its key".to_owned();
+        return Err(Trouble::Tls { variable, why });
     }
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().map_err(unusable(endpoint))?;
-    let mut roots = RootCertStore::empty();
-    if !is_used {
-        return Ok(builder.with_root_certificates(roots).with_no_client_auth());
-    }
-    let builder = match first_of(AUTHORITY) {
-        Some((variable, path)) => {
-            for authority in tls::certificates(Path::new(&path)).map_err(unusable(variable))? {
-                roots.add(authority).map_err(unusable(variable))?;
-            }
-            builder.with_root_certificates(roots)
-        }
-        None => builder.with_native_roots().map_err(unusable(endpoint))?,
-    };
-    match (first_of(CLIENT_CERTIFICATE), first_of(CLIENT_KEY)) {
-        (Some((of_chain, chain)), Some((of_key, key))) => {
-            let chain = tls::certificates(Path::new(&chain)).map_err(unusable(of_chain))?;
-            let key = tls::private_key(Path::new(&key)).map_err(unusable(of_key))?;
-            builder.with_client_auth_cert(chain, key).map_err(unusable(of_key))
-        }
-        (Some((variable, _)), None) | (None, Some((variable, _))) => Err(Trouble::Tls {
-            variable,
-            why: "set both the client certificate and its key".to_owned(),
-        }),
-        (None, None) => Ok(builder.with_no_client_auth()),
-    }
+
+    let path_in = |variables| first_of(variables).map(|(_, path)| PathBuf::from(path));
+    Ok(TlsOptions {
+        ca_file: path_in(AUTHORITY),
+        cert_file: path_in(CLIENT_CERTIFICATE),
+        key_file: path_in(CLIENT_KEY),
+        insecure_skip_tls_verify: false,
+    })
 }
 
 /// Client that can be called without a tokio runtime, which the SDK's thread does not have.
 #[derive(Debug)]
 struct OnRuntime {
-    client: HyperClient<HttpsConnector<HttpConnector>>,
+    client: reqwest::Client,
     runtime: Handle,
 }
 
@@ -111,6 +110,7 @@ impl HttpClient for OnRuntime {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let client = self.client.clone();
         let response = self.runtime.spawn(async move { client.send_bytes(request).await }).await?;
+        let response = response.map_err(without_url);
         if let Err(error) = &response {
             // The SDK's own warning has no cause. `Quiet` limits the rate of warnings with this
             // target.
@@ -123,6 +123,14 @@ impl HttpClient for OnRuntime {
             );
         }
         response
+    }
+}
+
+/// Removes the URL from an error, because its query may contain a key.
+fn without_url(error: HttpError) -> HttpError {
+    match error.downcast::<reqwest::Error>() {
+        Ok(error) => Box::new(error.without_url()),
+        Err(other) => other,
     }
 }
 
@@ -147,7 +155,11 @@ mod tests {
             (of_all, "http://", None),
             (of_all, "http://a b", None),
         ] {
-            assert_eq!(url(variable, endpoint).ok().as_deref(), expected, "{endpoint}");
+            assert_eq!(
+                url(variable, endpoint).as_ref().ok().map(Url::as_str),
+                expected,
+                "{endpoint}"
+            );
         }
     }
 }

@@ -172,7 +172,7 @@ async fn collector_that_is_down_or_silent_is_reported_and_holds_up_nobody() {
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    log_until("deadline has elapsed", &[(ENDPOINT, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "100")])
+    log_until("operation timed out", &[(ENDPOINT, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "100")])
         .await;
     let output = timeout(
         LIMIT,

@@ -30,9 +30,19 @@ pub(crate) struct RemotePlanner {
     shared: Mutex<Option<(TlsTexts, Channel)>>,
 }
 
+/// Reason why there is no channel to the planner.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChannelError {
+    #[error("the executor cannot read the file of {flag}: {error}")]
+    File { flag: &'static str, error: std::io::Error },
+    #[error("the executor's TLS settings for --planner cannot be used: {}", chain(.0))]
+    Tls(#[from] tonic::transport::Error),
+    #[error(transparent)]
+    Panic(#[from] tokio::task::JoinError),
+}
+
 impl RemotePlanner {
-    /// Fails with what is wrong with the address.
-    pub(crate) fn new(address: &str, files: TlsFiles) -> Result<Self, String> {
+    pub(crate) fn new(address: &str, files: TlsFiles) -> Result<Self, dial::Error> {
         let url = dial::url(address, files.has_any())?;
         let for_tokens = dial::targets_for_token(&url).map(|(target, _)| target);
         Ok(Self {
@@ -44,23 +54,23 @@ impl RemotePlanner {
     }
 
     /// Returns why the TLS files cannot be used at the moment, if they cannot.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<ChannelError> {
         self.current_channel().err()
     }
 
     /// Returns the channel, which connects when it is used. The files are read for each call, so
     /// that renewed certificates need no restart.
-    pub(super) async fn channel(self: &Arc<Self>) -> Result<Channel, String> {
+    pub(super) async fn channel(self: &Arc<Self>) -> Result<Channel, ChannelError> {
         if !self.files.has_any() {
             return self.current_channel();
         }
 
         let planner = Arc::clone(self);
         let reading = tokio::task::spawn_blocking(move || planner.current_channel());
-        reading.await.map_err(|error| error.to_string())?
+        reading.await?
     }
 
-    fn current_channel(&self) -> Result<Channel, String> {
+    fn current_channel(&self) -> Result<Channel, ChannelError> {
         let texts = self.files.read()?;
         let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((made_from, channel)) = &*shared
@@ -71,12 +81,7 @@ impl RemotePlanner {
 
         let mut endpoint = dial::endpoint(self.url.clone());
         if self.url.scheme_str() == Some("https") {
-            endpoint = endpoint.tls_config(tls_config(&texts)).map_err(|error| {
-                format!(
-                    "the executor's TLS settings for --planner cannot be used: {}",
-                    chain(&error)
-                )
-            })?;
+            endpoint = endpoint.tls_config(tls_config(&texts))?;
         }
         let channel = endpoint.connect_lazy();
         *shared = Some((texts, channel.clone()));
@@ -89,10 +94,10 @@ impl TlsFiles {
         self.ca.is_some() || self.cert.is_some()
     }
 
-    fn read(&self) -> Result<TlsTexts, String> {
-        let read = |flag: &str, path: &Option<PathBuf>| {
+    fn read(&self) -> Result<TlsTexts, ChannelError> {
+        let read = |flag: &'static str, path: &Option<PathBuf>| {
             let text = path.as_deref().map(file::lossy_text).transpose();
-            text.map_err(|error| format!("the executor cannot read the file of {flag}: {error}"))
+            text.map_err(|error| ChannelError::File { flag, error })
         };
         Ok([
             read("--planner-ca", &self.ca)?,

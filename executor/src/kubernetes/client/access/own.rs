@@ -81,5 +81,5 @@ fn digest(path: &Path) -> [u8; 32] {
 }
 
 pub(super) fn read_own(path: &Path) -> Result<Kubeconfig, Error> {
-    kubeconfig::read(path).map_err(Error::Unreadable)
+    kubeconfig::read(path).map_err(|error| Error::Unreadable(error.to_string()))
 }

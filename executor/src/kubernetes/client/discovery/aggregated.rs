@@ -5,12 +5,12 @@
 //! before. Both are parsed alike.
 
 use http::StatusCode;
-use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{Resource, get, plain};
 use crate::{
     kubernetes::client::Connection,
+    kubernetes::client::read_error::ReadError,
     wire::discovery::{
         CoreVersions, DiscoveryVersion, Form, GroupList, GroupMetadata, Groups, NAMESPACED,
         NamedGroup, STALE, Served,
@@ -92,7 +92,7 @@ pub(crate) async fn read(
     cluster: &Connection,
     path: &'static str,
     deadline: Instant,
-) -> Result<Vec<ApiGroupDiscovery>, String> {
+) -> Result<Vec<ApiGroupDiscovery>, ReadError> {
     match ask(cluster, path, deadline).await? {
         DiscoveryResponse::Everything(groups) => Ok(groups),
         DiscoveryResponse::Names(names) => Ok(plain::fill(cluster, names, deadline).await),
@@ -112,33 +112,28 @@ async fn ask(
     cluster: &Connection,
     path: &'static str,
     deadline: Instant,
-) -> Result<DiscoveryResponse, String> {
+) -> Result<DiscoveryResponse, ReadError> {
     let reply = get(cluster, path, Some(ACCEPT), "", deadline).await?;
     if reply.status != StatusCode::OK {
-        return Err(format!("discovery failed with {}", reply.status));
+        return Err(ReadError::Discovery(reply.status));
     }
     parse_response(&reply.body)
-        .map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
+        .map_err(|error| ReadError::MalformedDocument { path, cause: error.to_string() })
 }
 
 /// Parses a response by its `kind`. Any other kind is an error: it must not be taken for an empty
 /// list of groups.
-fn parse_response(body: &[u8]) -> Result<DiscoveryResponse, String> {
-    let Form { kind } = parse(body)?;
+fn parse_response(body: &[u8]) -> serde_json::Result<DiscoveryResponse> {
+    let Form { kind } = serde_json::from_slice(body)?;
     match kind.as_str() {
-        "APIGroupDiscoveryList" => {
-            parse(body).map(|Groups { items }| DiscoveryResponse::Everything(items))
-        }
-        "APIVersions" => {
-            parse(body).map(|core: CoreVersions| DiscoveryResponse::Names(vec![plain::core(core)]))
-        }
-        "APIGroupList" => parse(body).map(|list: GroupList| DiscoveryResponse::Names(list.groups)),
-        _ => Err("it is not a list of API groups".to_owned()),
+        "APIGroupDiscoveryList" => serde_json::from_slice(body)
+            .map(|Groups { items }| DiscoveryResponse::Everything(items)),
+        "APIVersions" => serde_json::from_slice(body)
+            .map(|core: CoreVersions| DiscoveryResponse::Names(vec![plain::core(core)])),
+        "APIGroupList" => serde_json::from_slice(body)
+            .map(|list: GroupList| DiscoveryResponse::Names(list.groups)),
+        _ => Err(serde::de::Error::custom("it is not a list of API groups")),
     }
-}
-
-fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::aggregated::{self, ApiGroupDiscovery, CORE, NAMED};
-use crate::{kubernetes::client::Connection, wire::discovery::STALE};
+use crate::{
+    kubernetes::client::Connection, kubernetes::client::read_error::ReadError,
+    wire::discovery::STALE,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct ServedApis {
@@ -16,7 +19,7 @@ pub(crate) struct ServedApis {
 }
 
 /// Asks the API server, since a cached response may lack a CRD that the caller has just deployed.
-pub(crate) async fn read(cluster: &Connection, deadline: Instant) -> Result<ServedApis, String> {
+pub(crate) async fn read(cluster: &Connection, deadline: Instant) -> Result<ServedApis, ReadError> {
     let (core, named) = tokio::try_join!(
         aggregated::read(cluster, CORE, deadline),
         aggregated::read(cluster, NAMED, deadline)

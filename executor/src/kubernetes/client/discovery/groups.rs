@@ -6,6 +6,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::get;
 use crate::{
     kubernetes::client::Connection,
+    kubernetes::client::read_error::ReadError,
     plan::kind::group,
     wire::discovery::{CoreVersions, GroupList, NamedGroup},
 };
@@ -14,18 +15,19 @@ use crate::{
 ///
 /// # Errors
 ///
-/// Returns a message if the response is anything but 200 with the list.
+/// Fails if the response is anything but 200 with the list.
 pub(super) async fn versions(
     cluster: &Connection,
     group: &str,
     deadline: Instant,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, ReadError> {
     let path = if group.is_empty() { "/api" } else { "/apis" };
     let reply = get(cluster, path, Some("application/json"), "", deadline).await?;
     if reply.status != StatusCode::OK {
-        return Err(format!("listing its API groups failed with {}", reply.status));
+        return Err(ReadError::ApiGroups(reply.status));
     }
-    read(group, &reply.body).ok_or_else(|| "its answer is not a list of API groups".to_owned())
+    read(group, &reply.body)
+        .ok_or(ReadError::UnexpectedDocument { expected: "a list of API groups" })
 }
 
 /// Reports whether a version that has answered 404 leaves the API server's list. After the last CRD
@@ -34,7 +36,7 @@ pub(super) async fn is_withdrawn(
     cluster: &Connection,
     api_version: &str,
     deadline: Instant,
-) -> Result<bool, String> {
+) -> Result<bool, ReadError> {
     for pause in [0, 200, 800].map(Duration::from_millis) {
         // A request that runs into the deadline would hide the 404 behind a timeout.
         if Instant::now() + 2 * pause >= deadline {

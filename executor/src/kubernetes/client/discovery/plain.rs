@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{get, root};
 use crate::{
     kubernetes::client::Connection,
+    kubernetes::client::read_error::ReadError,
     wire::discovery::{
         ApiGroupDiscovery, CoreVersions, DiscoveryVersion, GroupMetadata, GroupVersion, NAMESPACED,
         NamedGroup, ResourceEntry, ResourceList, ResponseKind, STALE, Served, Subresource,
@@ -59,16 +60,16 @@ pub(super) async fn kinds(
     cluster: &Connection,
     api_version: &str,
     deadline: Instant,
-) -> Result<Option<Vec<Served>>, String> {
+) -> Result<Option<Vec<Served>>, ReadError> {
     let reply = get(cluster, &root(api_version), None, api_version, deadline).await?;
     match reply.status {
         StatusCode::OK => match serde_json::from_slice::<ResourceList>(&reply.body) {
             Ok(list) if list.kind == "APIResourceList" => Ok(Some(served(list.resources))),
-            Ok(_) => Err("its answer is not an APIResourceList".into()),
-            Err(_) => Err("its answer is not a discovery document".into()),
+            Ok(_) => Err(ReadError::UnexpectedDocument { expected: "an APIResourceList" }),
+            Err(_) => Err(ReadError::UnexpectedDocument { expected: "a discovery document" }),
         },
         StatusCode::NOT_FOUND => Ok(None),
-        status => Err(format!("it answered {status}")),
+        status => Err(ReadError::GroupVersion(status)),
     }
 }
 

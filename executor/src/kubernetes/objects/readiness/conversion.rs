@@ -7,6 +7,7 @@ use kube::client::Body;
 use tokio::time::{Duration, Instant};
 
 use crate::{
+    kubernetes::client::read_error::ReadError,
     kubernetes::{
         client::{RequestTarget, discovery::Resource},
         objects::{Cluster, contents, object},
@@ -49,7 +50,7 @@ async fn read_one(
     kind: Subject<'_>,
     resource: &Resource,
     deadline: Instant,
-) -> Result<(), String> {
+) -> Result<(), ReadError> {
     let path = format!("{}?limit=1", object::collection(kind.api_version, resource, ""));
     let body = get(cluster, path, object::target("LIST", &kind, resource, 1), deadline).await?;
     let listed = serde_json::from_slice::<List<Bare>>(&body).ok();
@@ -69,17 +70,17 @@ async fn get(
     path: String,
     target: RequestTarget<'_>,
     deadline: Instant,
-) -> Result<Bytes, String> {
-    let request = Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
+) -> Result<Bytes, ReadError> {
+    let request = Request::get(path).body(Body::empty())?;
 
     match cluster.send_once(request, &target, deadline).await {
         Ok(reply)
             if reply.status.is_server_error() || reply.status == StatusCode::TOO_MANY_REQUESTS =>
         {
-            Err(cluster.render(&ApiStatus::read(&reply.body).message))
+            Err(ReadError::Server(cluster.render(&ApiStatus::read(&reply.body).message)))
         }
         Ok(reply) => Ok(reply.body),
-        Err(silence @ NoResponse::Silent(_)) => Err(silence.to_string()),
+        Err(silence @ NoResponse::Silent(_)) => Err(silence.into()),
         Err(_) => Ok(Bytes::new()),
     }
 }

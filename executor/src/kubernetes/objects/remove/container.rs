@@ -123,5 +123,5 @@ async fn list_contents(
         let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
         return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
     };
-    listed.map_err(|why| classify::contents_unknown(subject, &why))
+    listed.map_err(|why| classify::contents_unknown(subject, &why.to_string()))
 }

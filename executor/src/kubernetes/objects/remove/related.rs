@@ -33,7 +33,8 @@ pub(super) async fn dependents_and_users(
     let (dependents, usage) =
         Box::pin(join(cluster.dependents(search, deadline), users.find(&own_names))).await;
 
-    let dependents = dependents.map_err(|why| classify::owned_unknown(&what.subject, &why))?;
+    let dependents =
+        dependents.map_err(|why| classify::owned_unknown(&what.subject, &why.to_string()))?;
 
     let names = what.purpose.names_to_search(object, &dependents.objects);
     let usage = if names == own_names { usage } else { Box::pin(users.find(&names)).await };
