@@ -19,7 +19,6 @@ mod rollout;
 mod run;
 mod store;
 mod telemetry;
-mod together;
 mod wire;
 
 /// What a test needs to replace the connections to API servers. It is not part of the API.

@@ -30,7 +30,7 @@ use std::{
     task::Poll,
 };
 
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use switchyard_proto::v1;
 use switchyard_service::wording::phrases::COMPONENT;
 use tokio::{sync::mpsc, time::Instant};
@@ -71,7 +71,6 @@ use crate::{
         verdict,
     },
     telemetry::{errors, metrics},
-    together::Together,
 };
 
 /// A command to a run from outside.
@@ -356,7 +355,7 @@ struct Driver<F> {
     limits: Targets<Limit>,
     /// Work in flight, all in the run's task: responses that arrive together lead to requests that
     /// are sent together, which is cheaper for both sides, and nothing moves between threads.
-    at_work: Together<AtWork>,
+    at_work: FuturesUnordered<BoxFuture<'static, AtWork>>,
     timers: BinaryHeap<Reverse<Timer>>,
     units: HashMap<(StepIx, Target), RunningUnit>,
     /// Units whose charts are being installed.
@@ -410,7 +409,7 @@ impl<F: Actions> Driver<F> {
         Self {
             schedule,
             limits,
-            at_work: Together::new(),
+            at_work: FuturesUnordered::new(),
             timers: BinaryHeap::new(),
             units: HashMap::new(),
             preparing: HashMap::new(),

@@ -6,16 +6,18 @@
 //! also hands each request to a separate task; this one passes it directly to the connection.
 
 use std::{
-    panic::AssertUnwindSafe,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
-use futures::{FutureExt, StreamExt, future::BoxFuture};
+use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
-use hyper::{body::Incoming, rt::Executor};
-use hyper_util::{client::legacy::Client as HyperClient, rt::TokioTimer};
+use hyper::body::Incoming;
+use hyper_util::{
+    client::legacy::Client as HyperClient,
+    rt::{TokioExecutor, TokioTimer},
+};
 use kube::client::{Body, ConfigExt};
 use switchyard_service::cluster::{self, Version, token};
 use tower::{
@@ -33,7 +35,6 @@ use super::{
 use crate::{
     clients::addresses::Reach,
     mask::{Unmasked, sources},
-    together::{Spawner, Together},
 };
 
 /// Timeout for connecting, TLS included. A cluster on another continent needs about one second.
@@ -98,7 +99,7 @@ pub(crate) fn client(
         None => network(cluster_config, version)?,
     };
 
-    let mut hyper = HyperClient::builder(OneTask::start());
+    let mut hyper = HyperClient::builder(TokioExecutor::new());
     hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());
     if version == Version::Http2 {
         hyper
@@ -171,29 +172,6 @@ where
     let layers =
         ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
     Ok(BoxCloneSyncService::new(layers.service(service.clone())))
-}
-
-/// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection
-/// hyper spawns one future that accepts requests, one that reads and writes, and two per request.
-/// As separate tasks they would wake each other's threads several times per request.
-#[derive(Clone, Debug)]
-struct OneTask(Spawner<()>);
-
-impl OneTask {
-    /// Starts the task. It ends when all connections are closed and the client is dropped.
-    fn start() -> Self {
-        let mut together = Together::new();
-        let spawner = together.spawner();
-        tokio::spawn(async move { while together.next().await.is_some() {} });
-        Self(spawner)
-    }
-}
-
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
-    fn execute(&self, future: F) {
-        // As with tasks, a panic ends only this future.
-        self.0.spawn(AssertUnwindSafe(future).catch_unwind().map(drop).boxed());
-    }
 }
 
 /// Connector with a circuit breaker: does not dial while the breaker is open, and reports
