@@ -2,12 +2,9 @@
 
 use http::StatusCode;
 
-use crate::policy::{
-    deletion::data::missing_right,
-    responses::{
-        classify::{NoResponse, Verdict},
-        failure::Failure,
-    },
+use crate::policy::responses::{
+    classify::{NoResponse, Verdict},
+    failure::Failure,
 };
 
 /// Reason why something cannot be read from a cluster.
@@ -54,8 +51,8 @@ pub(crate) enum ReadError {
     ListWithoutResponse { plural: String, cause: NoResponse },
     #[error("listing {plural} of {api_version} {cause}")]
     List { api_version: String, plural: String, cause: ListFailure },
-    #[error("it may hold PersistentVolumeClaims, {}", missing_right(namespace))]
-    ClaimsForbidden { namespace: String },
+    #[error("it may hold PersistentVolumeClaims, {missing_right}")]
+    ClaimsForbidden { missing_right: String },
 }
 
 /// What is wrong with the response to a list request.

@@ -26,7 +26,7 @@ use crate::{
     kubernetes::client::read_error::ReadError,
     pauses,
     policy::{
-        deletion::{ContentClass, Contents, Live},
+        deletion::{ContentClass, Contents, Live, data::missing_right},
         responses::classify::Subject,
     },
     wire::crd::{Spec, StoredCrd},
@@ -274,7 +274,7 @@ async fn look_into_namespace(
         }
         match listed {
             Err(ListError::Forbidden(_)) if kind.kind == "PersistentVolumeClaim" => {
-                Err(ReadError::ClaimsForbidden { namespace: namespace.to_owned() })
+                Err(ReadError::ClaimsForbidden { missing_right: missing_right(namespace) })
             }
             listed => rules.tolerate(listed),
         }
