@@ -34,13 +34,13 @@ pub fn is_encrypted(config: &kube::Config) -> bool {
     config.cluster_url.scheme_str() == Some("https")
 }
 
-/// Returns the [`credentials`] for an API server. Like kubectl, it sends none without TLS.
+/// Returns the credentials for an API server. Like kubectl, it sends none without TLS.
 pub fn for_api_server(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>), kube::Error> {
     if is_encrypted(config) { credentials(config) } else { Ok((Bearer::default(), None)) }
 }
 
 /// Returns what authenticates requests: a bearer token, or else kube's layer for other credentials.
-pub fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>), kube::Error> {
+fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>), kube::Error> {
     let user = &config.auth_info;
     let has_other =
         user.auth_provider.is_some() || (user.username.is_some() && user.password.is_some());
