@@ -390,6 +390,11 @@ mod tests {
     }
 
     #[test]
+    fn origin_is_kept_as_a_browser_sends_it() {
+        assert_eq!(origin("https://Deploy.Example.com:443").unwrap(), "https://deploy.example.com");
+    }
+
+    #[test]
     fn sizes_print_as_they_are_read() {
         for text in ["16MiB", "3KiB", "1025", "7GiB"] {
             assert_eq!(text.parse::<ByteSize>().unwrap().to_string(), text);
