@@ -26,7 +26,7 @@ use std::{
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
-use switchyard_proto::{references, v1};
+use switchyard_proto::{DEFAULT_STEP_TIMEOUT, references, v1};
 use switchyard_service::wording::Wording;
 
 pub(crate) use self::{
@@ -67,7 +67,13 @@ pub(crate) struct Plan {
     pub(crate) names_charts: bool,
     /// Addresses of the adapters.
     pub(crate) adapters: PerAdapter<String>,
-    pub(crate) options: Options,
+    /// The request's options with their defaults. `take_over_managers` includes Helm's field
+    /// managers if the run takes over a release or its objects.
+    pub(crate) options: v1::RunOptions,
+    /// The parsed form of `options.delete_data` and `options.delete_data_of`.
+    pub(crate) data_permission: data::DataPermission,
+    /// Whether the request allows the run to adopt the objects of any Helm release.
+    pub(crate) adopts_from_helm: bool,
     pub(crate) steps: Steps<Step>,
     /// The steps that must be ready before others start, even in a run that does not wait for all.
     pub(crate) prerequisites: HashSet<StepIx>,
@@ -88,56 +94,6 @@ pub(crate) enum RunMode {
 
 /// Tokens for the state in which objects must be when a run starts, by step and cluster.
 pub(crate) type ExpectedTokens = BTreeMap<(StepIx, ClusterIx), String>;
-
-/// Options of a run.
-#[derive(Clone, Debug)]
-pub(crate) struct Options {
-    /// `None` means the default of the path.
-    pub(crate) step_timeout: Option<Duration>,
-    /// `None` lets the executor choose.
-    pub(crate) max_in_flight: Option<usize>,
-    pub(crate) force_conflicts: bool,
-    pub(crate) default_namespace: String,
-    pub(crate) create_namespaces: bool,
-    pub(crate) wait_until_ready: bool,
-    pub(crate) delete_foreign: bool,
-    pub(crate) delete_data: data::DataPermission,
-    pub(crate) upgrade_dependencies: bool,
-    pub(crate) remove_dependencies: bool,
-    pub(crate) continues_without_client: bool,
-    pub(crate) existing: v1::Existing,
-    pub(crate) report_altered: bool,
-    pub(crate) report_diff: bool,
-    pub(crate) write_always: bool,
-    pub(crate) prune: v1::Prune,
-    pub(crate) allow_prune_all: bool,
-    /// `None` means no limit.
-    pub(crate) prune_at_most: Option<usize>,
-    pub(crate) on_failure: v1::OnFailure,
-    /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
-    pub(crate) require_ready: bool,
-    /// Whether the run waits neither for prerequisites nor before a prune.
-    pub(crate) without_waiting: bool,
-    pub(crate) recreate_immutable: bool,
-    /// The field managers that the request names, and Helm's field managers if the run takes over a
-    /// release or its objects.
-    pub(crate) take_over_managers: Vec<String>,
-    /// Whether the request allows the run to adopt the objects of any Helm release.
-    pub(crate) adopts_from_helm: bool,
-    pub(crate) roll_back_on_cancel: bool,
-    pub(crate) keep_crds_in_use: bool,
-    pub(crate) hooks: v1::Hooks,
-    pub(crate) logs: v1::Logs,
-    pub(crate) is_rollback: bool,
-    pub(crate) is_repair: bool,
-    /// Only in an undeploy.
-    pub(crate) keep_objects: bool,
-    /// Only in a run that can be rolled back.
-    pub(crate) revertible: bool,
-    pub(crate) history_max: usize,
-    pub(crate) fleet_name: String,
-    pub(crate) leave_fleet: bool,
-}
 
 /// A component that an adapter carries out.
 #[derive(Clone, Debug)]
@@ -287,9 +243,7 @@ impl DirectObject {
     }
 }
 
-/// Default timeouts of a step on one cluster and through one adapter (contract,
-/// `RunOptions.step_timeout`). Adapters install whole service meshes, which takes minutes.
-pub(crate) const ON_CLUSTER: Duration = Duration::from_secs(60);
+/// Default timeout of a step through an adapter, which may install a whole service mesh.
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
 /// The longest wait for a workload that keeps making progress, if the plan sets no timeout.
 /// Kubernetes gives a Deployment as long to make progress.
@@ -309,8 +263,8 @@ impl Extension {
         deadline: T,
         progress: T,
     ) -> T {
-        (progress + ON_CLUSTER)
-            .clamp(deadline, deadline + WHILE_IT_PROGRESSES.saturating_sub(ON_CLUSTER))
+        (progress + DEFAULT_STEP_TIMEOUT)
+            .clamp(deadline, deadline + WHILE_IT_PROGRESSES.saturating_sub(DEFAULT_STEP_TIMEOUT))
     }
 }
 
@@ -343,7 +297,16 @@ impl Plan {
     }
 
     pub(crate) fn prunes(&self) -> bool {
-        self.options.prune == v1::Prune::Delete
+        self.options.prune() == v1::Prune::Delete
+    }
+
+    pub(crate) fn continues_without_client(&self) -> bool {
+        self.options.on_disconnect() == v1::OnDisconnect::Continue
+    }
+
+    /// Returns `None` if each step has the default timeout of its path.
+    pub(crate) fn step_timeout(&self) -> Option<Duration> {
+        self.options.step_timeout.and_then(|timeout| timeout.try_into().ok())
     }
 
     /// Returns the namespace that an object is in if its kind is namespaced.
@@ -399,14 +362,14 @@ impl Plan {
     /// back, so that option has no effect on them.
     pub(crate) fn stops_on_failure(&self) -> bool {
         self.mode() == RunMode::Execute
-            && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
+            && (self.options.on_failure() == v1::OnFailure::Stop || self.rolls_back())
     }
 
     /// Reports whether the run reverts what it has changed once a component has failed.
     pub(crate) fn rolls_back(&self) -> bool {
         self.deploys()
             && self.mode() == RunMode::Execute
-            && self.options.on_failure == v1::OnFailure::RollBack
+            && self.options.on_failure() == v1::OnFailure::RollBack
     }
 
     /// Reports whether the run is rolled back if it is stopped in this way before it has reached
@@ -456,23 +419,23 @@ impl Plan {
 
     /// Returns how long a step may take on one cluster.
     pub(crate) fn time_on_cluster(&self) -> Duration {
-        self.options.step_timeout.unwrap_or(ON_CLUSTER)
+        self.step_timeout().unwrap_or(DEFAULT_STEP_TIMEOUT)
     }
 
     /// Returns the extension for workloads that make progress; `None` if the user has set a
     /// timeout, which is never extended.
     pub(crate) fn extension(&self) -> Option<Extension> {
-        self.options.step_timeout.is_none().then_some(Extension)
+        self.step_timeout().is_none().then_some(Extension)
     }
 
     /// Returns how long a hook may take on one cluster.
     pub(crate) fn time_of_hook(&self) -> Duration {
-        self.options.step_timeout.unwrap_or(OF_HOOK)
+        self.step_timeout().unwrap_or(OF_HOOK)
     }
 
     /// Returns how long one variant of a step may take through an adapter.
     pub(crate) fn time_of_call(&self) -> Duration {
-        self.options.step_timeout.unwrap_or(THROUGH_ADAPTER)
+        self.step_timeout().unwrap_or(THROUGH_ADAPTER)
     }
 
     /// Returns how long the step with the most variants may take through an adapter. The adapter is

@@ -13,10 +13,8 @@ pub use fleet::on_clusters;
 pub(crate) use problems::{problems, sentence};
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use prost::Message;
-use switchyard_proto::LONGEST_STEP;
 use switchyard_proto::digest::PlanDigest;
 use switchyard_proto::{derived, v1};
 use switchyard_service::wording::{
@@ -662,9 +660,8 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         }
     }
     let managers = &options.take_over_managers;
-    if managers.len() > 32 || managers.iter().any(|name| name.is_empty() || name.len() > 128) {
-        mistakes
-            .add("options.take_over_managers", "must be at most 32 names of 1 to 128 bytes".into());
+    if managers.iter().any(String::is_empty) {
+        mistakes.add("options.take_over_managers", "must not contain an empty name".into());
     } else if let Some(name) =
         managers.iter().find(|name| name.split('/').next() == Some("switchyard"))
     {
@@ -675,30 +672,8 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         mistakes.add("options.take_over_managers", message);
     }
     options.wait_until_ready |= options.require_ready;
-    let fits = |timeout| {
-        Duration::try_from(timeout).is_ok_and(|time| !time.is_zero() && time <= LONGEST_STEP)
-    };
-    if options.step_timeout.is_some_and(|timeout| !fits(timeout)) {
-        let message = "must be more than 0 and at most 7 days; omit it for the default";
-        mistakes.add("options.step_timeout", message.into());
-    }
-    if options.history_max > switchyard_proto::MAX_HISTORY {
-        mistakes.add(
-            "options.history_max",
-            format!("must be at most {}", switchyard_proto::MAX_HISTORY),
-        );
-    }
-    if options.app_version.len() > switchyard_proto::MAX_APP_VERSION {
-        mistakes.add(
-            "options.app_version",
-            format!("must have at most {} bytes", switchyard_proto::MAX_APP_VERSION),
-        );
-    }
-    if options.fleet_name.len() > switchyard_proto::MAX_FLEET_NAME {
-        mistakes.add(
-            "options.fleet_name",
-            format!("must have at most {} bytes", switchyard_proto::MAX_FLEET_NAME),
-        );
+    for limit in switchyard_proto::options::exceeded_limits(&options) {
+        mistakes.add(format!("options.{}", limit.option), limit.rule);
     }
     options
 }

@@ -13,6 +13,7 @@ pub mod hooks;
 mod kept;
 pub mod mask;
 pub mod merge;
+pub mod options;
 mod redact;
 pub mod references;
 mod unknown;
@@ -58,6 +59,9 @@ pub mod serving {
 pub mod meshes {
     tonic::include_proto!("meshes");
 }
+
+/// Time limit of a step on the direct path, if the request has no `RunOptions.step_timeout`.
+pub const DEFAULT_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Maximum time limit of a step (`RunOptions.step_timeout`).
 pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 60 * 60);

@@ -325,7 +325,7 @@ impl DirectActions {
     fn last_runs(&self) -> Vec<String> {
         let plan = &self.cx.plan;
         let with_hooks = plan.clusters.keys().filter(|&at| {
-            plan.options.hooks != Hooks::Never
+            plan.options.hooks() != Hooks::Never
                 && (plan.undeploys() || plan.hooks_of(at).next().is_some())
         });
         let records = with_hooks.filter_map(|at| self.cx.cluster(at).record.get());

@@ -391,7 +391,7 @@ impl ChartInstaller {
         key.check()?;
         let ClusterHandle { cluster, .. } = &self.sites[key.cluster];
         let asked = Instant::now();
-        let budget = self.plan.options.step_timeout.unwrap_or(BUDGET);
+        let budget = self.plan.step_timeout().unwrap_or(BUDGET);
         let turn = async {
             let alone = match kind {
                 ChartWorkMode::Look => None,

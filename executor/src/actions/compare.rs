@@ -231,7 +231,7 @@ fn conflict(task: &ObjectTask<'_>, metadata: &Metadata, diff: &[FieldDiff]) -> O
     };
     let text =
         format!("it conflicts with the field manager {manager}; {}", classify::resolve_conflict());
-    (write::resolve(conflict, options.existing, &task.object.head) != Resolution::Force)
+    (write::resolve(conflict, options.existing(), &task.object.head) != Resolution::Force)
         .then(|| Failure::new(Reason::Conflict, capped(&text)))
 }
 
@@ -309,7 +309,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     if let Owner::Design(other) = cx.state.instance.owner_of_planned(&metadata)
         && !task.is_protected()
     {
-        if write::may_share(task.options().existing, &task.object.head)
+        if write::may_share(task.options().existing(), &task.object.head)
             && let Ok(SharedObject { applied, with, .. }) =
                 conflict::share(task, other, Failure::new(Reason::OwnedByDesign, "")).await
         {
@@ -323,7 +323,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         }
         let owner = task.describe(other).await;
         let text = format!("{name} belongs to {owner}");
-        if task.options().existing != switchyard_proto::v1::Existing::TakeOver {
+        if task.options().existing() != switchyard_proto::v1::Existing::TakeOver {
             let no_causes = Failure::new(Reason::OwnedByDesign, "");
             let refusal = classify::owned_by_design(&task.subject, &owner, &[], no_causes);
             let would_fail = Some(refusal.failure().clone());

@@ -375,7 +375,7 @@ pub(super) fn deadline_of(order: &AttemptRequest) -> Instant {
 /// Reports whether the run needs the objects that the plan does not have: to report them, or to
 /// keep what they need.
 fn wants_others(plan: &Plan) -> bool {
-    plan.options.prune != Prune::Never || plan.undeploys()
+    plan.options.prune() != Prune::Never || plan.undeploys()
 }
 
 /// Returns the namespaces to list one by one if the credentials may not list all at once.

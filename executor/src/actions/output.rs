@@ -59,7 +59,7 @@ impl Output<'_> {
         wait: impl Future<Output = ReadinessReport>,
         asked_for: AskedFor,
     ) -> ReadinessReport {
-        let logs = self.cx.plan.options.logs;
+        let logs = self.cx.plan.options.logs();
         if logs == Logs::Never || !pods::has_output_to_come(self.object) {
             return wait.await;
         }

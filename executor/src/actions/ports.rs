@@ -78,7 +78,7 @@ async fn make_room(
         Verdict::Refused(Failure { message: capped(&text), ..refused.clone() })
     };
     // A rollback could not bring it back.
-    if !plan.prunes() || plan.options.on_failure == v1::OnFailure::RollBack {
+    if !plan.prunes() || plan.options.on_failure() == v1::OnFailure::RollBack {
         return Err(blocked(
             "delete that Service, or deploy with a prune and without a rollback, which deletes it \
              first",

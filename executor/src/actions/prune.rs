@@ -233,7 +233,7 @@ impl<'a> Pruner<'a> {
         let plan = &self.cx.plan;
         // If no step has succeeded, the clusters may not answer at all.
         let is_known = plan.dry_run || self.direct.left_overs.are_known();
-        if plan.options.prune == v1::Prune::Never
+        if plan.options.prune() == v1::Prune::Never
             || verdict == RunVerdict::Cancelled
             || (verdict == RunVerdict::Failed && !is_known)
         {
@@ -384,7 +384,11 @@ impl<'a> Pruner<'a> {
 
     /// Prevents the prune if it would delete more than the plan allows.
     fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
-        let Some(most) = self.cx.plan.options.prune_at_most else { return };
+        let most = self.cx.plan.options.prune_at_most as usize;
+        if most == 0 {
+            return;
+        }
+
         let decisions = all.iter().flat_map(|(at, dropped)| {
             dropped.objects.iter().map(|object| self.cx.judge(*at, None).decide(object.live()))
         });

@@ -148,7 +148,7 @@ impl Formers {
                     former.as_ref().map(|former| state.instance.owner_of_planned(&former.metadata));
                 let treatment =
                     owner.zip(plan.steps[step].object_on(at)).map(|(owner, planned)| {
-                        write::treatment(owner, true, plan.options.existing, &planned.head)
+                        write::treatment(owner, true, plan.options.existing(), &planned.head)
                     });
                 matches!(treatment, Some(WriteTreatment::Share(_) | WriteTreatment::Refuse(_)))
             };

@@ -33,7 +33,7 @@ use crate::{
     },
     mask::Secrets,
     plan::{
-        self, Options, kind,
+        self, kind,
         target::{ClusterIx, StepIx},
     },
     policy::{
@@ -82,7 +82,7 @@ impl<'a> ObjectTask<'a> {
         (self.order.step, self.at)
     }
 
-    pub(super) fn options(&self) -> &'a Options {
+    pub(super) fn options(&self) -> &'a switchyard_proto::v1::RunOptions {
         &self.cx.plan.options
     }
 
@@ -139,7 +139,7 @@ impl<'a> ObjectTask<'a> {
         write::treatment(
             self.cx.state.instance.owner_of_planned(metadata),
             adoption::permission(self, metadata) != Permission::Missing,
-            self.options().existing,
+            self.options().existing(),
             &self.object.head,
         )
     }

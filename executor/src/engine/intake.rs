@@ -9,6 +9,7 @@
 mod bounds;
 pub(crate) mod checks;
 pub(crate) mod narrow;
+mod options;
 pub(super) mod outline;
 mod refusal;
 mod restore;
@@ -23,13 +24,11 @@ mod variants;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
 use prost::Message;
 use switchyard_proto::{
-    LONGEST_STEP, MAX_APP_VERSION, MAX_FLEET_NAME, MAX_HISTORY,
     digest::PlanDigest,
     unknown_fields,
     v1::{self, cluster_access, execute_request::Part, plan_step::Route},
@@ -44,8 +43,7 @@ use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
     plan::{
-        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Options, Plan, Step, Variants,
-        Work,
+        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Plan, Step, Variants, Work,
         data::DataPermission,
         target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
     },
@@ -616,11 +614,20 @@ impl Intake {
             .map(|name| self.access.remove(name).unwrap_or(AccessSource::Name))
             .collect();
         let operation = header.operation();
-        let mut options = options(header.options.unwrap_or_default(), &self.start)?;
+
+        let requested = header.options.unwrap_or_default();
+        options::check(&requested, "header.options")?;
+        let mut options = options::complete(requested, &self.start);
+        let data_permission =
+            DataPermission::parse(options.delete_data, &options.delete_data_of)
+                .or_else(|error| invalid("header.options.delete_data_of", error.to_string()))?;
+        let adopts_from_helm = options.existing() == v1::Existing::TakeOver
+            || options.take_over_managers.iter().any(|manager| helm::is_manager(manager));
+
         options.is_repair &= operation == v1::Operation::Deploy;
         options.keep_objects &= operation == v1::Operation::Undeploy;
         options.revertible &= operation == v1::Operation::Deploy && !header.dry_run;
-        if options.revertible && options.on_failure != v1::OnFailure::RollBack {
+        if options.revertible && options.on_failure() != v1::OnFailure::RollBack {
             return invalid("header.options.revertible", "needs ON_FAILURE_ROLL_BACK");
         }
         if self.approval.is_some() && operation == v1::Operation::Test {
@@ -635,18 +642,18 @@ impl Intake {
                 return invalid("header.options.keep_objects", what);
             }
             // Delete hooks would remove the data of objects that stay.
-            options.hooks = v1::Hooks::Never;
+            options.set_hooks(v1::Hooks::Never);
         }
         if let Some(encoder) = &mut self.encoder {
             encoder.sources(&self.sources);
         }
         let sources = source::by_cluster(std::mem::take(&mut self.sources), &self.clusters)?;
-        if sources.replace_a_release() || options.existing == v1::Existing::TakeOver {
+        if sources.replace_a_release() || options.existing() == v1::Existing::TakeOver {
             options.take_over_managers.extend(helm::MANAGERS.map(String::from));
         }
         if header.partial || operation == v1::Operation::Test {
             // The objects of the other components have no step, but they are not left over.
-            options.prune = v1::Prune::Never;
+            options.set_prune(v1::Prune::Never);
         }
 
         // All steps are of one input, so one step tells its kind, unless that is a hook.
@@ -671,6 +678,8 @@ impl Intake {
             names_charts: self.names_charts,
             adapters: std::mem::take(&mut self.adapters.addresses),
             options,
+            data_permission,
+            adopts_from_helm,
             steps: std::mem::take(&mut self.steps),
             prerequisites: Default::default(),
             traceparent: header.traceparent,
@@ -906,115 +915,6 @@ fn direct(
         crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)),
         head,
     ))
-}
-
-fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {
-    if managers.len() > 32 || managers.iter().any(|name| name.len() > 128) {
-        return invalid(field, "must be at most 32 names of at most 128 bytes");
-    }
-    Ok(())
-}
-
-fn options(options: v1::RunOptions, start: &v1::Start) -> Result<Options, Error> {
-    let on_disconnect: v1::OnDisconnect =
-        known(options.on_disconnect, "header.options.on_disconnect")?;
-    let step_timeout = match options.step_timeout {
-        None => None,
-        Some(duration) => match Duration::try_from(duration) {
-            // Bounded, so that adding it to an instant cannot overflow.
-            Ok(duration) if !duration.is_zero() && duration <= LONGEST_STEP => Some(duration),
-            _ => {
-                return invalid(
-                    "header.options.step_timeout",
-                    "must be positive and at most 7 days",
-                );
-            }
-        },
-    };
-    let existing = match v1::Existing::try_from(options.existing) {
-        Ok(v1::Existing::Unspecified) => v1::Existing::Refuse,
-        Ok(existing) => existing,
-        // An unknown value must not be replaced by another behaviour.
-        Err(_) => {
-            return invalid(
-                "header.options.existing",
-                format!("unknown value {}", options.existing),
-            );
-        }
-    };
-    let prune = match known::<v1::Prune>(options.prune, "header.options.prune")? {
-        v1::Prune::Unspecified => v1::Prune::Report,
-        prune => prune,
-    };
-    let on_failure = match known::<v1::OnFailure>(options.on_failure, "header.options.on_failure")?
-    {
-        v1::OnFailure::Unspecified => v1::OnFailure::Continue,
-        on_failure => on_failure,
-    };
-    check_managers(&options.take_over_managers, "header.options.take_over_managers")?;
-    if options.history_max > MAX_HISTORY {
-        return invalid("header.options.history_max", format!("must be at most {MAX_HISTORY}"));
-    }
-    if options.app_version.len() > MAX_APP_VERSION {
-        return invalid(
-            "header.options.app_version",
-            format!("must have at most {MAX_APP_VERSION} bytes"),
-        );
-    }
-    if options.fleet_name.len() > MAX_FLEET_NAME {
-        return invalid(
-            "header.options.fleet_name",
-            format!("must have at most {MAX_FLEET_NAME} bytes"),
-        );
-    }
-    let delete_data = DataPermission::parse(options.delete_data, &options.delete_data_of)
-        .or_else(|error| invalid("header.options.delete_data_of", error.to_string()))?;
-    Ok(Options {
-        delete_data,
-        history_max: options.history_max as usize,
-        fleet_name: options.fleet_name,
-        leave_fleet: options.leave_fleet,
-        on_failure,
-        require_ready: options.require_ready,
-        without_waiting: options.without_waiting,
-        recreate_immutable: options.recreate_immutable,
-        adopts_from_helm: existing == v1::Existing::TakeOver
-            || options.take_over_managers.iter().any(|manager| helm::is_manager(manager)),
-        take_over_managers: options.take_over_managers,
-        roll_back_on_cancel: options.roll_back_on_cancel,
-        keep_crds_in_use: options.keep_crds_in_use,
-        hooks: known(options.hooks, "header.options.hooks")?,
-        logs: known(options.logs, "header.options.logs")?,
-        is_rollback: options.is_rollback,
-        is_repair: options.is_repair,
-        keep_objects: options.keep_objects,
-        revertible: options.revertible,
-        prune,
-        allow_prune_all: options.allow_prune_all,
-        prune_at_most: (options.prune_at_most > 0).then_some(options.prune_at_most as usize),
-        existing,
-        report_altered: options.report_altered,
-        report_diff: options.report_diff,
-        write_always: options.write_always,
-        step_timeout,
-        max_in_flight: (options.max_in_flight > 0).then_some(options.max_in_flight as usize),
-        force_conflicts: options.force_conflicts,
-        default_namespace: if options.default_namespace.is_empty() {
-            "default".into()
-        } else {
-            options.default_namespace
-        },
-        create_namespaces: options.create_namespaces,
-        wait_until_ready: options.wait_until_ready || options.require_ready,
-        delete_foreign: options.delete_foreign,
-        upgrade_dependencies: options.upgrade_dependencies,
-        remove_dependencies: options.remove_dependencies,
-        continues_without_client: match on_disconnect {
-            // A caller who can find the run again must not lose it with the connection.
-            v1::OnDisconnect::Unspecified => !start.request_id.is_empty(),
-            chosen => chosen == v1::OnDisconnect::Continue,
-        },
-    })
 }
 
 #[cfg(test)]

@@ -251,7 +251,7 @@ impl Recording {
             left: ending.left,
             revision,
             replaced: replaced.flatten(),
-            history_max: plan.options.history_max,
+            history_max: plan.options.history_max as usize,
             adapter_calls: ending.adapter_calls[at].iter().filter_map(call).collect(),
         };
         let former = record.known_former();

@@ -222,7 +222,7 @@ impl Runs {
             origin,
             slot: Mutex::new(slot),
             header,
-            continues_without_client: plan.options.continues_without_client,
+            continues_without_client: plan.continues_without_client(),
             followers: AtomicUsize::new(0),
             servers: if plan.dry_run { Vec::new() } else { servers },
             journal: match stored {

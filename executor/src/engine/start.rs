@@ -157,7 +157,7 @@ impl StartingRun {
             fleet::refuse_forgotten(&self.accepted.plan, &checked.sites)?;
         }
         let (checkpoints, earlier) = Box::pin(self.first_checkpoints(&checked)).await?;
-        if is_gone() && !self.accepted.plan.options.continues_without_client {
+        if is_gone() && !self.accepted.plan.continues_without_client() {
             return Err(Error::CallerGone);
         }
         let direct = self.hold_to_expectations(context).await?;
@@ -200,7 +200,7 @@ impl StartingRun {
             run.cancel(v1::CancelledBy::LockLost, why).await;
         } else if let Some(why) = &earlier.given_up {
             run.cancel(v1::CancelledBy::ExecutorLost, why).await;
-        } else if !plan.options.continues_without_client && !earlier.must_roll_back(&plan) {
+        } else if !plan.continues_without_client() && !earlier.must_roll_back(&plan) {
             run.cancel(v1::CancelledBy::ExecutorLost, "the run's process was lost").await;
         }
         self.locks.warnings.extend(given_up);
@@ -482,11 +482,8 @@ impl StartingRun {
                 .before(&secrets);
         }
         let plan = &self.accepted.plan;
-        let head = intake::stored::with_client(
-            head,
-            plan.wording.client,
-            plan.options.continues_without_client,
-        );
+        let head =
+            intake::stored::with_client(head, plan.wording.client, plan.continues_without_client());
         let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();

@@ -182,7 +182,7 @@ async fn continue_or_end(
     let rolls_back = plan.rolls_back();
     let has_caller = abandoned.caller.is_some();
     let too_often = format!("the run has lost its process after {MAX_TAKEOVERS} takeovers");
-    match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
+    match decide(history.role, lost, plan.continues_without_client() || is_due, rolls_back) {
         TakeoverDecision::End => {
             return end(engine, claim, info, Some(abandoned), "the run's process was lost", false)
                 .await;

@@ -182,18 +182,11 @@ impl RunTask {
         }
 
         let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();
-        let on_disconnect = if self.plan.options.continues_without_client {
-            v1::OnDisconnect::Continue
-        } else {
-            v1::OnDisconnect::Stop
-        };
+        let on_disconnect = self.plan.options.on_disconnect;
         Event::RunStarted(v1::RunStarted {
             clusters,
             warnings,
-            options: self
-                .options
-                .take()
-                .map(|options| v1::RunOptions { on_disconnect: on_disconnect.into(), ..options }),
+            options: self.options.take().map(|options| v1::RunOptions { on_disconnect, ..options }),
             plan_warnings: std::mem::take(&mut self.plan_warnings),
             ..runs::started(&self.run.at_start, Some(&self.plan))
         })
@@ -203,7 +196,8 @@ impl RunTask {
 /// Returns the run's share of each cluster's limit of writes in flight. A share never exceeds the
 /// limits of the request, the executor and the cluster.
 fn share_limits(engine: &Engine, plan: &Plan, sites: &Clusters<ClusterHandle>) -> Clusters<Limit> {
-    let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
+    let requested = Some(plan.options.max_in_flight as usize).filter(|most| *most > 0);
+    let most = [requested, engine.max_in_flight].into_iter().flatten().min();
     sites
         .iter()
         .map(|ClusterHandle { cluster, .. }| {
@@ -382,7 +376,7 @@ enum Handover {
 
 impl Handover {
     fn of(plan: &Plan, has_successors: bool) -> Self {
-        if has_successors && plan.options.continues_without_client {
+        if has_successors && plan.continues_without_client() {
             Self::AtOnce
         } else if has_successors && plan.rolls_back() {
             Self::AtLastCall

@@ -67,7 +67,7 @@ impl PlanObjects {
     /// `formers` are the objects before the run, as JSON.
     pub(crate) fn new(plan: &Plan, formers: &HashMap<StepIx, Bytes>) -> Self {
         let manager = ownership::manager(&plan.design.id);
-        let shares = plan.options.existing == switchyard_proto::v1::Existing::Share;
+        let shares = plan.options.existing() == switchyard_proto::v1::Existing::Share;
         let mut all = HashMap::<_, Vec<_>>::new();
         for (ix, step) in plan.steps.iter_enumerated() {
             let Some(object) = step.first().object() else { continue };

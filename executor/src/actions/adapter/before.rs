@@ -192,8 +192,8 @@ impl ByAdapter<'_> {
 
         let owner = self.cx.state.instance.owner_of_planned(&metadata);
         let options = &self.cx.plan.options;
-        let may_adopt = write::asks_to_adopt(options.existing, &options.take_over_managers);
-        let taken = match write::treatment(owner, may_adopt, options.existing, &object.head) {
+        let may_adopt = write::asks_to_adopt(options.existing(), &options.take_over_managers);
+        let taken = match write::treatment(owner, may_adopt, options.existing(), &object.head) {
             WriteTreatment::Update => None,
             WriteTreatment::Adopt => Some(PreviousOwner::Unowned),
             WriteTreatment::TakeOver(other) => Some(PreviousOwner::From(other.to_owned())),

@@ -58,7 +58,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
         if may_be_of_a_design { other_design(task, &conflict, &failure).await? } else { None };
 
     let may_take = conflict.others
-        && (design.is_none() || options.existing == Existing::TakeOver)
+        && (design.is_none() || options.existing() == Existing::TakeOver)
         && (!options.take_over_managers.is_empty() || may_be_with_former_version(&failure));
     let facts = write::ApplyConflictFacts {
         design: design.as_deref(),
@@ -69,7 +69,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
             || (may_take && takes_over_all(task, &failure).await?),
     };
 
-    match write::resolve(facts, options.existing, &task.object.head) {
+    match write::resolve(facts, options.existing(), &task.object.head) {
         Resolution::Force => Ok(Settled::Force { from: design }),
         Resolution::Fail => Err(Verdict::Refused(failure)),
         Resolution::Share(other) => Ok(Settled::Share(share(task, other, failure).await?.into())),
@@ -121,7 +121,7 @@ async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<boo
     let metadata =
         if may_be_with_former_version(conflict) { task.read_metadata().await? } else { None };
     let taken = task.overwritten_in(&metadata.unwrap_or_default());
-    let takes_objects = task.options().existing == Existing::TakeOver;
+    let takes_objects = task.options().existing() == Existing::TakeOver;
     if !conflict.causes.iter().all(|cause| {
         is_ownership_metadata(&cause.field)
             || manager_in(&cause.message).is_some_and(|manager| {

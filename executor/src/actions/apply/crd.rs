@@ -41,7 +41,7 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
     // In other runs, a list by the label saves a read of each new CRD.
     let may_take = options.force_conflicts
         || !options.take_over_managers.is_empty()
-        || options.existing == Existing::TakeOver
+        || options.existing() == Existing::TakeOver
         || task.may_be_of_meshery();
     let is_as_planned = task.listed().await.map(|seen| seen.is_proven);
     let is_listed = task.inventory.may_be_there(task.cx, task.at) && !task.is_unlisted();

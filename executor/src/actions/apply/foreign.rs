@@ -45,7 +45,8 @@ pub(in crate::actions) async fn look(
     // A Namespace has been read already.
     let is_checked = task.object.head.is_namespace() && !task.is_of_an_adapter();
     let options = task.options();
-    let adopts_anything = options.adopts_from_helm && options.existing != Existing::RefuseUnmarked;
+    let adopts_anything =
+        task.cx.plan.adopts_from_helm && options.existing() != Existing::RefuseUnmarked;
     if is_checked || adopts_anything {
         return Ok(None);
     }
@@ -113,7 +114,7 @@ pub(in crate::actions) async fn of_unowned(
 /// Reports whether an object of a Helm release counts as one that nobody owns. The releases of a
 /// registry's charts may contain objects of the design.
 fn may_take_from_helm(task: &ObjectTask<'_>, metadata: &Metadata) -> bool {
-    task.options().adopts_from_helm
+    task.cx.plan.adopts_from_helm
         || task.cx.plan.names_charts
         || task.is_of_an_adapter()
         || adoption::is_of_own_release(task, metadata)
@@ -126,7 +127,7 @@ async fn is_usable_as_it_is(task: &ObjectTask<'_>) -> Result<bool, Verdict> {
         return Ok(false);
     }
     Ok(is_kept_crd(task.object)
-        || (write::may_share(task.options().existing, &task.object.head)
+        || (write::may_share(task.options().existing(), &task.object.head)
             && differing(task).await?.is_empty()))
 }
 
@@ -141,7 +142,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
         && !tracking.default_namespaces.contains(&task.options().default_namespace);
     if !is_only_of_copies
         || task.proven().is_some()
-        || task.options().existing == Existing::TakeOver
+        || task.options().existing() == Existing::TakeOver
     {
         return Ok(());
     }

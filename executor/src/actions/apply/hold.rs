@@ -176,7 +176,7 @@ pub(super) async fn in_conflict(
 ) -> Option<Box<UntouchedObject>> {
     let options = task.options();
     let may_force = options.force_conflicts
-        || options.existing == Existing::TakeOver
+        || options.existing() == Existing::TakeOver
         || !options.take_over_managers.is_empty()
         || conflict::may_be_with_former_version(conflict);
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {

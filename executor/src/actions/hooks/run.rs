@@ -152,7 +152,7 @@ impl HookRun<'_> {
             stands_in,
             spares_ordinary: self.event.phase() != Phase::Pre || self.order.is_none(),
             is_repeated: self.is_repeated,
-            takes_over: plan.options.existing == v1::Existing::TakeOver,
+            takes_over: plan.options.existing() == v1::Existing::TakeOver,
         };
         let present = live.as_ref().zip(metadata.as_ref()).map(|(live, metadata)| Present {
             whose: as_live(metadata).whose(&cx.state.instance, &run),

@@ -47,7 +47,7 @@ impl HookRunner<'_> {
         record.iter_mut().for_each(|record| record.installed &= is_there);
         let mut decision = hooks::decide(HookDecisionFacts {
             operation: plan.operation,
-            hooks: plan.options.hooks,
+            hooks: plan.options.hooks(),
             is_rollback: plan.options.is_rollback,
             record: record.as_ref(),
             is_there,
@@ -193,7 +193,7 @@ impl HookRunner<'_> {
         let is_deleted = |live: Live<'_>| {
             direct.cx.judge(at, None).decide(live) == deletion::DeletionDecision::Delete
         };
-        plan.options.prune == v1::Prune::Delete
+        plan.options.prune() == v1::Prune::Delete
             && direct
                 .dropped(at, self.deadline())
                 .await

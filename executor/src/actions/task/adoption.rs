@@ -40,9 +40,9 @@ pub(in crate::actions) enum Previewed {
 /// Returns why the run may adopt the object, if no design owns it.
 pub(in crate::actions) fn permission(task: &ObjectTask<'_>, metadata: &Metadata) -> Permission {
     let options = task.options();
-    let is_requested = write::asks_to_adopt(options.existing, &options.take_over_managers);
+    let is_requested = write::asks_to_adopt(options.existing(), &options.take_over_managers);
     // Nobody needs to read the preview of a rollout, and no approval covers an adapter's work.
-    let can_be_approved = options.existing != Existing::RefuseUnmarked
+    let can_be_approved = options.existing() != Existing::RefuseUnmarked
         && !task.cx.earlier.is_of_rollout
         && !task.is_of_an_adapter();
 

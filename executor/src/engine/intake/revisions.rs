@@ -1,14 +1,14 @@
 //! Makes one plan of the revisions to which different clusters go back.
 
-use std::{collections::HashSet, time::Duration};
+use std::collections::HashSet;
 
 use switchyard_proto::{
     merge::{Conflict, Merge},
-    v1,
+    options, v1,
 };
 
 use super::{Accepted, Error, Intake, bounds, invalid};
-use crate::{kubernetes::objects::revisions::RevisionContent, plan::ON_CLUSTER};
+use crate::kubernetes::objects::revisions::RevisionContent;
 
 const FIELD: &str = "stored.revisions";
 
@@ -46,7 +46,7 @@ impl Intake {
         let (header, steps) = self.open(revision, digest, content)?;
         let own = header.options.clone().unwrap_or_default();
         revisions.options = Some(match revisions.options.take() {
-            Some(others) => cautious(others, own),
+            Some(others) => options::merged(others, own),
             None => own,
         });
         let added = revisions.merge.add(header, steps).map_err(refusal)?;
@@ -69,81 +69,4 @@ impl Intake {
 
 fn refusal(conflict: Conflict) -> Error {
     Error::Invalid { field: FIELD.into(), what: conflict.to_string() }
-}
-
-/// Returns the options for a run of two revisions. What one cluster was allowed to take or delete
-/// is not allowed on another, and no cluster gets less time, fewer checks or a shorter history than
-/// it had.
-fn cautious(mut one: v1::RunOptions, other: v1::RunOptions) -> v1::RunOptions {
-    if one.existing != other.existing {
-        let refuses_unmarked =
-            [one.existing(), other.existing()].contains(&v1::Existing::RefuseUnmarked);
-        one.set_existing(if refuses_unmarked {
-            v1::Existing::RefuseUnmarked
-        } else {
-            v1::Existing::Refuse
-        });
-    }
-    if (one.prune, one.prune_at_most) != (other.prune, other.prune_at_most) {
-        one.set_prune(v1::Prune::Report);
-    }
-    let limits = [one.prune_at_most, other.prune_at_most];
-    one.prune_at_most = limits.into_iter().filter(|most| *most > 0).min().unwrap_or_default();
-    if one.hooks() != other.hooks() {
-        let skips_hooks = [one.hooks(), other.hooks()].contains(&v1::Hooks::Never);
-        one.set_hooks(if skips_hooks { v1::Hooks::Never } else { v1::Hooks::OnChange });
-    }
-    if one.step_timeout != other.step_timeout {
-        let length = |timeout: Option<_>| {
-            timeout.and_then(|timeout| Duration::try_from(timeout).ok()).unwrap_or(ON_CLUSTER)
-        };
-        one.step_timeout = length(one.step_timeout).max(length(other.step_timeout)).try_into().ok();
-    }
-    one.take_over_managers.retain(|manager| other.take_over_managers.contains(manager));
-    one.force_conflicts &= other.force_conflicts;
-    one.recreate_immutable &= other.recreate_immutable;
-    one.allow_prune_all &= other.allow_prune_all;
-    one.upgrade_dependencies &= other.upgrade_dependencies;
-    one.wait_until_ready |= other.wait_until_ready;
-    one.require_ready |= other.require_ready;
-    one.keep_crds_in_use |= other.keep_crds_in_use;
-    one.create_namespaces |= other.create_namespaces;
-    one.fleet_name = one.fleet_name.max(other.fleet_name.clone());
-    one.history_max = one.history_max.max(other.history_max);
-    one.set_on_failure(one.on_failure().max(other.on_failure()));
-    one
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_cluster_gets_the_permissions_of_another_or_less_care_than_it_had() {
-        let bold = v1::RunOptions {
-            existing: v1::Existing::TakeOver.into(),
-            prune: v1::Prune::Delete.into(),
-            take_over_managers: vec!["helm".into()],
-            force_conflicts: true,
-            step_timeout: Duration::from_secs(5).try_into().ok(),
-            history_max: 1,
-            hooks: v1::Hooks::Always.into(),
-            ..Default::default()
-        };
-        let careful = v1::RunOptions {
-            existing: v1::Existing::Refuse.into(),
-            prune: v1::Prune::Report.into(),
-            on_failure: v1::OnFailure::RollBack.into(),
-            require_ready: true,
-            step_timeout: Duration::from_secs(300).try_into().ok(),
-            history_max: 10,
-            prune_at_most: 3,
-            hooks: v1::Hooks::OnChange.into(),
-            ..Default::default()
-        };
-
-        assert_eq!(cautious(bold.clone(), careful.clone()), careful);
-        assert_eq!(cautious(careful.clone(), bold.clone()), careful);
-        assert_eq!(cautious(bold.clone(), bold.clone()), bold);
-    }
 }

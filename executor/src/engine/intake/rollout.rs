@@ -285,7 +285,7 @@ fn variant(
         warnings: header.warnings.clone(),
         ..whole.header(cluster)
     };
-    let has_tests = plan.options.hooks != v1::Hooks::Never
+    let has_tests = plan.options.hooks() != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
     let source = plan.sources.on(at).cloned();
     let template =

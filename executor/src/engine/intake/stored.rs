@@ -14,6 +14,7 @@ use prost::{
 use switchyard_proto::{
     digest::PlanDigest,
     merge::clusters_of,
+    options::{MAX_MANAGERS, replayed},
     v1::{self, cluster_access, execute_request::Part, follow_up::Action, plan_step::Route},
 };
 use switchyard_service::{
@@ -24,7 +25,7 @@ use switchyard_service::{
     },
 };
 
-use super::{Accepted, Error, Intake, decode, invalid, known, restore};
+use super::{Accepted, Error, Intake, decode, invalid, restore};
 
 /// The field that refusals of a stored plan name.
 const FIELD: &str = "stored.run_id";
@@ -182,7 +183,9 @@ pub(crate) fn restore(
     let mut accepted =
         Wording::of_client(client).sync_scope(|| intake.rest_of_stored(head, &header, &steps))?;
 
-    accepted.plan_mut().options.continues_without_client |= outlasts_client;
+    if outlasts_client {
+        accepted.plan_mut().options.set_on_disconnect(v1::OnDisconnect::Continue);
+    }
     Ok(accepted)
 }
 
@@ -331,85 +334,30 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     if header.operation() != v1::Operation::Deploy {
         return invalid(FIELD, "that run was an undeploy or a test; name a run that deployed");
     }
-    let prune: v1::Prune = known(stored.prune, "stored.prune")?;
-    if header.partial && prune == v1::Prune::Delete {
+    if header.partial && stored.prune() == v1::Prune::Delete {
         let what = format!(
             "that run deployed only some {COMPONENT}s, so nothing can be pruned; leave prune out, \
              or name a run of the whole {DESIGN}"
         );
         return invalid("stored.prune", what);
     }
-    let options = header.options.get_or_insert_default();
-    if stored.is_rollback == Some(true) {
-        reset_for_rollback(options);
-    }
-    if stored.is_repair || stored.is_rollback == Some(true) {
-        // What the first run has adopted or taken over, somebody else may have taken since.
-        if matches!(options.existing(), v1::Existing::Adopt | v1::Existing::TakeOver) {
-            options.set_existing(v1::Existing::Refuse);
-        }
-        options.take_over_managers.clear();
+    // Checked first, since adding the names to the stored ones takes quadratic time.
+    if stored.take_over_managers.len() > MAX_MANAGERS {
+        return invalid(
+            "stored.take_over_managers",
+            format!("must be at most {MAX_MANAGERS} names"),
+        );
     }
 
-    if prune != v1::Prune::Unspecified {
-        options.set_prune(prune);
-    }
-    if known::<v1::OnFailure>(stored.on_failure, "stored.on_failure")? != v1::OnFailure::Unspecified
-    {
-        options.on_failure = stored.on_failure;
-    }
-    if known::<v1::OnDisconnect>(stored.on_disconnect, "stored.on_disconnect")?
-        != v1::OnDisconnect::Unspecified
-    {
-        options.on_disconnect = stored.on_disconnect;
-    }
-    options.prune_at_most = stored.prune_at_most.unwrap_or(options.prune_at_most);
-    options.force_conflicts = stored.force_conflicts.unwrap_or(options.force_conflicts);
-    options.recreate_immutable = stored.recreate_immutable.unwrap_or(options.recreate_immutable);
-    options.keep_crds_in_use = stored.keep_crds_in_use.unwrap_or(options.keep_crds_in_use);
-    options.is_rollback = stored.is_rollback.unwrap_or(options.is_rollback);
-    options.is_repair = stored.is_repair;
-    options.revertible = false;
-    options.delete_data = stored.delete_data;
-    options.delete_data_of.clone_from(&stored.delete_data_of);
-    options.without_waiting = stored.without_waiting;
-    options.write_always &= !stored.is_repair;
-    options.report_diff = stored.report_diff.unwrap_or(options.report_diff);
-    options.history_max = stored.history_max.unwrap_or(options.history_max);
-    options.step_timeout = stored.step_timeout.or(options.step_timeout);
-    match known(stored.hooks, "stored.hooks")? {
-        v1::Hooks::Unspecified => {}
-        hooks => options.set_hooks(hooks),
-    }
-    if known::<v1::Logs>(stored.logs, "stored.logs")? != v1::Logs::Unspecified {
-        options.logs = stored.logs;
-    }
-    if let Some(wait) = stored.wait {
-        options.require_ready = wait;
-        options.wait_until_ready = wait;
-    }
-    for manager in &stored.take_over_managers {
-        if !options.take_over_managers.contains(manager) {
-            options.take_over_managers.push(manager.clone());
-        }
-        super::check_managers(&options.take_over_managers, "stored.take_over_managers")?;
-    }
+    let options = replayed(header.options.take().unwrap_or_default(), stored);
+    super::options::check(&options, "stored")?;
     Ok(v1::PlanHeader {
         plan_id: String::new(),
         traceparent: String::new(),
         dry_run: stored.dry_run,
+        options: Some(options),
         ..header
     })
-}
-
-/// A rollback has only the permissions of its own request, whatever the first run was allowed.
-fn reset_for_rollback(options: &mut v1::RunOptions) {
-    options.set_prune(v1::Prune::Report);
-    options.prune_at_most = 0;
-    options.force_conflicts = false;
-    options.recreate_immutable = false;
-    options.keep_crds_in_use = true;
-    options.set_hooks(v1::Hooks::OnChange);
 }
 
 pub(super) fn read(
@@ -551,13 +499,13 @@ mod tests {
             let start =
                 Part::Start(v1::Start { request_id: request_id.into(), ..Default::default() });
             let first = accept(intake().keeping(), [start].into_iter().chain(plan(|_| {})));
-            let outlasts = first.plan.options.continues_without_client;
+            let outlasts = first.plan.continues_without_client();
             assert_eq!(outlasts, !request_id.is_empty());
 
             let parts = first.parts.unwrap();
             let stored =
                 Parts { head: with_client(parts.head.clone(), Client::Api, outlasts), ..parts };
-            assert_eq!(restored(&stored).unwrap().plan.options.continues_without_client, outlasts);
+            assert_eq!(restored(&stored).unwrap().plan.continues_without_client(), outlasts);
         }
     }
 

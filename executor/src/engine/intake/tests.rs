@@ -96,7 +96,7 @@ fn whole_plan_is_accepted() {
     let accepted = feed(plan(vec![step("a", &[]), step("b", &["a"])])).unwrap();
     assert_eq!(accepted.plan.steps[StepIx(1)].depends_on, [StepIx(0)]);
     assert!(matches!(accepted.access.raw[..], [AccessSource::Name]));
-    assert_eq!(accepted.plan.time_on_cluster(), Duration::from_secs(60));
+    assert_eq!(accepted.plan.time_on_cluster(), std::time::Duration::from_secs(60));
 }
 
 /// Adding a time that is too long to an instant would panic during the run.
@@ -549,9 +549,9 @@ fn options_that_are_not_set_have_their_defaults() {
     let unset = with(v1::RunOptions::default());
     assert_eq!(
         (unset.prune_at_most, unset.max_in_flight, unset.default_namespace.as_str()),
-        (None, None, "default")
+        (0, 0, "default")
     );
-    assert!(!unset.wait_until_ready && !unset.continues_without_client);
+    assert!(!unset.wait_until_ready && unset.on_disconnect() == v1::OnDisconnect::Stop);
     let set = with(v1::RunOptions {
         prune_at_most: 1,
         max_in_flight: 1,
@@ -562,9 +562,9 @@ fn options_that_are_not_set_have_their_defaults() {
     });
     assert_eq!(
         (set.prune_at_most, set.max_in_flight, set.default_namespace.as_str()),
-        (Some(1), Some(1), "shop")
+        (1, 1, "shop")
     );
-    assert!(set.wait_until_ready && set.continues_without_client);
+    assert!(set.wait_until_ready && set.on_disconnect() == v1::OnDisconnect::Continue);
     let required = with(v1::RunOptions { require_ready: true, ..Default::default() });
     assert!(required.wait_until_ready, "who requires it waits for it");
 }

@@ -32,7 +32,6 @@ use crate::{
         state::Engine,
     },
     kubernetes::locks::TIMES,
-    plan::ON_CLUSTER,
     rollout::{
         Purpose, TaskReport,
         outcome::{ClusterChangeState, TaskOutcome},
@@ -344,7 +343,9 @@ impl<'a> RolloutWork<'a> {
         }
         let timeout =
             self.template.get().and_then(|template| template.header.options.as_ref()?.step_timeout);
-        let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(ON_CLUSTER);
+        let timeout = timeout
+            .and_then(|timeout| timeout.try_into().ok())
+            .unwrap_or(switchyard_proto::DEFAULT_STEP_TIMEOUT);
         if self.purpose == Purpose::RollBack {
             timeout.min(ROLLBACK_RETRY_TIMEOUT)
         } else {

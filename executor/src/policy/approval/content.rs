@@ -4,6 +4,9 @@
 //! roll back. So the plan's id is of no use. It would also let a reader test guesses of the secret
 //! values in the plan.
 
+use prost::Message as _;
+use switchyard_proto::options::covered_by_digest;
+
 use super::{ListHasher, Sha256Hash, hash_of};
 use crate::plan::{
     Plan, Step, Work,
@@ -22,35 +25,16 @@ pub(crate) fn units(plan: &Plan) -> Vec<(StepIx, ClusterIx)> {
 }
 
 /// Returns the hash of the plan's units, and of the options that change what is written or deleted.
-/// Whether the plan prunes is left to the objects that it may delete.
 pub(crate) fn outline(plan: &Plan, units: &[(StepIx, ClusterIx)]) -> Sha256Hash {
-    let options = &plan.options;
+    let mut options = covered_by_digest(plan.options.clone());
+    options.take_over_managers.sort_unstable();
+    options.delete_data_of = plan.data_permission.named.iter().cloned().collect();
+
     let mut hasher = ListHasher::new();
     hasher.add(plan.design_key());
-    hasher.add(&options.default_namespace);
     hasher.add(plan.operation.as_str_name());
-    hasher.add(options.existing.as_str_name());
-    hasher.add(hash_of(sorted(&options.take_over_managers)));
-    hasher.add(hash_of(&options.delete_data.named));
-    hasher.add(
-        [
-            options.delete_data.all_volumes,
-            plan.partial,
-            options.force_conflicts,
-            options.recreate_immutable,
-            options.create_namespaces,
-            options.keep_crds_in_use,
-            options.keep_objects,
-            options.delete_foreign,
-            options.upgrade_dependencies,
-            options.remove_dependencies,
-            options.is_rollback,
-            options.is_repair,
-            options.hooks == switchyard_proto::v1::Hooks::Always,
-            options.hooks == switchyard_proto::v1::Hooks::Never,
-        ]
-        .map(u8::from),
-    );
+    hasher.add([u8::from(plan.partial)]);
+    hasher.add(options.encode_to_vec());
 
     hasher.add(hash_of(sorted(&plan.clusters.raw)));
     for &(step, at) in units {

@@ -50,7 +50,7 @@ impl DeletionJudge<'_> {
     /// Reports whether the request permits the loss of an object's data. The permission was given
     /// for the new version, so an automatic rollback does not inherit it.
     pub(crate) fn may_delete_data(&self, object: Live<'_>) -> bool {
-        let permission = &self.state.plan.options.delete_data;
+        let permission = &self.state.plan.data_permission;
         !self.state.is_rolling_back() && permission.covers(object.kind, &object.metadata.name)
     }
 

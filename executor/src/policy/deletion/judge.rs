@@ -98,7 +98,7 @@ impl DeletionJudge<'_> {
                     .object_on(self.at)
                     .and_then(|planned| declared_keep(planned, self.trigger())),
                 by_adapter: step.first().adapter().is_some(),
-                shares: plan.options.existing == Existing::Share,
+                shares: plan.options.existing() == Existing::Share,
             },
             None => PlanRelation::Dropped {
                 is_current: state.current.contains(&metadata.uid),

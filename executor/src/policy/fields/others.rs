@@ -7,18 +7,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use switchyard_proto::v1::RunOptions;
 use switchyard_service::wording::phrases::{INPUT, SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS};
 
 use super::filled;
-use crate::{
-    plan::Options,
-    policy::{
-        managed_fields::{
-            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
-            as_stored, entries, member, path, set,
-        },
-        ownership::{is_of_a_design, meshery},
+use crate::policy::{
+    managed_fields::{
+        BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
+        as_stored, entries, member, path, set,
     },
+    ownership::{is_of_a_design, meshery},
 };
 
 /// Commands of kubectl whose fields are meant to be there beside a manifest.
@@ -58,7 +56,7 @@ pub(crate) enum ForeignFieldOutcome {
 }
 
 impl<'a> TakeoverManagers<'a> {
-    pub(crate) fn by(options: &'a Options) -> Self {
+    pub(crate) fn by(options: &'a RunOptions) -> Self {
         Self {
             named: &options.take_over_managers,
             forces: options.force_conflicts,

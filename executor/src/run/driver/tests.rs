@@ -15,8 +15,8 @@ use super::*;
 use crate::{
     actions::UnitSuccess,
     plan::{
-        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Options, Step, Variants,
-        Work, outcome::RetryPolicy, target::ClusterIx,
+        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Step, Variants, Work,
+        outcome::RetryPolicy, target::ClusterIx,
     },
     run::{journal::JournalReader, report::RunIds},
 };
@@ -146,43 +146,16 @@ fn plan(text: &str) -> Arc<Plan> {
         sources: Default::default(),
         names_charts: false,
         wording: Default::default(),
-        options: Options {
-            allow_prune_all: false,
-            without_waiting: false,
-            adopts_from_helm: false,
-            report_diff: false,
-            history_max: 0,
-            fleet_name: String::new(),
-            leave_fleet: false,
-            step_timeout: Some(Duration::from_secs(60)),
-            max_in_flight: None,
-            force_conflicts: false,
+        options: v1::RunOptions {
+            step_timeout: Duration::from_secs(60).try_into().ok(),
             default_namespace: "default".into(),
-            create_namespaces: false,
-            wait_until_ready: false,
-            delete_foreign: false,
-            upgrade_dependencies: false,
-            remove_dependencies: false,
-            continues_without_client: false,
-            existing: v1::Existing::Refuse,
-            report_altered: false,
-            write_always: false,
-            prune: v1::Prune::Never,
-            prune_at_most: None,
-            on_failure: v1::OnFailure::Continue,
-            require_ready: false,
-            recreate_immutable: false,
-            take_over_managers: Vec::new(),
-            roll_back_on_cancel: false,
-            keep_crds_in_use: false,
-            delete_data: Default::default(),
-            hooks: v1::Hooks::Unspecified,
-            logs: v1::Logs::Unspecified,
-            is_rollback: false,
-            is_repair: false,
-            keep_objects: false,
-            revertible: false,
+            existing: v1::Existing::Refuse.into(),
+            prune: v1::Prune::Never.into(),
+            on_failure: v1::OnFailure::Continue.into(),
+            ..Default::default()
         },
+        data_permission: Default::default(),
+        adopts_from_helm: false,
         steps: steps.into(),
         prerequisites: Default::default(),
         traceparent: String::new(),
@@ -199,7 +172,7 @@ fn with_chart(plan: Arc<Plan>, name: &str, url: &str) -> Arc<Plan> {
 }
 
 /// Returns the plan with other options.
-fn with_options(plan: Arc<Plan>, change: impl FnOnce(&mut Options)) -> Arc<Plan> {
+fn with_options(plan: Arc<Plan>, change: impl FnOnce(&mut v1::RunOptions)) -> Arc<Plan> {
     let mut plan = Arc::into_inner(plan).expect("nobody else has it");
     change(&mut plan.options);
     Arc::new(plan)
@@ -536,7 +509,7 @@ async fn what_a_component_needs_is_reported_while_it_is_seen_to() {
 async fn failed_run_is_rolled_back_dependents_first() {
     let plan =
         with_options(plan("a; b -> a; c -> b; d -> a; bad -> c, d; never -> bad"), |options| {
-            options.on_failure = v1::OnFailure::RollBack;
+            options.set_on_failure(v1::OnFailure::RollBack);
         });
     let script = |name: &str, cluster: u16, attempt| match (name, cluster, attempt) {
         ("bad", 1, _) | ("undo d", 0, _) => (SECOND, Err(refused())),
@@ -582,7 +555,7 @@ async fn failed_run_is_rolled_back_dependents_first() {
 #[tokio::test(start_paused = true)]
 async fn cancel_neither_causes_nor_interrupts_a_rollback() {
     let rolls_back = |text: &str| {
-        with_options(plan(text), |options| options.on_failure = v1::OnFailure::RollBack)
+        with_options(plan(text), |options| options.set_on_failure(v1::OnFailure::RollBack))
     };
     let busy = |_: &str, _, _| (SECOND, Err(throttled()));
     let (seen, started) = carry_out(rolls_back("a; b -> a"), busy, Some(SECOND / 2)).await;
@@ -599,8 +572,8 @@ async fn cancel_neither_causes_nor_interrupts_a_rollback() {
 
 #[tokio::test(start_paused = true)]
 async fn cancel_rolls_back_if_the_plan_asks_for_it() {
-    let options = |options: &mut Options| {
-        (options.on_failure, options.roll_back_on_cancel) = (v1::OnFailure::RollBack, true)
+    let options = |options: &mut v1::RunOptions| {
+        (options.on_failure, options.roll_back_on_cancel) = (v1::OnFailure::RollBack.into(), true)
     };
     let script = |_: &str, _, _| (SECOND, Ok(()));
     let (seen, _) =

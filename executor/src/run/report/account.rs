@@ -754,7 +754,7 @@ impl RunReport {
         if may_have_left_overs
             && !is_searched
             && earlier.reverts.is_none()
-            && plan.options.prune != v1::Prune::Never
+            && plan.options.prune() != v1::Prune::Never
         {
             let gap = "the run failed or was stopped before the search for left-overs, so some may \
                        remain";

@@ -161,7 +161,7 @@ impl LeftOverSummary {
     }
 
     pub(super) fn prune(&self, plan: &Plan) -> PruneStatus {
-        let never_searches = plan.options.prune == v1::Prune::Never;
+        let never_searches = plan.options.prune() == v1::Prune::Never;
         if self.has_failed || (plan.removes_by_name() && never_searches) {
             PruneStatus::Failed
         } else if plan.prunes() && !self.is_searched {

@@ -126,7 +126,8 @@ impl Case {
             plan = with_chart(plan, &self.with_chart.to_string(), "https://x");
         }
         with_options(plan, |options| {
-            (options.on_failure, options.require_ready) = (self.on_failure, self.require_ready)
+            (options.on_failure, options.require_ready) =
+                (self.on_failure.into(), self.require_ready)
         })
     }
 
