@@ -11,9 +11,11 @@ pub(crate) mod help;
 mod name;
 mod named;
 mod objects;
+mod options;
 mod output;
 mod project;
 mod registry;
+mod rollback;
 mod rollout;
 mod tips;
 
@@ -28,19 +30,20 @@ use humantime::parse_duration;
 use switchyard_executor::{AddressPattern, RunLock};
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 
-use self::data::DataFlag;
 use self::error::FlagError;
 pub(crate) use self::{
     chart::{ChartArgs, Offline},
     console::{ConsoleArgs, ConsoleFlags},
-    current::{Drift, for_current_revision},
+    current::Drift,
     deployments::{Clusters, DeploymentArgs, List},
     name::Name,
     named::NamedDeployment,
     objects::{ContentArg, Get, ObjectOutput, Render},
+    options::{Apply, Remove, RunArgs, Test, for_current_revision},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
     project::{PROJECT_FILE, ProjectArgs, ProjectPlace},
     registry::{Import, Models, Registry},
+    rollback::Rollback,
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
 };
 use crate::token::TokenFile;
@@ -309,186 +312,6 @@ pub(crate) struct Input {
     pub(crate) credentials: Credentials,
 }
 
-/// What every command has that starts a run.
-#[derive(Debug, clap::Args)]
-pub(crate) struct RunArgs {
-    #[command(flatten)]
-    pub(crate) input: Input,
-    #[command(flatten)]
-    pub(crate) executor: ExecutorArgs,
-    /// Delete objects that the files no longer have; with a project, also the deployments that it
-    /// no longer has
-    #[arg(long)]
-    pub(crate) prune: bool,
-    /// Delete none of them if there are more than N
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "prune",
-        value_parser = clap::value_parser!(u32).range(1..),
-    )]
-    pub(crate) prune_at_most: Option<u32>,
-    /// Prune even if the files look like another deployment
-    #[arg(long, requires = "prune")]
-    pub(crate) allow_prune_all: bool,
-    /// Do not look for objects that the files no longer have
-    #[arg(long, conflicts_with = "prune")]
-    ignore_left_overs: bool,
-    #[command(flatten)]
-    data: DataFlag,
-    /// What to do about objects that exist and do not belong to this deployment [default: refuse]
-    #[arg(long, value_enum, value_name = "HOW")]
-    existing: Option<Existing>,
-    #[command(flatten)]
-    hooks: HookFlags,
-    /// Timeout for each object, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
-    /// for a workload that makes progress]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    timeout: Option<Duration>,
-    /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    max_in_flight: Option<u32>,
-    /// What happens to the other objects once one has failed [default: continue]
-    #[arg(long, value_enum, value_name = "HOW")]
-    on_failure: Option<OnFailureArg>,
-    /// What the executor of --executor does if the connection is lost; only `continue` can be
-    /// resumed in full
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
-    on_disconnect: OnDisconnect,
-    /// Labels to find the run by
-    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
-    pub(crate) labels: Vec<(String, String)>,
-    /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
-    pub(crate) report: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) output: RunOutput,
-}
-
-/// A run of test hooks.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Test {
-    #[command(flatten)]
-    pub(crate) project: ProjectPlace,
-    #[command(flatten)]
-    input: Input,
-    #[command(flatten)]
-    executor: ExecutorArgs,
-    /// Timeout of each test [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    timeout: Option<Duration>,
-    /// Labels to find the run by
-    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
-    labels: Vec<(String, String)>,
-    /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
-    report: Option<PathBuf>,
-    #[command(flatten)]
-    output: RunOutput,
-    #[command(flatten)]
-    pub(crate) logs: LogFlags,
-}
-
-#[derive(Debug, Default, clap::Args)]
-struct HookFlags {
-    /// When the hooks of Helm and Argo CD run [default: on-change]
-    #[arg(long, value_enum, value_name = "WHEN")]
-    hooks: Option<HookPolicy>,
-    /// Run no hook; the same as --hooks never
-    #[arg(long, conflicts_with = "hooks")]
-    no_hooks: bool,
-}
-
-/// Options of a deployment.
-#[derive(Debug, Default, clap::Args)]
-pub(crate) struct Apply {
-    /// Take over fields that other field managers own
-    #[arg(long)]
-    force_conflicts: bool,
-    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files
-    /// do not have is removed
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
-    take_over_managers: Vec<String>,
-    /// Take over the Helm release of this name, with its values unless others are given, and then
-    /// remove Helm's record of it
-    #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"])]
-    pub(crate) from_helm: bool,
-    /// Delete and create objects in which an immutable field changes
-    #[arg(long)]
-    recreate_immutable: bool,
-    /// Take over objects of other deployments; the same as --existing take-over
-    #[arg(long, conflicts_with = "existing")]
-    take_ownership: bool,
-    /// Deploy without the fleet that the deployment was made with, which removes its overrides
-    #[arg(long, conflicts_with = "fleet")]
-    leave_fleet: bool,
-    /// Create namespaces that do not exist
-    #[arg(long)]
-    create_namespace: bool,
-    /// Wait until objects are ready; one that does not become ready fails the run, and what depends
-    /// on it is not applied [default: only for declared dependencies and sync waves, and before
-    /// --prune deletes a workload]
-    #[arg(
-        long,
-        visible_alias = "require-ready",
-        value_name = "BOOL",
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-    )]
-    wait: Option<bool>,
-    /// Like --wait, but an object that does not become ready is only reported, and fails nothing
-    #[arg(long, conflicts_with = "wait")]
-    wait_until_ready: bool,
-    /// Wait, and revert everything on a failure; also if the run is interrupted. The same as --wait
-    /// --on-failure roll-back --rollback-on-cancel
-    #[arg(long, conflicts_with_all = ["on_failure", "wait_until_ready"])]
-    atomic: bool,
-    /// The same as --atomic
-    #[arg(long, conflicts_with_all = ["on_failure", "wait_until_ready"])]
-    rollback_on_failure: bool,
-    /// With --on-failure roll-back, also revert everything if the run is interrupted or cancelled
-    #[arg(long)]
-    rollback_on_cancel: bool,
-    /// Leave a CRD as it is, instead of failing, if stored objects have a field or version that the
-    /// new one lacks
-    #[arg(long)]
-    keep_crds_in_use: bool,
-    /// Also write objects that are already as requested
-    #[arg(long)]
-    write_always: bool,
-    /// Report fields that the cluster changed while writing, as a mutating webhook does
-    #[arg(long)]
-    report_altered: bool,
-    /// Install the Helm charts that the model registry names for the components of a design
-    #[arg(long)]
-    include_dependencies: bool,
-    /// Upgrade those charts if they are installed with another version or other values
-    #[arg(long, requires = "include_dependencies")]
-    upgrade_dependencies: bool,
-    /// Version that `list`, `status` and `history` show [default: that of the chart or design]
-    #[arg(long, value_name = "VERSION")]
-    pub(crate) app_version: Option<String>,
-    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: 10]
-    #[arg(long, env = "SWITCHYARD_HISTORY_MAX", value_name = "N", value_parser = history_max())]
-    pub(crate) history_max: Option<u32>,
-}
-
-/// Options of an undeploy.
-#[derive(Debug, Default, clap::Args)]
-pub(crate) struct Remove {
-    /// Delete Namespaces and CRDs even if they hold objects of others
-    #[arg(long)]
-    delete_foreign: bool,
-    /// Uninstall the Helm charts that were installed for the components
-    #[arg(long)]
-    remove_dependencies: bool,
-    /// Delete no object and run no hook, but give the objects up, as for another tool; the
-    /// revisions are removed
-    #[arg(long, conflicts_with_all = ["delete_data", "delete_foreign", "remove_dependencies", "hooks"])]
-    pub(crate) keep_objects: bool,
-}
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct Approval {
     /// Skip the preview and the question; required without a terminal
@@ -604,98 +427,6 @@ pub(crate) struct Filters {
     pub(crate) max: usize,
 }
 
-/// A new run of a revision, or of an earlier run's plan.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Rollback {
-    #[command(flatten)]
-    pub(crate) project: ProjectPlace,
-    #[command(flatten)]
-    pub(crate) name: Name,
-    /// Number of the revision; the same as --to
-    #[arg(value_name = "REVISION", conflicts_with = "to")]
-    revision: Option<String>,
-    /// Revision to go back to [default: the last good one]; without a name, the id of a run or its
-    /// first characters
-    #[arg(long, value_name = "REVISION|RUN")]
-    to: Option<String>,
-    /// Instance of the deployment
-    #[arg(long, value_name = "NAME", requires = "deployment-name")]
-    pub(crate) instance: Option<String>,
-    /// Namespace of the deployment; needed if several have this name
-    #[arg(short, long, value_name = "NAME", requires = "deployment-name")]
-    pub(crate) namespace: Option<String>,
-    /// Contexts of the kubeconfig, one for each cluster [default: the current context]
-    #[arg(
-        long = "context",
-        alias = "kube-context",
-        value_name = "NAME",
-        value_delimiter = ',',
-        requires = "deployment-name"
-    )]
-    pub(crate) contexts: Vec<String>,
-    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: as in that
-    /// run]
-    #[arg(long, env = "SWITCHYARD_HISTORY_MAX", value_name = "N", value_parser = history_max())]
-    history_max: Option<u32>,
-    #[command(flatten)]
-    pub(crate) approval: Approval,
-    /// Delete objects that the revision does not have
-    #[arg(long)]
-    prune: bool,
-    /// Delete none of them if there are more than N
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "prune",
-        value_parser = clap::value_parser!(u32).range(1..),
-    )]
-    prune_at_most: Option<u32>,
-    #[command(flatten)]
-    data: DataFlag,
-    /// Take over fields that other field managers own
-    #[arg(long)]
-    force_conflicts: bool,
-    /// Take over the fields of these field managers, besides those that the run named
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
-    take_over_managers: Vec<String>,
-    /// Delete and create objects in which an immutable field changes
-    #[arg(long)]
-    recreate_immutable: bool,
-    #[command(flatten)]
-    hooks: HookFlags,
-    /// Wait until objects are ready; what is not fails the run [default: as in that run]
-    #[arg(
-        long,
-        value_name = "BOOL",
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "true",
-    )]
-    wait: Option<bool>,
-    /// Timeout for each object, such as 5m [default: as in that run]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    timeout: Option<Duration>,
-    /// What happens to the other objects once one has failed [default: as in that run]
-    #[arg(long, value_enum, value_name = "HOW")]
-    on_failure: Option<OnFailureArg>,
-    /// Write a report of the run as one HTML page
-    #[arg(long, value_name = "FILE.html")]
-    pub(crate) report: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) output: RunOutput,
-    #[command(flatten)]
-    pub(crate) executor: ExecutorArgs,
-    /// What the executor of --executor does if the connection is lost; only `continue` can be
-    /// resumed in full
-    #[arg(long, value_enum, default_value_t, value_name = "HOW")]
-    on_disconnect: OnDisconnect,
-    /// Labels to find the run by
-    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = pair)]
-    pub(crate) labels: Vec<(String, String)>,
-    #[command(flatten)]
-    pub(crate) credentials: Credentials,
-}
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct Credentials {
     /// File with a bearer token for the services, read again for each call; sent only over TLS or
@@ -720,107 +451,12 @@ pub(crate) struct Credentials {
     pub(crate) key: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum Existing {
-    /// Refuse them; an approved preview adopts the objects of no deployment
-    #[default]
-    Refuse,
-    /// Adopt objects of no deployment, so that an undeploy deletes them
-    Adopt,
-    /// Use them if they are as requested
-    Share,
-    /// Adopt them, also from other deployments and Helm releases
-    TakeOver,
-    /// Refuse them, even after an approved preview
-    RefuseUnmarked,
-}
-
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum OnFailureArg {
-    /// Go on with what does not depend on it
-    #[default]
-    Continue,
-    /// Start nothing more
-    Stop,
-    /// Stop, and revert what a deployment has changed
-    RollBack,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum HookPolicy {
-    /// On clusters where an object or a hook changes, or the last run did not succeed
-    OnChange,
-    /// In every run, as with Helm
-    Always,
-    /// In no run
-    Never,
-}
-
-#[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum OnDisconnect {
-    #[default]
-    Continue,
-    Stop,
-}
-
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum VerdictFilter {
     Succeeded,
     Partial,
     Failed,
     Cancelled,
-}
-
-impl OnFailureArg {
-    fn option(self) -> v1::OnFailure {
-        match self {
-            Self::Continue => v1::OnFailure::Continue,
-            Self::Stop => v1::OnFailure::Stop,
-            Self::RollBack => v1::OnFailure::RollBack,
-        }
-    }
-}
-
-impl HookFlags {
-    fn option(&self) -> Option<v1::Hooks> {
-        Some(match self.hooks.or(self.no_hooks.then_some(HookPolicy::Never))? {
-            HookPolicy::OnChange => v1::Hooks::OnChange,
-            HookPolicy::Always => v1::Hooks::Always,
-            HookPolicy::Never => v1::Hooks::Never,
-        })
-    }
-}
-
-impl From<Test> for RunArgs {
-    fn from(Test { input, executor, timeout, labels, report, output, .. }: Test) -> Self {
-        Self {
-            input,
-            executor,
-            prune: false,
-            prune_at_most: None,
-            allow_prune_all: false,
-            ignore_left_overs: true,
-            data: DataFlag::default(),
-            existing: None,
-            hooks: HookFlags::default(),
-            timeout,
-            max_in_flight: None,
-            on_failure: None,
-            on_disconnect: OnDisconnect::default(),
-            labels,
-            report,
-            output,
-        }
-    }
-}
-
-impl OnDisconnect {
-    fn option(self, executor: &ExecutorArgs) -> v1::OnDisconnect {
-        match self {
-            Self::Continue if executor.url.is_some() => v1::OnDisconnect::Continue,
-            Self::Continue | Self::Stop => v1::OnDisconnect::Stop,
-        }
-    }
 }
 
 impl Filters {
@@ -841,48 +477,6 @@ impl Filters {
             name: self.name.get().unwrap_or_default().to_owned(),
             verdict: verdict.into(),
             ..v1::ListRunsRequest::default()
-        }
-    }
-}
-
-/// Converts a timeout, and saturates if it is too long. The services refuse such a timeout with a
-/// message that names the limit.
-pub(crate) fn step_timeout(timeout: Duration) -> prost_types::Duration {
-    timeout.try_into().unwrap_or(prost_types::Duration { seconds: i64::MAX, nanos: 0 })
-}
-
-impl Rollback {
-    /// Returns the revision or the run to go back to.
-    pub(crate) fn to(&self) -> Option<&str> {
-        self.to.as_deref().or(self.revision.as_deref())
-    }
-
-    /// Returns the request to roll back to a stored plan.
-    pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
-        v1::StoredPlan {
-            run_id,
-            dry_run: false,
-            delete_data: self.data.covers_all_volumes(),
-            delete_data_of: self.data.named(),
-            force_conflicts: Some(self.force_conflicts),
-            recreate_immutable: Some(self.recreate_immutable),
-            take_over_managers: self.take_over_managers.clone(),
-            prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
-            prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
-            wait: self.wait,
-            without_waiting: self.wait == Some(false),
-            on_failure: self.on_failure.map(OnFailureArg::option).unwrap_or_default().into(),
-            on_disconnect: self.on_disconnect.option(&self.executor).into(),
-            keep_crds_in_use: None,
-            hooks: self.hooks.option().unwrap_or_default().into(),
-            is_rollback: Some(true),
-            is_repair: false,
-            report_diff: Some(false),
-            revision: None,
-            revisions: Vec::new(),
-            history_max: self.history_max,
-            step_timeout: self.timeout.map(step_timeout),
-            logs: v1::Logs::Unspecified.into(),
         }
     }
 }
@@ -1044,114 +638,6 @@ pub(crate) fn all_direct() -> v1::Registry {
     v1::Registry { registrants, default_registrant: DIRECT.into(), ..v1::Registry::default() }
 }
 
-impl Apply {
-    pub(crate) fn takes_ownership(&self, run: &RunArgs) -> bool {
-        self.take_ownership || matches!(run.existing, Some(Existing::TakeOver))
-    }
-
-    /// Reports whether a flag says what to do about objects that exist.
-    pub(crate) fn has_existing(&self, run: &RunArgs) -> bool {
-        self.take_ownership || run.existing.is_some()
-    }
-
-    pub(crate) fn is_atomic(&self) -> bool {
-        self.atomic || self.rollback_on_failure
-    }
-}
-
-impl RunArgs {
-    pub(crate) fn stops_on_failure(&self) -> bool {
-        matches!(self.on_failure, Some(OnFailureArg::Stop | OnFailureArg::RollBack))
-    }
-
-    /// Reports whether `--on-failure` asks for something other than a rollback.
-    pub(crate) fn has_on_failure(&self) -> bool {
-        matches!(self.on_failure, Some(OnFailureArg::Continue | OnFailureArg::Stop))
-    }
-
-    /// Sets the options of a request. Every field is named, so that a new option cannot be left
-    /// without a flag.
-    pub(crate) fn configure(
-        &self,
-        request: &mut PlanRequest,
-        apply: &Apply,
-        remove: &Remove,
-        has_no_files: bool,
-    ) {
-        // Without files, everything that was deployed under the name is a left-over.
-        let is_by_name = has_no_files && request.operation() != v1::Operation::Test;
-
-        let existing = match self.existing.unwrap_or_default() {
-            _ if apply.take_ownership => v1::Existing::TakeOver,
-            Existing::Refuse => v1::Existing::Refuse,
-            Existing::Adopt => v1::Existing::Adopt,
-            Existing::Share => v1::Existing::Share,
-            Existing::TakeOver => v1::Existing::TakeOver,
-            Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
-        };
-        let on_failure = if apply.is_atomic() {
-            OnFailureArg::RollBack
-        } else {
-            self.on_failure.unwrap_or_default()
-        }
-        .option();
-        let on_disconnect = self.on_disconnect.option(&self.executor);
-        let prune = match (self.prune || is_by_name, self.ignore_left_overs) {
-            (true, _) => v1::Prune::Delete,
-            (false, true) => v1::Prune::Never,
-            (false, false) => v1::Prune::Report,
-        };
-
-        request.without_revisions = apply.history_max == Some(0);
-        request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
-        request.options = Some(RunOptions {
-            step_timeout: self.timeout.map(step_timeout),
-            max_in_flight: self.max_in_flight.unwrap_or_default(),
-            force_conflicts: apply.force_conflicts,
-            default_namespace: request.options.take().unwrap_or_default().default_namespace,
-            create_namespaces: apply.create_namespace,
-            wait_until_ready: apply.wait_until_ready,
-            on_disconnect: on_disconnect.into(),
-            delete_data: self.data.covers_all_volumes(),
-            delete_data_of: self.data.named(),
-            delete_foreign: remove.delete_foreign,
-            upgrade_dependencies: apply.upgrade_dependencies,
-            remove_dependencies: remove.remove_dependencies,
-            existing: existing.into(),
-            report_altered: apply.report_altered,
-            write_always: apply.write_always,
-            prune: prune.into(),
-            prune_at_most: self.prune_at_most.unwrap_or_default(),
-            on_failure: on_failure.into(),
-            require_ready: apply.wait == Some(true) || apply.is_atomic(),
-            without_waiting: apply.wait == Some(false),
-            allow_prune_all: self.allow_prune_all || is_by_name,
-            recreate_immutable: apply.recreate_immutable,
-            take_over_managers: apply.take_over_managers.clone(),
-            roll_back_on_cancel: apply.rollback_on_cancel || apply.is_atomic(),
-            // Helm does not upgrade the `crds` folder, so the cluster may have newer CRDs than the
-            // chart.
-            keep_crds_in_use: apply.keep_crds_in_use || apply.from_helm,
-            hooks: self.hooks.option().unwrap_or_default().into(),
-            is_rollback: false,
-            is_repair: false,
-            keep_objects: remove.keep_objects,
-            revertible: false,
-            report_diff: false,
-            logs: v1::Logs::Unspecified.into(),
-            history_max: apply.history_max.unwrap_or_default(),
-            // The planner names the fleet.
-            fleet_name: String::new(),
-            leave_fleet: apply.leave_fleet,
-            app_version: apply.app_version.clone().unwrap_or_default(),
-        });
-    }
-}
-
-fn history_max() -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(..=i64::from(switchyard_proto::MAX_HISTORY))
-}
-
 fn pair(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=')
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -1160,74 +646,10 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
-
-    fn options(line: &str) -> RunOptions {
-        let mut request = PlanRequest::default();
-        match Args::try_parse_from(line.split(' ')).unwrap().command {
-            Command::Deploy { run, apply, .. } => {
-                run.configure(&mut request, &apply, &Remove::default(), false)
-            }
-            Command::Undeploy { run, remove, .. } => {
-                run.configure(&mut request, &Apply::default(), &remove, run.input.is_empty())
-            }
-            other => panic!("{other:?}"),
-        }
-        request.options.unwrap()
-    }
 
     #[test]
     fn flags_do_not_contradict_each_other() {
         Args::command().debug_assert();
-    }
-
-    #[test]
-    fn helms_atomic_waits_and_rolls_back() {
-        for flag in ["--atomic", "--rollback-on-failure"] {
-            let options = options(&format!("switchyard deploy -f a {flag}"));
-            assert_eq!(
-                (options.require_ready, options.on_failure()),
-                (true, v1::OnFailure::RollBack)
-            );
-            assert!(options.roll_back_on_cancel);
-        }
-    }
-
-    #[test]
-    fn rollback_inherits_no_permission_to_destroy() {
-        let stored = |flags: &str| match Args::try_parse_from(
-            format!("switchyard rollback --to a{flags}").split(' '),
-        )
-        .unwrap()
-        .command
-        {
-            Command::Rollback(rollback) => rollback.stored("a".into()),
-            other => panic!("{other:?}"),
-        };
-        let told = |stored: v1::StoredPlan| {
-            (stored.prune(), stored.force_conflicts, stored.recreate_immutable, stored.wait)
-        };
-        assert_eq!(told(stored("")), (v1::Prune::Report, Some(false), Some(false), None));
-        let all = stored(" --prune --force-conflicts --recreate-immutable --wait");
-        assert_eq!(told(all), (v1::Prune::Delete, Some(true), Some(true), Some(true)));
-        assert_eq!(stored(" --wait=false").wait, Some(false));
-    }
-
-    #[test]
-    fn only_an_undeploy_without_files_prunes_unasked() {
-        for (line, prune, all) in [
-            ("switchyard deploy -f a", v1::Prune::Report, false),
-            ("switchyard deploy -f a --prune", v1::Prune::Delete, false),
-            ("switchyard undeploy -f a", v1::Prune::Report, false),
-            ("switchyard undeploy --name a", v1::Prune::Delete, true),
-        ] {
-            assert_eq!(
-                (options(line).prune(), options(line).allow_prune_all),
-                (prune, all),
-                "{line}"
-            );
-        }
     }
 }

@@ -1,10 +1,8 @@
 //! `diff` and `deploy` without files, which take the current revision of a deployment.
 
 use clap::ArgMatches;
-use switchyard_proto::v1;
 
-use super::FlagError;
-use super::{Apply, Command, OnFailureArg, RunArgs, given_flags, pair, step_timeout};
+use super::{Command, FlagError, given_flags, pair};
 
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
@@ -54,49 +52,6 @@ pub(super) fn check_flags_without_files(
         }
     }
     Ok(())
-}
-
-/// Returns the options for a run of a revision without any flag. `is_repair` says that the revision
-/// has been deployed in full. Otherwise the run continues where the last run failed, and runs the
-/// hooks.
-pub(crate) fn for_current_revision(is_repair: bool) -> v1::StoredPlan {
-    v1::StoredPlan {
-        is_repair,
-        is_rollback: Some(false),
-        hooks: if is_repair { v1::Hooks::Never } else { v1::Hooks::OnChange }.into(),
-        force_conflicts: Some(false),
-        recreate_immutable: Some(false),
-        prune: v1::Prune::Report.into(),
-        prune_at_most: Some(0),
-        wait: Some(false),
-        on_failure: OnFailureArg::option(OnFailureArg::default()).into(),
-        keep_crds_in_use: Some(true),
-        report_diff: Some(false),
-        ..v1::StoredPlan::default()
-    }
-}
-
-impl RunArgs {
-    /// Returns the options of [`for_current_revision`] with these flags.
-    pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
-        let defaults = for_current_revision(is_repair);
-        v1::StoredPlan {
-            hooks: self.hooks.option().unwrap_or(defaults.hooks()).into(),
-            delete_data: self.data.covers_all_volumes(),
-            delete_data_of: self.data.named(),
-            force_conflicts: Some(apply.force_conflicts),
-            recreate_immutable: Some(apply.recreate_immutable),
-            take_over_managers: apply.take_over_managers.clone(),
-            prune: if self.prune { v1::Prune::Delete } else { defaults.prune() }.into(),
-            prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
-            wait: Some(apply.wait == Some(true)),
-            without_waiting: apply.wait == Some(false),
-            on_failure: OnFailureArg::option(self.on_failure.unwrap_or_default()).into(),
-            on_disconnect: self.on_disconnect.option(&self.executor).into(),
-            step_timeout: self.timeout.map(step_timeout),
-            ..defaults
-        }
-    }
 }
 
 #[cfg(test)]
