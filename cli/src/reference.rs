@@ -4,17 +4,20 @@ mod comments;
 
 use clap::CommandFactory as _;
 
+pub use crate::args::help::flags_of_group;
 use crate::{
     args::{Args, help},
     error::Exit,
-    model::flags,
     serve::ServeFlags,
 };
 
 /// The subcommands of each group, separated by spaces.
 pub const SUBCOMMANDS: &[(&str, &str)] = &help::SUBCOMMANDS;
-/// The flags of each group, separated by spaces.
-pub const FLAGS: &[(&str, &str)] = &help::FLAGS;
+
+/// Returns the groups of flags in their order.
+pub fn groups() -> impl Iterator<Item = &'static str> {
+    help::FLAGS.into_iter().map(|(group, _)| group)
+}
 
 /// Returns the command line, as `--help` shows it.
 pub fn command() -> clap::Command {
@@ -29,11 +32,6 @@ pub fn serve_command() -> clap::Command {
 /// Returns each exit code with its meaning.
 pub fn exit_codes() -> Vec<(u8, &'static str)> {
     Exit::MEANINGS.map(|(exit, meaning)| (exit as u8, meaning)).into()
-}
-
-/// Returns the flag for a field of `RunOptions`, if it has one.
-pub fn flag_of_option(option: &str) -> Option<String> {
-    flags::flag_of_field(&format!("options.{option}"))
 }
 
 /// Returns a comment of the protos with the command's flags in place of the API's options.

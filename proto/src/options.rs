@@ -26,9 +26,8 @@ use self::{
 pub use self::{
     limits::{ExceededLimit, MAX_MANAGERS, exceeded_limits},
     merge::merged,
-    replay::replayed,
 };
-use crate::v1::{Hooks, Prune, RunOptions};
+use crate::v1::{Hooks, Prune, RunOptions, StoredPlan};
 
 /// The names by which users know a field of `RunOptions`.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +36,8 @@ pub struct Declaration {
     pub name: &'static str,
     /// `None` if the command sets the option by itself.
     pub flag: Option<&'static str>,
-    /// `None` if a project file cannot set the option.
+    /// `None` if a project file cannot set the option. The command reads the key of a boolean
+    /// option without further code.
     pub project_key: Option<&'static str>,
     field: fn(&mut RunOptions) -> &mut dyn Any,
 }
@@ -254,4 +254,75 @@ declare! {
         flag: Some("--app-version"), project_key: Some("appVersion"),
         digest: Ignored, merge: agreed, replay: Inherited,
     }
+}
+
+/// Returns the options for a new run of a stored plan: the options that it inherits from `stored`,
+/// and those that `request` replaces.
+pub fn replayed(stored: RunOptions, request: &StoredPlan) -> RunOptions {
+    // Every field is named, so that a new field cannot be ignored.
+    let StoredPlan {
+        run_id: _,
+        revision: _,
+        revisions: _,
+        dry_run: _,
+        is_rollback,
+        is_repair,
+        force_conflicts,
+        recreate_immutable,
+        take_over_managers,
+        keep_crds_in_use,
+        prune,
+        prune_at_most,
+        delete_data,
+        delete_data_of,
+        wait,
+        without_waiting,
+        step_timeout,
+        on_failure,
+        on_disconnect,
+        hooks,
+        logs,
+        report_diff,
+        history_max,
+    } = request;
+
+    let purpose =
+        replay::Purpose { is_rollback: *is_rollback == Some(true), is_repair: *is_repair };
+    let inherited = inherit_fields(stored, purpose);
+
+    let mut managers = inherited.take_over_managers;
+    for manager in take_over_managers {
+        if !managers.contains(manager) {
+            managers.push(manager.clone());
+        }
+    }
+
+    RunOptions {
+        is_rollback: is_rollback.unwrap_or(inherited.is_rollback),
+        is_repair: *is_repair,
+        force_conflicts: force_conflicts.unwrap_or(inherited.force_conflicts),
+        recreate_immutable: recreate_immutable.unwrap_or(inherited.recreate_immutable),
+        take_over_managers: managers,
+        keep_crds_in_use: keep_crds_in_use.unwrap_or(inherited.keep_crds_in_use),
+        prune: specified_or(*prune, inherited.prune),
+        prune_at_most: prune_at_most.unwrap_or(inherited.prune_at_most),
+        delete_data: *delete_data,
+        delete_data_of: delete_data_of.clone(),
+        require_ready: wait.unwrap_or(inherited.require_ready),
+        wait_until_ready: wait.unwrap_or(inherited.wait_until_ready),
+        without_waiting: *without_waiting,
+        step_timeout: step_timeout.or(inherited.step_timeout),
+        on_failure: specified_or(*on_failure, inherited.on_failure),
+        on_disconnect: specified_or(*on_disconnect, inherited.on_disconnect),
+        hooks: specified_or(*hooks, inherited.hooks),
+        logs: specified_or(*logs, inherited.logs),
+        report_diff: report_diff.unwrap_or(inherited.report_diff),
+        history_max: history_max.unwrap_or(inherited.history_max),
+        ..inherited
+    }
+}
+
+/// Returns the requested value of an enum, unless it is unspecified.
+fn specified_or(requested: i32, inherited: i32) -> i32 {
+    if requested == 0 { inherited } else { requested }
 }

@@ -1,21 +1,15 @@
 //! `diff` and `deploy` without files, which take the current revision of a deployment.
 
-use clap::ArgMatches;
+use clap::{ArgMatches, Args as _};
 
-use super::{Command, FlagError, given_flags, pair};
+use super::{Command, FlagError, Rollback, given_flags, pair};
 
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
 
-/// The flags that mean something for a revision. Any other flag would be ignored, and whoever gives
-/// one has probably forgotten the files.
-const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all-contexts selector \
-                              executor planner token-file tls-ca tls-cert tls-key lock-namespace \
-                              run-lock helm health-rules adapter-allow adapter-ca store \
-                              store-key-file retention history-max labels prune prune-at-most \
-                              force-conflicts take-over-managers recreate-immutable hooks no-hooks \
-                              wait timeout on-failure on-disconnect yes dry-run show-diff logs \
-                              report output delete-data";
+/// The flags that mean something for the current revision, besides those of `rollback`, which runs
+/// a revision too. Any other flag would be ignored, and whoever gives one probably forgot the files.
+const FOR_THE_CURRENT_REVISION: [&str; 4] = ["all", "all-contexts", "selector", "planner"];
 
 /// Which deployments `diff` compares with their revisions.
 #[derive(Debug, clap::Args)]
@@ -44,8 +38,10 @@ pub(super) fn check_flags_without_files(
     };
 
     let (verb, given) = given_flags(matches);
+    let rollback = Rollback::augment_args(clap::Command::new("rollback"));
     for flag in given.iter().filter_map(clap::Arg::get_long) {
-        let has_meaning = FOR_A_REVISION.split(' ').any(|listed| listed == flag)
+        let has_meaning = rollback.get_arguments().any(|other| other.get_long() == Some(flag))
+            || FOR_THE_CURRENT_REVISION.contains(&flag)
             || (takes_fleet && flag == "fleet");
         if !has_meaning {
             return Err(FlagError::NeedsInput { flag: flag.to_owned(), verb: verb.to_owned() });
@@ -73,6 +69,7 @@ mod tests {
     fn flags_for_files_are_refused_without_them() {
         for line in [
             "deploy a --yes --force-conflicts",
+            "deploy a --digest 1",
             "diff --all --fleet f -l a=b",
             "deploy a --chart c --set a=b",
         ] {
@@ -99,7 +96,7 @@ mod tests {
                 .into_iter()
                 .flat_map(|verb| all.find_subcommand(verb).unwrap().get_arguments())
         };
-        for flag in FOR_A_REVISION.split(' ') {
+        for flag in FOR_THE_CURRENT_REVISION {
             assert!(arguments().any(|argument| argument.get_long() == Some(flag)), "{flag}");
         }
     }

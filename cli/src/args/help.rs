@@ -12,8 +12,12 @@ use crate::error::Exit;
 pub(super) const CHARTS: &str = "Charts";
 /// The group of the flags that say how a chart is fetched.
 pub(super) const DOWNLOADS: &str = "Downloads";
+pub(super) const DELETION: &str = "Deletion";
+pub(super) const OWNERSHIP: &str = "Ownership";
+pub(super) const WRITES: &str = "Hooks and writes";
 
-/// The flags of each group, without their dashes. A flag of no group belongs to its subcommand
+/// The groups in their order, each with its flags. A flag can also name its group in
+/// `help_heading`, and then follows the listed flags. A flag of no group belongs to its subcommand
 /// alone, and comes first.
 pub(crate) const FLAGS: [(&str, &str); 15] = [
     ("Input", "filename kustomize image patch strict"),
@@ -27,11 +31,7 @@ pub(crate) const FLAGS: [(&str, &str); 15] = [
         "wait atomic timeout on-failure wait-until-ready rollback-on-cancel rollback-on-failure \
          health-rules",
     ),
-    (
-        "Deletion",
-        "prune delete-data prune-at-most allow-prune-all ignore-left-overs keep-objects \
-         delete-foreign",
-    ),
+    (DELETION, "prune delete-data"),
     (
         CHARTS,
         "chart version values set set-string set-file set-json set-literal reuse-values \
@@ -49,12 +49,8 @@ pub(crate) const FLAGS: [(&str, &str); 15] = [
          placement",
     ),
     ("Output", "output report show-diff logs show-secrets"),
-    ("Ownership", "force-conflicts take-over-managers take-ownership existing"),
-    (
-        "Hooks and writes",
-        "hooks no-hooks recreate-immutable keep-crds-in-use write-always report-altered \
-         max-in-flight",
-    ),
+    (OWNERSHIP, "force-conflicts"),
+    (WRITES, "hooks"),
     ("Rollouts", "prometheus-config webhooks"),
     (
         "Revisions, locks and the store",
@@ -81,9 +77,22 @@ pub(crate) const SUBCOMMANDS: [(&str, &str); 5] = [
     ("Other", "serve registry completion"),
 ];
 
-/// Returns the group of a flag, such as `Input` for `filename`.
-pub(crate) fn group_of(flag: &str) -> Option<&'static str> {
-    FLAGS.iter().find(|(_, flags)| position(flags, flag).is_some()).map(|(group, _)| *group)
+/// Returns the group of a flag, such as `Input` for `--filename`.
+pub(super) fn group_of(argument: &Arg) -> Option<&str> {
+    let flag = argument.get_long()?;
+    let listed = FLAGS.iter().find(|(_, flags)| position(flags, flag).is_some());
+    listed.map(|(group, _)| *group).or(argument.get_help_heading())
+}
+
+/// Returns the flags of a group in their order, given all flags that may belong to it.
+pub fn flags_of_group<'a>(group: &str, all: impl Iterator<Item = &'a Arg>) -> Vec<&'a Arg> {
+    let listed = FLAGS.iter().find(|(name, _)| *name == group).map_or("", |(_, flags)| flags);
+
+    let mut flags: Vec<_> = all.filter(|flag| group_of(flag) == Some(group)).collect();
+    flags.sort_by_key(|flag| {
+        position(listed, flag.get_long().unwrap_or_default()).unwrap_or(usize::MAX)
+    });
+    flags
 }
 
 fn position(list: &str, word: &str) -> Option<usize> {
@@ -133,18 +142,17 @@ fn with_grouped_subcommands(command: Command) -> Command {
 }
 
 fn with_grouped_flags(mut command: Command) -> Command {
-    let listed =
-        FLAGS.iter().flat_map(|(group, flags)| flags.split(' ').map(|flag| (*group, flag)));
-    for (order, (group, flag)) in listed.enumerate() {
-        let argument = command.get_arguments().find(|argument| argument.get_long() == Some(flag));
-        if let Some(id) = argument.map(Arg::get_id).cloned() {
-            // This also moves the flag to the end, and clap shows the groups in the order of their
-            // first flags.
-            command =
-                command.mut_arg(id, |argument| argument.help_heading(group).display_order(order));
-        }
+    let mut arranged = Vec::new();
+    for (group, _) in FLAGS {
+        let flags = flags_of_group(group, command.get_arguments());
+        arranged.extend(flags.into_iter().map(|flag| (group, flag.get_id().clone())));
     }
 
+    for (order, (group, id)) in arranged.into_iter().enumerate() {
+        // This also moves the flag to the end, and clap shows the groups in the order of their
+        // first flags.
+        command = command.mut_arg(id, |argument| argument.help_heading(group).display_order(order));
+    }
     command.mut_subcommands(with_grouped_flags)
 }
 
@@ -162,12 +170,12 @@ fn with_usual_flags(command: Command) -> Command {
 /// Reduces the help of a flag to its summary, and hides the flag if `-h` does not show it.
 fn shorten_help(argument: Arg) -> Arg {
     let flag = argument.get_long().unwrap_or_default();
-    let is_ungrouped = group_of(flag).is_none();
+    let is_ungrouped = group_of(&argument).is_none();
     let order = position(USUAL, flag);
     let help = summary(argument.get_help());
     let is_hidden = argument.is_hide_set() || (!is_ungrouped && order.is_none());
 
-    let argument = argument.help(help).hide(is_hidden);
+    let argument = argument.help(help).help_heading(None).hide(is_hidden);
     argument.display_order(order.map_or(0, |order| order + 1))
 }
 

@@ -1,4 +1,4 @@
-//! The flags that set the options of a run.
+//! The flags that set the options of a run. CONTRIBUTING.md has the steps for adding an option.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -6,7 +6,12 @@ use clap::ValueEnum;
 use humantime::parse_duration;
 use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 
-use super::{ExecutorArgs, Input, LogFlags, ProjectPlace, RunOutput, data::DataFlag, pair};
+use super::{
+    ExecutorArgs, Input, LogFlags, ProjectPlace, RunOutput,
+    data::DataFlag,
+    help::{DELETION, OWNERSHIP, WRITES},
+    pair,
+};
 
 /// What every command has that starts a run.
 #[derive(Debug, clap::Args)]
@@ -17,7 +22,7 @@ pub(crate) struct RunArgs {
     pub(crate) executor: ExecutorArgs,
     /// Delete objects that the files no longer have; with a project, also the deployments that it
     /// no longer has
-    #[arg(long)]
+    #[arg(long, help_heading = DELETION)]
     pub(crate) prune: bool,
     /// Delete none of them if there are more than N
     #[arg(
@@ -25,18 +30,19 @@ pub(crate) struct RunArgs {
         value_name = "N",
         requires = "prune",
         value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = DELETION,
     )]
     pub(crate) prune_at_most: Option<u32>,
     /// Prune even if the files look like another deployment
-    #[arg(long, requires = "prune")]
+    #[arg(long, requires = "prune", help_heading = DELETION)]
     pub(crate) allow_prune_all: bool,
     /// Do not look for objects that the files no longer have
-    #[arg(long, conflicts_with = "prune")]
+    #[arg(long, conflicts_with = "prune", help_heading = DELETION)]
     ignore_left_overs: bool,
     #[command(flatten)]
     data: DataFlag,
     /// What to do about objects that exist and do not belong to this deployment [default: refuse]
-    #[arg(long, value_enum, value_name = "HOW")]
+    #[arg(long, value_enum, value_name = "HOW", help_heading = OWNERSHIP)]
     existing: Option<Existing>,
     #[command(flatten)]
     hooks: HookFlags,
@@ -45,7 +51,12 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = WRITES,
+    )]
     max_in_flight: Option<u32>,
     /// What happens to the other objects once one has failed [default: continue]
     #[arg(long, value_enum, value_name = "HOW")]
@@ -91,32 +102,39 @@ pub(crate) struct Test {
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct HookFlags {
     /// When the hooks of Helm and Argo CD run [default: on-change]
-    #[arg(long, value_enum, value_name = "WHEN")]
+    #[arg(long, value_enum, value_name = "WHEN", help_heading = WRITES)]
     hooks: Option<HookPolicy>,
     /// Run no hook; the same as --hooks never
-    #[arg(long, conflicts_with = "hooks")]
+    #[arg(long, conflicts_with = "hooks", help_heading = WRITES)]
     no_hooks: bool,
+}
+
+/// Permissions to overwrite or replace objects. A deployment and a rollback have the same ones.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Permissions {
+    /// Take over fields that other field managers own
+    #[arg(long, help_heading = OWNERSHIP)]
+    force_conflicts: bool,
+    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files
+    /// do not have is removed
+    #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = OWNERSHIP)]
+    take_over_managers: Vec<String>,
+    /// Delete and create objects in which an immutable field changes
+    #[arg(long, help_heading = WRITES)]
+    recreate_immutable: bool,
 }
 
 /// Options of a deployment.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Apply {
-    /// Take over fields that other field managers own
-    #[arg(long)]
-    force_conflicts: bool,
-    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files
-    /// do not have is removed
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
-    take_over_managers: Vec<String>,
+    #[command(flatten)]
+    permissions: Permissions,
     /// Take over the Helm release of this name, with its values unless others are given, and then
     /// remove Helm's record of it
     #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"])]
     pub(crate) from_helm: bool,
-    /// Delete and create objects in which an immutable field changes
-    #[arg(long)]
-    recreate_immutable: bool,
     /// Take over objects of other deployments; the same as --existing take-over
-    #[arg(long, conflicts_with = "existing")]
+    #[arg(long, conflicts_with = "existing", help_heading = OWNERSHIP)]
     take_ownership: bool,
     /// Deploy without the fleet that the deployment was made with, which removes its overrides
     #[arg(long, conflicts_with = "fleet")]
@@ -151,13 +169,13 @@ pub(crate) struct Apply {
     rollback_on_cancel: bool,
     /// Leave a CRD as it is, instead of failing, if stored objects have a field or version that the
     /// new one lacks
-    #[arg(long)]
+    #[arg(long, help_heading = WRITES)]
     keep_crds_in_use: bool,
     /// Also write objects that are already as requested
-    #[arg(long)]
+    #[arg(long, help_heading = WRITES)]
     write_always: bool,
     /// Report fields that the cluster changed while writing, as a mutating webhook does
-    #[arg(long)]
+    #[arg(long, help_heading = WRITES)]
     report_altered: bool,
     /// Install the Helm charts that the model registry names for the components of a design
     #[arg(long)]
@@ -177,14 +195,18 @@ pub(crate) struct Apply {
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Remove {
     /// Delete Namespaces and CRDs even if they hold objects of others
-    #[arg(long)]
+    #[arg(long, help_heading = DELETION)]
     delete_foreign: bool,
     /// Uninstall the Helm charts that were installed for the components
     #[arg(long)]
     remove_dependencies: bool,
     /// Delete no object and run no hook, but give the objects up, as for another tool; the
     /// revisions are removed
-    #[arg(long, conflicts_with_all = ["delete_data", "delete_foreign", "remove_dependencies", "hooks"])]
+    #[arg(
+        long,
+        conflicts_with_all = ["delete_data", "delete_foreign", "remove_dependencies", "hooks"],
+        help_heading = DELETION,
+    )]
     pub(crate) keep_objects: bool,
 }
 
@@ -289,7 +311,55 @@ pub(crate) fn step_timeout(timeout: Duration) -> prost_types::Duration {
     timeout.try_into().unwrap_or(prost_types::Duration { seconds: i64::MAX, nanos: 0 })
 }
 
+impl Permissions {
+    /// Returns options with these permissions, and with the defaults otherwise.
+    pub(super) fn options(&self) -> RunOptions {
+        let Self { force_conflicts, take_over_managers, recreate_immutable } = self;
+        RunOptions {
+            force_conflicts: *force_conflicts,
+            take_over_managers: take_over_managers.clone(),
+            recreate_immutable: *recreate_immutable,
+            ..RunOptions::default()
+        }
+    }
+}
+
+/// Returns a request for a new run of a stored plan that has the [`Permissions`] in `options`, and
+/// does not prune. Every field is named, so that a new field cannot be ignored.
+pub(super) fn replay_with(options: &RunOptions) -> v1::StoredPlan {
+    v1::StoredPlan {
+        force_conflicts: Some(options.force_conflicts),
+        take_over_managers: options.take_over_managers.clone(),
+        recreate_immutable: Some(options.recreate_immutable),
+        prune: v1::Prune::Report.into(),
+        prune_at_most: Some(0),
+        report_diff: Some(false),
+
+        run_id: String::new(),
+        revision: None,
+        revisions: Vec::new(),
+        dry_run: false,
+        is_rollback: None,
+        is_repair: false,
+        delete_data: false,
+        delete_data_of: Vec::new(),
+        wait: None,
+        without_waiting: false,
+        step_timeout: None,
+        on_failure: v1::OnFailure::Unspecified.into(),
+        on_disconnect: v1::OnDisconnect::Unspecified.into(),
+        keep_crds_in_use: None,
+        hooks: v1::Hooks::Unspecified.into(),
+        logs: v1::Logs::Unspecified.into(),
+        history_max: None,
+    }
+}
+
 impl Apply {
+    pub(crate) fn permissions(&self) -> RunOptions {
+        self.permissions.options()
+    }
+
     pub(crate) fn takes_ownership(&self, run: &RunArgs) -> bool {
         self.take_ownership || matches!(run.existing, Some(Existing::TakeOver))
     }
@@ -347,12 +417,13 @@ impl RunArgs {
             (false, false) => v1::Prune::Report,
         };
 
+        let permissions = apply.permissions();
         request.without_revisions = apply.history_max == Some(0);
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
             step_timeout: self.timeout.map(step_timeout),
             max_in_flight: self.max_in_flight.unwrap_or_default(),
-            force_conflicts: apply.force_conflicts,
+            force_conflicts: permissions.force_conflicts,
             default_namespace: request.options.take().unwrap_or_default().default_namespace,
             create_namespaces: apply.create_namespace,
             wait_until_ready: apply.wait_until_ready,
@@ -371,8 +442,8 @@ impl RunArgs {
             require_ready: apply.wait == Some(true) || apply.is_atomic(),
             without_waiting: apply.wait == Some(false),
             allow_prune_all: self.allow_prune_all || is_by_name,
-            recreate_immutable: apply.recreate_immutable,
-            take_over_managers: apply.take_over_managers.clone(),
+            recreate_immutable: permissions.recreate_immutable,
+            take_over_managers: permissions.take_over_managers,
             roll_back_on_cancel: apply.rollback_on_cancel || apply.is_atomic(),
             // Helm does not upgrade the `crds` folder, so the cluster may have newer CRDs than the
             // chart.
@@ -397,42 +468,33 @@ pub(super) fn history_max() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(..=i64::from(switchyard_proto::MAX_HISTORY))
 }
 
-/// Returns the options for a run of a revision without any flag. `is_repair` says that the revision
-/// has been deployed in full. Otherwise the run continues where the last run failed, and runs the
-/// hooks.
-pub(crate) fn for_current_revision(is_repair: bool) -> v1::StoredPlan {
+/// Returns the options for a run of a revision with only the given permissions. `is_repair` says
+/// that the revision was deployed in full. Otherwise the run continues where the last run failed,
+/// and runs the hooks.
+pub(crate) fn for_current_revision(permissions: &RunOptions, is_repair: bool) -> v1::StoredPlan {
     v1::StoredPlan {
         is_repair,
         is_rollback: Some(false),
         hooks: if is_repair { v1::Hooks::Never } else { v1::Hooks::OnChange }.into(),
-        force_conflicts: Some(false),
-        recreate_immutable: Some(false),
-        prune: v1::Prune::Report.into(),
-        prune_at_most: Some(0),
         wait: Some(false),
-        on_failure: OnFailureArg::option(OnFailureArg::default()).into(),
+        on_failure: OnFailureArg::default().option().into(),
         keep_crds_in_use: Some(true),
-        report_diff: Some(false),
-        ..v1::StoredPlan::default()
+        ..replay_with(permissions)
     }
 }
 
 impl RunArgs {
-    /// Returns the options of [`for_current_revision`] with these flags.
-    pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
-        let defaults = for_current_revision(is_repair);
+    /// Returns `defaults`, the result of [`for_current_revision`], with these flags.
+    pub(crate) fn for_a_revision(&self, apply: &Apply, defaults: v1::StoredPlan) -> v1::StoredPlan {
         v1::StoredPlan {
             hooks: self.hooks.option().unwrap_or(defaults.hooks()).into(),
             delete_data: self.data.covers_all_volumes(),
             delete_data_of: self.data.named(),
-            force_conflicts: Some(apply.force_conflicts),
-            recreate_immutable: Some(apply.recreate_immutable),
-            take_over_managers: apply.take_over_managers.clone(),
             prune: if self.prune { v1::Prune::Delete } else { defaults.prune() }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: Some(apply.wait == Some(true)),
             without_waiting: apply.wait == Some(false),
-            on_failure: OnFailureArg::option(self.on_failure.unwrap_or_default()).into(),
+            on_failure: self.on_failure.unwrap_or_default().option().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             step_timeout: self.timeout.map(step_timeout),
             ..defaults
@@ -443,6 +505,7 @@ impl RunArgs {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
+    use switchyard_proto::options::DECLARATIONS;
 
     use super::*;
     use crate::args::{Args, Command};
@@ -459,6 +522,27 @@ mod tests {
             other => panic!("{other:?}"),
         }
         request.options.unwrap()
+    }
+
+    /// Fails if a declared flag is missing, or sets another option.
+    #[test]
+    fn flag_of_each_switch_turns_it_on() {
+        // The session adds `report_diff` to the request, since it depends on the output.
+        let switches =
+            DECLARATIONS.iter().filter(|option| option.is_switch() && option.name != "report_diff");
+
+        for (option, flag) in switches.filter_map(|option| Some((option, option.flag?))) {
+            let lines = ["deploy --include-dependencies", "undeploy"]
+                .map(|verb| format!("switchyard {verb} -f a --prune"));
+            let line = lines
+                .iter()
+                .find(|line| Args::try_parse_from(line.split(' ').chain([flag])).is_ok())
+                .expect(flag);
+
+            assert_eq!(option.switch(&mut options(line)), Some(&mut false), "{flag}");
+            let mut with_flag = options(&format!("{line} {flag}"));
+            assert_eq!(option.switch(&mut with_flag), Some(&mut true), "{flag}");
+        }
     }
 
     #[test]

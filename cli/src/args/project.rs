@@ -136,7 +136,8 @@ impl Command {
 pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), FlagError> {
     for argument in given_flags(matches).1 {
         let flag = argument.get_long().unwrap_or_default();
-        let is_for_charts = matches!(help::group_of(flag), Some(help::CHARTS | help::DOWNLOADS));
+        let is_for_charts =
+            matches!(help::group_of(&argument), Some(help::CHARTS | help::DOWNLOADS));
         if let Some((_, key)) = IN_THE_FILE.iter().find(|(listed, _)| *listed == flag) {
             return Err(FlagError::InProjectFile { flag: flag.to_owned(), key });
         }

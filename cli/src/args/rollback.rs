@@ -8,7 +8,10 @@ use switchyard_proto::v1;
 use super::{
     Approval, Credentials, ExecutorArgs, Name, ProjectPlace, RunOutput,
     data::DataFlag,
-    options::{HookFlags, OnDisconnect, OnFailureArg, history_max, step_timeout},
+    help::DELETION,
+    options::{
+        HookFlags, OnDisconnect, OnFailureArg, Permissions, history_max, replay_with, step_timeout,
+    },
     pair,
 };
 
@@ -48,7 +51,7 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     pub(crate) approval: Approval,
     /// Delete objects that the revision does not have
-    #[arg(long)]
+    #[arg(long, help_heading = DELETION)]
     prune: bool,
     /// Delete none of them if there are more than N
     #[arg(
@@ -56,19 +59,13 @@ pub(crate) struct Rollback {
         value_name = "N",
         requires = "prune",
         value_parser = clap::value_parser!(u32).range(1..),
+        help_heading = DELETION,
     )]
     prune_at_most: Option<u32>,
     #[command(flatten)]
     data: DataFlag,
-    /// Take over fields that other field managers own
-    #[arg(long)]
-    force_conflicts: bool,
-    /// Take over the fields of these field managers, besides those that the run named
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
-    take_over_managers: Vec<String>,
-    /// Delete and create objects in which an immutable field changes
-    #[arg(long)]
-    recreate_immutable: bool,
+    #[command(flatten)]
+    permissions: Permissions,
     #[command(flatten)]
     hooks: HookFlags,
     /// Wait until objects are ready; what is not fails the run [default: as in that run]
@@ -114,28 +111,19 @@ impl Rollback {
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
             run_id,
-            dry_run: false,
             delete_data: self.data.covers_all_volumes(),
             delete_data_of: self.data.named(),
-            force_conflicts: Some(self.force_conflicts),
-            recreate_immutable: Some(self.recreate_immutable),
-            take_over_managers: self.take_over_managers.clone(),
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: self.wait,
             without_waiting: self.wait == Some(false),
             on_failure: self.on_failure.map(OnFailureArg::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
-            keep_crds_in_use: None,
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: Some(true),
-            is_repair: false,
-            report_diff: Some(false),
-            revision: None,
-            revisions: Vec::new(),
             history_max: self.history_max,
             step_timeout: self.timeout.map(step_timeout),
-            logs: v1::Logs::Unspecified.into(),
+            ..replay_with(&self.permissions.options())
         }
     }
 }

@@ -213,10 +213,9 @@ impl DriftCheck<'_> {
     }
 
     async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
-        let options = self.flags.for_current_revision(
-            self.apply,
-            chosen.iter().all(ClusterRevision::was_deployed_in_full),
-        );
+        let is_repair = chosen.iter().all(ClusterRevision::was_deployed_in_full);
+        let defaults = args::for_current_revision(&self.apply.permissions(), is_repair);
+        let options = self.flags.for_a_revision(self.apply, defaults);
         let call = RunCall {
             follow_up: None,
             method: Method::Compare,

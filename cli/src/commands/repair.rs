@@ -48,8 +48,9 @@ pub(super) async fn run(
             all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
         all.iter().for_each(|chosen| announce(chosen, screen));
-        let mut options = flags
-            .for_current_revision(apply, all.iter().all(ClusterRevision::was_deployed_in_full));
+        let is_repair = all.iter().all(ClusterRevision::was_deployed_in_full);
+        let defaults = args::for_current_revision(&apply.permissions(), is_repair);
+        let mut options = flags.for_a_revision(apply, defaults);
         // With the limit that the revision was first deployed with, a repair could delete older
         // ones.
         let kept = all.iter().map(|chosen| chosen.deployment.revisions.len() as u32).max();

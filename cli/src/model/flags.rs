@@ -1,83 +1,40 @@
 //! The flag for each field of a request.
 
-/// Options whose flags have other words.
-const RENAMED: [(&str, &str); 7] = [
-    ("delete_data_of", "--delete-data"),
-    ("default_namespace", "--namespace"),
-    ("step_timeout", "--timeout"),
-    ("create_namespaces", "--create-namespace"),
-    ("without_waiting", "--wait=false"),
-    ("require_ready", "--wait"),
-    ("roll_back_on_cancel", "--rollback-on-cancel"),
-];
+use switchyard_proto::options::{self, DECLARATIONS};
 
-/// Fields whose names are plain words too.
-const FIELDS: [(&str, &str); 15] = [
+/// The fields that have a flag and are not run options.
+const FIELDS: [(&str, &str); 12] = [
     ("approval.digest", "--digest"),
     ("clusters", "--context"),
     ("default_registrant", "--default-registrant"),
     ("except", "--except"),
-    ("existing", "--existing"),
-    ("hooks", "--hooks"),
     ("images", "--image"),
+    ("include_dependencies", "--include-dependencies"),
     ("instance", "--instance"),
     ("labels", "--labels"),
-    ("logs", "--logs"),
     ("name", "--name"),
     ("only", "--only"),
     ("patches", "--patch"),
     ("placements", "--placement"),
-    ("prune", "--prune"),
 ];
 
 /// The messages of the API whose fields are flags.
 const PARENTS: [&str; 6] =
     ["header.options.", "options.", "start.", "stored.", "filter.", "registry."];
 
-/// Options whose flags have the same words.
-const OPTIONS: [&str; 21] = [
-    "allow_prune_all",
-    "app_version",
-    "delete_data",
-    "delete_foreign",
-    "force_conflicts",
-    "history_max",
-    "include_dependencies",
-    "keep_crds_in_use",
-    "keep_objects",
-    "leave_fleet",
-    "max_in_flight",
-    "on_disconnect",
-    "on_failure",
-    "prune_at_most",
-    "recreate_immutable",
-    "remove_dependencies",
-    "report_altered",
-    "take_over_managers",
-    "upgrade_dependencies",
-    "wait_until_ready",
-    "write_always",
-];
-
 /// Returns the flag for a field of a request, such as `--timeout` for `options.step_timeout` and
 /// `--only` for `only[0]`.
 pub(crate) fn flag_of_field(field: &str) -> Option<String> {
     let field = PARENTS.iter().find_map(|parent| field.strip_prefix(parent)).unwrap_or(field);
     let name = field.split('[').next()?;
-    let listed = RENAMED.iter().chain(&FIELDS).find(|(listed_name, _)| *listed_name == name);
-    listed
-        .map(|(_, flag)| (*flag).to_owned())
-        .or_else(|| OPTIONS.contains(&name).then(|| same_words(name)))
+    let listed = FIELDS.iter().find(|(listed_name, _)| *listed_name == name);
+    listed.map(|(_, flag)| *flag).or_else(|| options::flag_of(name)).map(str::to_owned)
 }
 
-fn same_words(option: &str) -> String {
-    format!("--{}", option.replace('_', "-"))
-}
-
-/// Returns the options whose names are no plain words, with their flags.
-pub(crate) fn of_options() -> impl Iterator<Item = (&'static str, String)> {
-    let renamed = RENAMED.into_iter().map(|(option, flag)| (option, flag.to_owned()));
-    renamed.chain(OPTIONS.into_iter().map(|option| (option, same_words(option))))
+/// Returns the fields whose names are no plain words, with their flags.
+pub(crate) fn of_options() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let options = DECLARATIONS.iter().filter_map(|option| Some((option.name, option.flag?)));
+    options.chain(FIELDS).filter(|(name, _)| name.contains('_'))
 }
 
 #[cfg(test)]
@@ -96,19 +53,8 @@ mod tests {
 
     #[test]
     fn every_option_has_a_flag_that_exists() {
-        let pool =
-            prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
-        // The command sets these by itself, and no message names them.
-        for option in options.fields().filter(|field| {
-            field.name().contains('_')
-                && !["is_rollback", "is_repair", "report_diff", "fleet_name"]
-                    .contains(&field.name())
-        }) {
-            let flag = flag_of_field(option.name());
-            assert!(flag.is_some_and(|flag| exists(&flag)), "{}", option.name());
-        }
-        for (_, flag) in FIELDS {
+        let of_options = DECLARATIONS.iter().filter_map(|option| option.flag);
+        for flag in of_options.chain(FIELDS.map(|(_, flag)| flag)) {
             assert!(exists(flag), "{flag}");
         }
     }

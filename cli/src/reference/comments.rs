@@ -17,7 +17,7 @@ pub(super) fn with_flags(comment: &str) -> String {
         }
     }
 
-    flags::of_options().fold(text, |text, (option, flag)| replaced(&text, option, &flag))
+    flags::of_options().fold(text, |text, (option, flag)| replaced(&text, option, flag))
 }
 
 /// Replaces an option by its flag where the option is a word of the sentence. Within a name, a path

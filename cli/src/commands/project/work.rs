@@ -145,19 +145,18 @@ impl<'a> ProjectContext<'a> {
         } else {
             Hooks::OnChange
         };
+        let defaults = crate::args::for_current_revision(&options, is_repair);
         StoredPlan {
             // A rollback never inherits the permission, but a prune that was put off does.
             delete_data: is_repair && options.delete_data,
             delete_data_of: if is_repair { options.delete_data_of } else { Vec::new() },
             hooks: hooks.into(),
-            force_conflicts: Some(options.force_conflicts),
-            recreate_immutable: Some(options.recreate_immutable),
             prune: prune.into(),
             prune_at_most: Some(0),
             on_failure: v1::OnFailure::Continue.into(),
             history_max: Some(options.history_max),
             step_timeout: options.step_timeout,
-            ..self.subcommand.flags.for_current_revision(&self.subcommand.apply, is_repair)
+            ..self.subcommand.flags.for_a_revision(&self.subcommand.apply, defaults)
         }
     }
 

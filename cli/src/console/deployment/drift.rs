@@ -49,7 +49,7 @@ pub(super) async fn section(
     let current = ClusterRevision::current(cluster, deployment).map_err(|why| {
         Problem::NotFound(format!("drift is not known, since the deployment {why}"))
     })?;
-    let options = args::for_current_revision(current.was_deployed_in_full());
+    let options = args::for_current_revision(&Default::default(), current.was_deployed_in_full());
     let (plan, _) = revisions::plan(&[current], options);
 
     // With the run in the key, what a later run has written is not shown as drift.

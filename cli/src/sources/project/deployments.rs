@@ -81,7 +81,7 @@ impl Declared {
 /// environments.
 pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) -> Option<()> {
     if let Some(defaults) = project.get("defaults") {
-        reader.fields(defaults, "`defaults`", &[options::KEYS]);
+        reader.fields(defaults, "`defaults`", &[&options::keys()]);
     }
 
     let all = field(project, "deployments")?;
@@ -97,7 +97,7 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
     for item in items {
         check_quotes(reader, item);
         let problems_before = reader.problems.len();
-        let keys = [KEYS, source::KEYS_OF_FILES, source::KEYS_OF_A_CHART, options::KEYS];
+        let keys = [KEYS, source::KEYS_OF_FILES, source::KEYS_OF_A_CHART, &options::keys()];
         let Some(fields) = reader.fields(item, "a deployment", &keys) else { continue };
         // A missing key is not reported beside an unknown one, which may be its misspelling.
         if reader.problems.len() > problems_before {

@@ -5,26 +5,16 @@ use std::time::Duration;
 use switchyard_planner::document::Map;
 use switchyard_proto::{
     LONGEST_STEP, MAX_HISTORY,
+    options::{DECLARATIONS, Declaration},
     v1::{Existing, Hooks, RunOptions},
 };
 
 use super::reader::{ProjectReader, field};
 
-/// The keys that `defaults` can have too.
-pub(super) const KEYS: &[&str] = &[
-    "namespace",
-    "createNamespace",
-    "wait",
-    "timeout",
-    "hooks",
-    "existing",
-    "forceConflicts",
-    "takeOverManagers",
-    "recreateImmutable",
-    "keepCrdsInUse",
-    "historyMax",
-    "appVersion",
-];
+/// Returns the keys of the options. `defaults` can have them too.
+pub(super) fn keys() -> Vec<&'static str> {
+    DECLARATIONS.iter().filter_map(|option| option.project_key).collect()
+}
 
 const HOOKS: [(&str, Hooks); 3] =
     [("on-change", Hooks::OnChange), ("always", Hooks::Always), ("never", Hooks::Never)];
@@ -41,12 +31,9 @@ pub(crate) struct Options {
     timeout: Option<Duration>,
     hooks: Option<Hooks>,
     existing: Option<Existing>,
-    create_namespace: bool,
-    wait: bool,
-    force_conflicts: bool,
+    /// The boolean options that the file turns on.
+    switches: Vec<Declaration>,
     take_over_managers: Vec<String>,
-    recreate_immutable: bool,
-    keep_crds_in_use: bool,
     pub(crate) history_max: Option<u32>,
     pub(super) app_version: Option<String>,
 }
@@ -68,11 +55,12 @@ impl Options {
         Self {
             timeout,
             hooks,
-            create_namespace: is_on(reader, fields, "createNamespace"),
-            wait: is_on(reader, fields, "wait"),
-            force_conflicts: is_on(reader, fields, "forceConflicts"),
-            recreate_immutable: is_on(reader, fields, "recreateImmutable"),
-            keep_crds_in_use: is_on(reader, fields, "keepCrdsInUse"),
+            switches: DECLARATIONS
+                .iter()
+                .filter(|option| option.is_switch())
+                .filter(|option| option.project_key.is_some_and(|key| is_on(reader, fields, key)))
+                .copied()
+                .collect(),
             existing: field(fields, "existing").and_then(|field| reader.choice(field, &EXISTING)),
             take_over_managers: reader
                 .texts(field(fields, "takeOverManagers"))
@@ -99,12 +87,17 @@ impl Options {
             options.set_existing(existing);
         }
 
-        options.create_namespaces |= self.create_namespace;
-        options.require_ready |= self.wait && !options.wait_until_ready && !options.without_waiting;
-        options.force_conflicts |= self.force_conflicts;
+        let flags_require_ready = options.require_ready;
+        for option in &self.switches {
+            if let Some(switch) = option.switch(options) {
+                *switch = true;
+            }
+        }
+        if options.wait_until_ready || options.without_waiting {
+            options.require_ready = flags_require_ready;
+        }
+
         options.take_over_managers.extend_from_slice(&self.take_over_managers);
-        options.recreate_immutable |= self.recreate_immutable;
-        options.keep_crds_in_use |= self.keep_crds_in_use;
         options.app_version = self.app_version.clone().unwrap_or_default();
     }
 }

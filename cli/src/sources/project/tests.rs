@@ -68,3 +68,25 @@ async fn problem_in_the_file_is_returned_with_its_line() {
         assert_eq!(problem.at[0].line, 12, "{added}");
     }
 }
+
+/// Fails if an option's key is declared and accepted, but never read.
+#[tokio::test]
+async fn key_of_each_run_option_is_read() {
+    for key in super::options::keys() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("switchyard.yaml");
+        std::fs::write(&path, format!("{PROJECT}    {key}: {{a: map}}\n")).unwrap();
+        let listener = NoListener::default();
+        let mut files = ProjectFiles::new(&path, WithoutKey::Fail, &listener);
+
+        let described = async {
+            let choice = EnvironmentChoice { name: Some("prod"), vars: &[] };
+            let project = Project::read(choice, Extent::All, &mut files).await?;
+            project.describe(&project.deployments[0], &["west".into()], false, &mut files).await
+        };
+
+        let Err(ReadError::Problems(found)) = described.await else { panic!("{key} is not read") };
+        let message = &found.problems[0].message;
+        assert!(message.contains(&format!("`{key}`")), "{key}: {message}");
+    }
+}

@@ -7,6 +7,7 @@ pub(super) mod contract;
 mod failures;
 pub(super) mod flags;
 mod markdown;
+mod project;
 
 use std::{env, fs};
 
@@ -14,20 +15,33 @@ use clap::CommandFactory as _;
 use switchyard_service::instruments::{self, Metric};
 
 use self::markdown::{code, table, text};
-use crate::readme::root;
+use crate::readme::{self, root};
 
 fn assert_current(name: &str, page: &str) {
     let notice = "<!-- Generated from the code by `SWITCHYARD_UPDATE=1 cargo test --workspace \
                   --test it manual::reference`. -->";
     let page = format!("{}\n\n{notice}\n", page.trim_end());
-    let path = root().join(format!("docs/reference/{name}.md"));
-    if fs::read_to_string(&path).unwrap_or_default() != page {
+    assert_file_is(&format!("docs/reference/{name}.md"), &page);
+}
+
+fn assert_file_is(name: &str, content: &str) {
+    let path = root().join(name);
+    if fs::read_to_string(&path).unwrap_or_default() != content {
         assert!(
             env::var_os("SWITCHYARD_UPDATE").is_some(),
-            "{name}.md is out of date: run with SWITCHYARD_UPDATE=1"
+            "{name} is out of date: run with SWITCHYARD_UPDATE=1"
         );
-        fs::write(path, page).unwrap();
+        fs::write(path, content).unwrap();
     }
+}
+
+#[test]
+fn options_of_projects_are_current() {
+    let page = "docs/reference/project-file.md";
+    assert_file_is(page, &project::with_current_keys(&readme::read(page)));
+
+    let schema = "docs/schemas/project.json";
+    assert_file_is(schema, &project::with_current_switches(&readme::read(schema)));
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn message(message: &MessageDescriptor) -> String {
     let row = |field: FieldDescriptor| {
         let mut meaning = text(&comment(&file, field.path()));
         if message.name() == "RunOptions"
-            && let Some(flag) = switchyard_cli::reference::flag_of_option(field.name())
+            && let Some(flag) = switchyard_proto::options::flag_of(field.name())
         {
             meaning += &format!(" The command's flag is `{flag}`.");
         }

@@ -1,7 +1,7 @@
 //! The page of the command. A flag that several subcommands share is described once, in its group.
 
 use clap::{Arg, Command};
-use switchyard_cli::reference::{self, FLAGS, SUBCOMMANDS};
+use switchyard_cli::reference::{self, SUBCOMMANDS};
 
 use super::{
     flags,
@@ -38,7 +38,7 @@ pub(super) fn page() -> String {
         .to_owned();
     page.extend(all.iter().map(subcommand));
     page += "## Flags\n\n";
-    page.extend(FLAGS.iter().map(|(title, listed)| group(title, listed, &all)));
+    page.extend(reference::groups().map(|title| group(title, &all)));
     page += "## Variables\n\nA flag takes precedence over the variable that its description names. \
              These variables have no flag:\n\n";
     page += &table(["variable", "meaning"], VARIABLES.map(|row| row.map(String::from)));
@@ -75,7 +75,7 @@ fn subcommand((name, command): &Named) -> String {
     );
     let is_used =
         |title: &&str| flags::shown(command).any(|flag| flag.get_help_heading() == Some(title));
-    let groups = FLAGS.iter().map(|(title, _)| *title).filter(is_used);
+    let groups = reference::groups().filter(is_used);
     let links: Vec<String> = groups.map(|title| format!("[{title}](#{})", anchor(title))).collect();
     if !links.is_empty() {
         section += &format!("Shared flags: {}.\n\n", links.join(" · "));
@@ -84,9 +84,17 @@ fn subcommand((name, command): &Named) -> String {
 }
 
 /// A flag has a row for each of its meanings.
-fn group(title: &str, listed: &str, all: &[Named]) -> String {
+fn group(title: &str, all: &[Named]) -> String {
+    let shown = all.iter().flat_map(|(_, command)| flags::shown(command));
+    let mut names = Vec::new();
+    for name in reference::flags_of_group(title, shown).into_iter().filter_map(Arg::get_long) {
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+
     let mut rows: Vec<[String; 3]> = Vec::new();
-    for long in listed.split(' ') {
+    for long in names {
         for (name, command) in all {
             let Some(flag) =
                 flags::shown(command).find(|flag: &&Arg| flag.get_long() == Some(long))
