@@ -49,7 +49,7 @@ pub(crate) const FLAGS: [(&str, &str); 15] = [
          placement",
     ),
     ("Output", "output report show-diff logs show-secrets"),
-    (OWNERSHIP, "force-conflicts"),
+    (OWNERSHIP, "force-conflicts take-over-managers"),
     (WRITES, "hooks"),
     ("Rollouts", "prometheus-config webhooks"),
     (

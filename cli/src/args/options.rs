@@ -115,8 +115,8 @@ pub(super) struct Permissions {
     /// Take over fields that other field managers own
     #[arg(long, help_heading = OWNERSHIP)]
     force_conflicts: bool,
-    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files
-    /// do not have is removed
+    /// Take over the fields of these field managers, such as helm or kubectl-edit; fields that
+    /// are not in the manifests are removed
     #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = OWNERSHIP)]
     take_over_managers: Vec<String>,
     /// Delete and create objects in which an immutable field changes
@@ -505,7 +505,7 @@ impl RunArgs {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
-    use switchyard_proto::options::DECLARATIONS;
+    use switchyard_proto::options::{DECLARATIONS, replayed};
 
     use super::*;
     use crate::args::{Args, Command};
@@ -543,6 +543,17 @@ mod tests {
             let mut with_flag = options(&format!("{line} {flag}"));
             assert_eq!(option.switch(&mut with_flag), Some(&mut true), "{flag}");
         }
+    }
+
+    #[test]
+    fn run_of_a_revision_has_the_permissions_of_its_deployment() {
+        let flags = "--force-conflicts --take-over-managers helm --recreate-immutable";
+        let deployment = options(&format!("switchyard deploy -f a {flags}"));
+
+        let replay = replayed(RunOptions::default(), &for_current_revision(&deployment, true));
+
+        assert!(replay.force_conflicts && replay.recreate_immutable);
+        assert_eq!(replay.take_over_managers, ["helm"]);
     }
 
     #[test]

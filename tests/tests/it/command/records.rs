@@ -141,3 +141,19 @@ async fn deployment_whose_namespace_was_deleted_has_drifted_until_it_is_undeploy
     let after = user.run(&format!("switchyard diff --all -n {ns}")).await;
     after.ends(3, &[]).notes(&["no deployment matches"]);
 }
+
+#[tokio::test]
+async fn repair_is_held_to_the_digest_of_its_preview() {
+    let (user, ns) = User::of(World::shared().await.cluster(), "held").await;
+    user.write("app.yaml", &config_map("settings", "a"));
+    user.run(&format!("switchyard deploy {ns} -f app.yaml -y")).await.ends(0, &[]);
+    user.run(&format!("kubectl delete configmap settings -n {ns}")).await.ends(0, &[]);
+
+    let preview = user.run(&format!("switchyard deploy {ns} --dry-run")).await;
+    let (_, digest) = preview.ends(0, &[]).out.split_once("--digest ").expect(&preview.out);
+    let repair = format!("switchyard deploy {ns} --digest {}", digest.trim());
+
+    user.run(&repair).await.ends(0, &["1 created"]);
+    let repeated = user.run(&repair).await;
+    assert!(repeated.code != 0 && repeated.err.contains("changed"), "{}", repeated.err);
+}
