@@ -8,7 +8,7 @@ use super::{Command, FlagError, Rollback, given_flags, pair};
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
 
 /// The flags that mean something for the current revision, besides those of `rollback`, which runs
-/// a revision too. Any other flag would be ignored, and whoever gives one probably forgot the files.
+/// a revision too. Any other flag would be ignored, and suggests that the user forgot the files.
 const FOR_THE_CURRENT_REVISION: [&str; 4] = ["all", "all-contexts", "selector", "planner"];
 
 /// Which deployments `diff` compares with their revisions.

@@ -87,6 +87,7 @@ impl Options {
             options.set_existing(existing);
         }
 
+        // `--wait=false` and `--wait-until-ready` take precedence over the key `wait`.
         let flags_require_ready = options.require_ready;
         for option in &self.switches {
             if let Some(switch) = option.switch(options) {
