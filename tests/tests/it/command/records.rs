@@ -155,5 +155,6 @@ async fn repair_is_held_to_the_digest_of_its_preview() {
 
     user.run(&repair).await.ends(0, &["1 created"]);
     let repeated = user.run(&repair).await;
-    assert!(repeated.code != 0 && repeated.err.contains("changed"), "{}", repeated.err);
+    assert_ne!(repeated.code, 0);
+    repeated.notes(&["would not do what the preview has shown"]);
 }
