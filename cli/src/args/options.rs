@@ -118,7 +118,7 @@ pub(super) struct Permissions {
     /// Take over the fields of these field managers, such as helm or kubectl-edit; fields that
     /// are not in the manifests are removed
     #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = OWNERSHIP)]
-    take_over_managers: Vec<String>,
+    pub(super) take_over_managers: Vec<String>,
     /// Delete and create objects in which an immutable field changes
     #[arg(long, help_heading = WRITES)]
     recreate_immutable: bool,
@@ -324,12 +324,14 @@ impl Permissions {
     }
 }
 
-/// Returns a request for a new run of a stored plan that has the [`Permissions`] in `options`, and
-/// does not prune. Every field is named, so that a new field cannot be ignored.
+/// Returns a request for a new run of a stored plan, which has the boolean [`Permissions`] in
+/// `options` and does not prune. Every field is named, so that a new field cannot be ignored.
+///
+/// Field managers are left out, because naming one also permits adopting objects. A project's file
+/// must not grant that to an automatic rollback, whose objects no preview has shown.
 pub(super) fn replay_with(options: &RunOptions) -> v1::StoredPlan {
     v1::StoredPlan {
         force_conflicts: Some(options.force_conflicts),
-        take_over_managers: options.take_over_managers.clone(),
         recreate_immutable: Some(options.recreate_immutable),
         prune: v1::Prune::Report.into(),
         prune_at_most: Some(0),
@@ -341,6 +343,7 @@ pub(super) fn replay_with(options: &RunOptions) -> v1::StoredPlan {
         dry_run: false,
         is_rollback: None,
         is_repair: false,
+        take_over_managers: Vec::new(),
         delete_data: false,
         delete_data_of: Vec::new(),
         wait: None,
@@ -488,6 +491,7 @@ impl RunArgs {
     pub(crate) fn for_a_revision(&self, apply: &Apply, defaults: v1::StoredPlan) -> v1::StoredPlan {
         v1::StoredPlan {
             hooks: self.hooks.option().unwrap_or(defaults.hooks()).into(),
+            take_over_managers: apply.permissions.take_over_managers.clone(),
             delete_data: self.data.covers_all_volumes(),
             delete_data_of: self.data.named(),
             prune: if self.prune { v1::Prune::Delete } else { defaults.prune() }.into(),
@@ -546,14 +550,23 @@ mod tests {
     }
 
     #[test]
-    fn run_of_a_revision_has_the_permissions_of_its_deployment() {
-        let flags = "--force-conflicts --take-over-managers helm --recreate-immutable";
-        let deployment = options(&format!("switchyard deploy -f a {flags}"));
+    fn run_of_a_revision_takes_over_only_the_managers_of_the_flag() {
+        let line = "switchyard deploy --take-over-managers kubectl";
+        let Command::Deploy { run, apply, .. } = Args::parse_from(line.split(' ')).command else {
+            panic!("{line} is not a deploy");
+        };
+        let of_project = RunOptions {
+            force_conflicts: true,
+            recreate_immutable: true,
+            take_over_managers: vec!["helm".into()],
+            ..RunOptions::default()
+        };
 
-        let replay = replayed(RunOptions::default(), &for_current_revision(&deployment, true));
+        let request = run.for_a_revision(&apply, for_current_revision(&of_project, true));
+        let replay = replayed(of_project, &request);
 
         assert!(replay.force_conflicts && replay.recreate_immutable);
-        assert_eq!(replay.take_over_managers, ["helm"]);
+        assert_eq!(replay.take_over_managers, ["kubectl"]);
     }
 
     #[test]

@@ -111,6 +111,7 @@ impl Rollback {
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
             run_id,
+            take_over_managers: self.permissions.take_over_managers.clone(),
             delete_data: self.data.covers_all_volumes(),
             delete_data_of: self.data.named(),
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
