@@ -14,7 +14,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-use std::any::Any;
+use std::{any::Any, collections::HashSet};
 
 use self::{
     Digest::{Covered, Ignored},
@@ -24,7 +24,7 @@ use self::{
     },
 };
 pub use self::{
-    limits::{ExceededLimit, MAX_MANAGERS, exceeded_limits},
+    limits::{ExceededLimit, exceeded_limits},
     merge::merged,
 };
 use crate::v1::{Hooks, Prune, RunOptions, StoredPlan};
@@ -290,12 +290,9 @@ pub fn replayed(stored: RunOptions, request: &StoredPlan) -> RunOptions {
         replay::Purpose { is_rollback: *is_rollback == Some(true), is_repair: *is_repair };
     let inherited = inherit_fields(stored, purpose);
 
-    let mut managers = inherited.take_over_managers;
-    for manager in take_over_managers {
-        if !managers.contains(manager) {
-            managers.push(manager.clone());
-        }
-    }
+    let mut managers = [&inherited.take_over_managers[..], take_over_managers].concat();
+    let mut seen = HashSet::new();
+    managers.retain(|manager| seen.insert(manager.clone()));
 
     RunOptions {
         is_rollback: is_rollback.unwrap_or(inherited.is_rollback),

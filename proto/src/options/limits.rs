@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{LONGEST_STEP, MAX_APP_VERSION, MAX_FLEET_NAME, MAX_HISTORY, v1::RunOptions};
 
 /// Maximum number of names in `take_over_managers`.
-pub const MAX_MANAGERS: usize = 32;
+const MAX_MANAGERS: usize = 32;
 const MAX_MANAGER_BYTES: usize = 128;
 
 /// An option whose value is not allowed.

@@ -14,7 +14,7 @@ use prost::{
 use switchyard_proto::{
     digest::PlanDigest,
     merge::clusters_of,
-    options::{MAX_MANAGERS, replayed},
+    options::replayed,
     v1::{self, cluster_access, execute_request::Part, follow_up::Action, plan_step::Route},
 };
 use switchyard_service::{
@@ -340,13 +340,6 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
              or name a run of the whole {DESIGN}"
         );
         return invalid("stored.prune", what);
-    }
-    // Checked first, since adding the names to the stored ones takes quadratic time.
-    if stored.take_over_managers.len() > MAX_MANAGERS {
-        return invalid(
-            "stored.take_over_managers",
-            format!("must be at most {MAX_MANAGERS} names"),
-        );
     }
 
     let options = replayed(header.options.take().unwrap_or_default(), stored);
