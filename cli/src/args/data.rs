@@ -14,7 +14,6 @@ pub(super) struct DataFlag {
         require_equals = true,
         value_delimiter = ',',
         default_missing_value = ALL_VOLUMES,
-        help_heading = super::help::DELETION,
     )]
     delete_data: Vec<String>,
 }

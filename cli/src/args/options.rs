@@ -22,7 +22,7 @@ pub(crate) struct RunArgs {
     pub(crate) executor: ExecutorArgs,
     /// Delete objects that the files no longer have; with a project, also the deployments that it
     /// no longer has
-    #[arg(long, help_heading = DELETION)]
+    #[arg(long)]
     pub(crate) prune: bool,
     /// Delete none of them if there are more than N
     #[arg(
@@ -102,7 +102,7 @@ pub(crate) struct Test {
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct HookFlags {
     /// When the hooks of Helm and Argo CD run [default: on-change]
-    #[arg(long, value_enum, value_name = "WHEN", help_heading = WRITES)]
+    #[arg(long, value_enum, value_name = "WHEN")]
     hooks: Option<HookPolicy>,
     /// Run no hook; the same as --hooks never
     #[arg(long, conflicts_with = "hooks", help_heading = WRITES)]
@@ -113,11 +113,11 @@ pub(super) struct HookFlags {
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Permissions {
     /// Take over fields that other field managers own
-    #[arg(long, help_heading = OWNERSHIP)]
+    #[arg(long)]
     force_conflicts: bool,
     /// Take over the fields of these field managers, such as helm or kubectl-edit; fields that
     /// are not in the manifests are removed
-    #[arg(long, value_name = "MANAGER", value_delimiter = ',', help_heading = OWNERSHIP)]
+    #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     pub(super) take_over_managers: Vec<String>,
     /// Delete and create objects in which an immutable field changes
     #[arg(long, help_heading = WRITES)]

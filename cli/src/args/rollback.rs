@@ -51,7 +51,7 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     pub(crate) approval: Approval,
     /// Delete objects that the revision does not have
-    #[arg(long, help_heading = DELETION)]
+    #[arg(long)]
     prune: bool,
     /// Delete none of them if there are more than N
     #[arg(
