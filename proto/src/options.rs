@@ -256,8 +256,8 @@ declare! {
     }
 }
 
-/// Returns the options for a new run of a stored plan: the options that it inherits from `stored`,
-/// and those that `request` replaces.
+/// Returns the options for a new run of a stored plan. The run inherits options from `stored` as
+/// the table declares, and the fields of `request` override them.
 pub fn replayed(stored: RunOptions, request: &StoredPlan) -> RunOptions {
     // Every field is named, so that a new field cannot be ignored.
     let StoredPlan {

@@ -183,7 +183,7 @@ pub(crate) struct Apply {
     /// Upgrade those charts if they are installed with another version or other values
     #[arg(long, requires = "include_dependencies")]
     upgrade_dependencies: bool,
-    /// Version that `list`, `status` and `history` show [default: that of the chart or design]
+    /// Version that `list`, `status` and `history` show [default: the chart's or design's version]
     #[arg(long, value_name = "VERSION")]
     pub(crate) app_version: Option<String>,
     /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: 10]
