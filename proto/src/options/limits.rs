@@ -25,7 +25,7 @@ pub fn exceeded_limits(options: &RunOptions) -> Vec<ExceededLimit> {
     let managers = &options.take_over_managers;
     if managers.len() > MAX_MANAGERS || managers.iter().any(|name| name.len() > MAX_MANAGER_BYTES) {
         let rule =
-            format!("must be at most {MAX_MANAGERS} names of 1 to {MAX_MANAGER_BYTES} bytes");
+            format!("must be at most {MAX_MANAGERS} names of at most {MAX_MANAGER_BYTES} bytes");
         report("take_over_managers", rule);
     }
     if options.step_timeout.is_some_and(|timeout| !is_valid_timeout(timeout)) {

@@ -341,6 +341,10 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         );
         return invalid("stored.prune", what);
     }
+    // Any name permits adopting objects, and an empty one usually comes from an unset variable.
+    if stored.take_over_managers.iter().any(String::is_empty) {
+        return invalid("stored.take_over_managers", "must not contain an empty name");
+    }
 
     let options = replayed(header.options.take().unwrap_or_default(), stored);
     super::options::check(&options, "stored")?;
@@ -739,6 +743,8 @@ mod tests {
             ..Default::default()
         };
         assert_invalid(run_again(&partial, vec![], &many), "stored.take_over_managers");
+        let unnamed = v1::StoredPlan { take_over_managers: vec![String::new()], ..many };
+        assert_invalid(run_again(&partial, vec![], &unnamed), "stored.take_over_managers");
         assert!(matches!(intake().take(Some(Part::Stored(stored))), Err(Error::Invalid { .. })));
     }
 }
