@@ -647,17 +647,8 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
         mistakes.add("options.default_namespace", message);
     }
     derived::fill_defaults(&mut options);
-    for (field, unknown) in [
-        ("options.on_disconnect", v1::OnDisconnect::try_from(options.on_disconnect).err()),
-        ("options.existing", v1::Existing::try_from(options.existing).err()),
-        ("options.prune", v1::Prune::try_from(options.prune).err()),
-        ("options.on_failure", v1::OnFailure::try_from(options.on_failure).err()),
-        ("options.hooks", v1::Hooks::try_from(options.hooks).err()),
-        ("options.logs", v1::Logs::try_from(options.logs).err()),
-    ] {
-        if let Some(prost::UnknownEnumValue(value)) = unknown {
-            mistakes.add(field, format!("unknown value {value}"));
-        }
+    for (option, value) in switchyard_proto::options::unknown_values(&options) {
+        mistakes.add(format!("options.{option}"), format!("unknown value {value}"));
     }
     let managers = &options.take_over_managers;
     if managers.iter().any(String::is_empty) {

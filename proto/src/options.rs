@@ -24,7 +24,7 @@ use self::{
     },
 };
 pub use self::{
-    limits::{ExceededLimit, exceeded_limits},
+    limits::{ExceededLimit, exceeded_limits, unknown_values},
     merge::merged,
 };
 use crate::v1::{Hooks, Prune, RunOptions, StoredPlan};

@@ -768,7 +768,11 @@ fn not_encoded<T>(field: &str) -> Result<T, Error> {
 /// Converts an enum value. A value that was added to the contract after this program was built is
 /// an error.
 fn known<E: TryFrom<i32>>(value: i32, field: &str) -> Result<E, Error> {
-    E::try_from(value).map_err(|_| Error::TooNew(vec![format!("{field}: value {value}")]))
+    E::try_from(value).map_err(|_| unknown_value(field, value))
+}
+
+fn unknown_value(field: &str, value: i32) -> Error {
+    Error::TooNew(vec![format!("{field}: value {value}")])
 }
 
 fn stray_access<T>(name: &str) -> Result<T, Error> {

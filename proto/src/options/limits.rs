@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{LONGEST_STEP, MAX_APP_VERSION, MAX_FLEET_NAME, MAX_HISTORY, v1::RunOptions};
+use crate::{
+    LONGEST_STEP, MAX_APP_VERSION, MAX_FLEET_NAME, MAX_HISTORY,
+    v1::{Existing, Hooks, Logs, OnDisconnect, OnFailure, Prune, RunOptions},
+};
 
 /// Maximum number of names in `take_over_managers`.
 const MAX_MANAGERS: usize = 32;
@@ -15,6 +18,19 @@ pub struct ExceededLimit {
     pub option: &'static str,
     /// The allowed values, in words that follow the name.
     pub rule: String,
+}
+
+/// Returns the name and the number of each enum option whose value this release does not know.
+pub fn unknown_values(options: &RunOptions) -> impl Iterator<Item = (&'static str, i32)> {
+    let errors = [
+        ("on_disconnect", OnDisconnect::try_from(options.on_disconnect).err()),
+        ("existing", Existing::try_from(options.existing).err()),
+        ("prune", Prune::try_from(options.prune).err()),
+        ("on_failure", OnFailure::try_from(options.on_failure).err()),
+        ("hooks", Hooks::try_from(options.hooks).err()),
+        ("logs", Logs::try_from(options.logs).err()),
+    ];
+    errors.into_iter().filter_map(|(option, error)| Some((option, error?.0)))
 }
 
 /// Returns the options that exceed their limits.

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 
 use super::*;
 use crate::v1::{Existing, OnFailure, StoredPlan};
@@ -106,4 +107,19 @@ fn digest_covers_permissions_and_ignores_waiting() {
     };
 
     assert_eq!(covered_by_digest(waiting), options);
+}
+
+/// Fails if an enum option is missing from the check, so that its unknown values act as defaults.
+#[test]
+fn unknown_value_of_each_enum_option_is_found() {
+    let pool = DescriptorPool::decode(crate::FILE_DESCRIPTOR_SET).unwrap();
+    let descriptor = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
+
+    for field in descriptor.fields().filter(|field| field.kind().as_enum().is_some()) {
+        let mut message = DynamicMessage::new(descriptor.clone());
+        message.set_field(&field, Value::EnumNumber(99));
+        let options: RunOptions = message.transcode_to().unwrap();
+
+        assert_eq!(unknown_values(&options).collect::<Vec<_>>(), [(field.name(), 99)]);
+    }
 }

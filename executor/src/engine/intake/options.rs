@@ -1,18 +1,19 @@
 //! Checks the options of a plan, and fills in their defaults.
 
-use switchyard_proto::{derived::fill_defaults, options::exceeded_limits, v1};
+use switchyard_proto::{
+    derived::fill_defaults,
+    options::{exceeded_limits, unknown_values},
+    v1,
+};
 
-use super::{Error, invalid, known};
+use super::{Error, invalid, unknown_value};
 
 /// Refuses an unknown value or an exceeded limit. `parent` is the path of the message that has the
 /// options.
 pub(super) fn check(options: &v1::RunOptions, parent: &str) -> Result<(), Error> {
-    known::<v1::OnDisconnect>(options.on_disconnect, &format!("{parent}.on_disconnect"))?;
-    known::<v1::Existing>(options.existing, &format!("{parent}.existing"))?;
-    known::<v1::Prune>(options.prune, &format!("{parent}.prune"))?;
-    known::<v1::OnFailure>(options.on_failure, &format!("{parent}.on_failure"))?;
-    known::<v1::Hooks>(options.hooks, &format!("{parent}.hooks"))?;
-    known::<v1::Logs>(options.logs, &format!("{parent}.logs"))?;
+    if let Some((option, value)) = unknown_values(options).next() {
+        return Err(unknown_value(&format!("{parent}.{option}"), value));
+    }
 
     match exceeded_limits(options).into_iter().next() {
         Some(limit) => invalid(format!("{parent}.{}", limit.option), limit.rule),
