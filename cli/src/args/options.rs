@@ -487,8 +487,12 @@ pub(crate) fn for_current_revision(permissions: &RunOptions, is_repair: bool) ->
 }
 
 impl RunArgs {
-    /// Returns `defaults`, the result of [`for_current_revision`], with these flags.
-    pub(crate) fn for_a_revision(&self, apply: &Apply, defaults: v1::StoredPlan) -> v1::StoredPlan {
+    /// Applies these flags to `defaults`, the result of [`for_current_revision`].
+    pub(crate) fn override_defaults(
+        &self,
+        apply: &Apply,
+        defaults: v1::StoredPlan,
+    ) -> v1::StoredPlan {
         v1::StoredPlan {
             hooks: self.hooks.option().unwrap_or(defaults.hooks()).into(),
             take_over_managers: apply.permissions.take_over_managers.clone(),
@@ -562,7 +566,7 @@ mod tests {
             ..RunOptions::default()
         };
 
-        let request = run.for_a_revision(&apply, for_current_revision(&of_project, true));
+        let request = run.override_defaults(&apply, for_current_revision(&of_project, true));
         let replay = replayed(of_project, &request);
 
         assert!(replay.force_conflicts && replay.recreate_immutable);

@@ -215,7 +215,7 @@ impl DriftCheck<'_> {
     async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
         let is_repair = chosen.iter().all(ClusterRevision::was_deployed_in_full);
         let defaults = args::for_current_revision(&self.apply.permissions(), is_repair);
-        let options = self.flags.for_a_revision(self.apply, defaults);
+        let options = self.flags.override_defaults(self.apply, defaults);
         let call = RunCall {
             follow_up: None,
             method: Method::Compare,

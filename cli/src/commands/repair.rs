@@ -50,7 +50,7 @@ pub(super) async fn run(
         all.iter().for_each(|chosen| announce(chosen, screen));
         let is_repair = all.iter().all(ClusterRevision::was_deployed_in_full);
         let defaults = args::for_current_revision(&apply.permissions(), is_repair);
-        let mut options = flags.for_a_revision(apply, defaults);
+        let mut options = flags.override_defaults(apply, defaults);
         // With the limit that the revision was first deployed with, a repair could delete older
         // ones.
         let kept = all.iter().map(|chosen| chosen.deployment.revisions.len() as u32).max();

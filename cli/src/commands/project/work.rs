@@ -156,7 +156,7 @@ impl<'a> ProjectContext<'a> {
             on_failure: v1::OnFailure::Continue.into(),
             history_max: Some(options.history_max),
             step_timeout: options.step_timeout,
-            ..self.subcommand.flags.for_a_revision(&self.subcommand.apply, defaults)
+            ..self.subcommand.flags.override_defaults(&self.subcommand.apply, defaults)
         }
     }
 
