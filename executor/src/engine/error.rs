@@ -62,7 +62,7 @@ pub(crate) enum Error {
     #[error("{}; nothing was written", changed(.0.len()))]
     Changed(Vec<(String, String)>),
     /// Each thing that is not as in the preview, and its state.
-    #[error("the run would not do what the preview has shown; nothing was written")]
+    #[error("the run no longer matches its preview; nothing was written")]
     NotAsPreviewed(Vec<(String, String)>),
     /// Each cluster on which the run that is followed up is not the last one, and why.
     #[error(

@@ -154,7 +154,5 @@ async fn repair_is_held_to_the_digest_of_its_preview() {
     let repair = format!("switchyard deploy {ns} --digest {}", digest.trim());
 
     user.run(&repair).await.ends(0, &["1 created"]);
-    let repeated = user.run(&repair).await;
-    assert_ne!(repeated.code, 0);
-    repeated.notes(&["would not do what the preview has shown"]);
+    user.run(&repair).await.ends(3, &[]).notes(&["the run no longer matches its preview"]);
 }
