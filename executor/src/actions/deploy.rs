@@ -6,7 +6,7 @@ mod unit;
 mod writer;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, Mutex},
 };
 
@@ -37,13 +37,18 @@ use crate::{
     policy::{
         diff::changes::FieldDiff,
         proof::DESIGN_VERSION,
-        responses::{classify::Verdict, failure::Reason},
+        responses::{
+            classify::{self, Verdict},
+            failure::Reason,
+        },
     },
 };
 
 /// What a deployment remembers of its writes.
 pub(super) struct Deploy {
     units: Mutex<HashMap<(StepIx, ClusterIx), Arc<DeployUnit>>>,
+    /// The existing CRDs that the run has changed.
+    updated_crds: Mutex<HashSet<(StepIx, ClusterIx)>>,
     namespaces: Namespaces,
     /// Objects as they were before the run, if it may have to revert them.
     pub(super) formers: Formers,
@@ -53,6 +58,7 @@ impl Deploy {
     pub(super) fn new(cx: &Context) -> Self {
         Self {
             units: Mutex::default(),
+            updated_crds: Mutex::default(),
             namespaces: Namespaces::default(),
             formers: Formers::recorded(cx),
         }
@@ -109,7 +115,18 @@ impl Deploy {
         if done.change == v1::Change::Unchanged && task.order.attempt == 1 {
             unit.touch(false);
         }
+        if done.change == v1::Change::Configured && task.object.head.is_crd() {
+            let mut updated =
+                self.updated_crds.lock().expect("nothing panics while it holds the lock");
+            updated.insert(task.unit());
+        }
         Ok(attempt)
+    }
+
+    /// Reports whether the run has changed the CRD of the object's kind.
+    fn has_updated_crd(&self, task: &ObjectTask<'_>) -> bool {
+        let updated = self.updated_crds.lock().expect("nothing panics while it holds the lock");
+        task.object.kind_by.is_some_and(|crd| updated.contains(&(crd, task.at)))
     }
 
     /// Reports whether what a list has proven of the object still holds: neither the step itself
@@ -218,6 +235,11 @@ impl Deploy {
             Verdict::Refused(failure) if task.order.lost_since.is_some() => {
                 let seen = look_back::applied(task.cluster, &task.patch(false).await).await;
                 Ok(done(&task.subject, after_lost_response(seen, failure)?, Evidence::Read))
+            }
+            Verdict::Refused(failure)
+                if failure.reason == Reason::Invalid && self.has_updated_crd(task) =>
+            {
+                Err(classify::invalid_after_crd_update(failure))
             }
             verdict => Err(verdict),
         }

@@ -144,6 +144,8 @@ const NEVER: RetryPolicy = retry_policy(0, 1);
 const MISSING_REFERENCE: RetryPolicy = retry_policy(10, 100);
 /// For work that a controller of the cluster does within seconds.
 const CONTROLLER: RetryPolicy = retry_policy(10, 100);
+/// An API server's cache of CRDs usually follows an update within milliseconds.
+const CACHED_CRD: RetryPolicy = retry_policy(3, 100);
 /// For errors that do not show how long they last.
 const UNKNOWN_DURATION: RetryPolicy = retry_policy(10, 3);
 
@@ -338,6 +340,12 @@ pub(crate) fn lacks_rights(failure: &Failure) -> bool {
 pub(crate) fn has_unknown_field(failure: &Failure) -> bool {
     failure.causes.iter().any(|cause| cause.message == fields::UNKNOWN)
         || failure.message.contains("unknown field \"")
+}
+
+/// Returns the verdict on an invalid custom resource whose CRD the run has updated. The API server
+/// may have validated it against the former schema.
+pub(crate) fn invalid_after_crd_update(failure: Failure) -> Verdict {
+    Verdict::Again { failure, after: None, retry_policy: CACHED_CRD, lost: false }
 }
 
 /// Returns the verdict on an object whose namespace does not exist.

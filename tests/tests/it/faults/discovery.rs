@@ -197,6 +197,38 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
     }
 }
 
+/// An API server validates against a cached CRD, which lags behind an update of that CRD.
+#[tokio::test(start_paused = true)]
+async fn invalid_object_is_retried_only_after_an_update_of_its_crd() {
+    let stage = Stage::in_memory().await;
+    let first_crd = crd(&own_group(&stage), "widgets", "Widget");
+    let mut second_crd = first_crd.clone();
+    second_crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] =
+        json!({"weight": {"type": "integer"}});
+    let refusal = Fault::Respond(Canned::recorded("field of a custom resource is unknown"));
+    stage.east.add(Rule::patch("/widgets/valid", refusal.clone()).times(3));
+    stage.east.add(Rule::patch("/widgets/invalid", refusal));
+    let draft_with = |crd| {
+        Draft::on(&["east"])
+            .design("widgets")
+            .apply("definition", &[], crd)
+            .apply("valid", &["definition"], &custom(&stage, "Widget", "valid"))
+            .apply("invalid", &["definition"], &custom(&stage, "Widget", "invalid"))
+    };
+
+    for change in [Change::Created, Change::Unchanged] {
+        let outcome = stage.run(&draft_with(&first_crd)).await;
+        assert_applied(&outcome, "definition", change);
+        assert_failed(&outcome, "valid", "INVALID", &["unknown field spec.weight"]);
+    }
+    let outcome = stage.run(&draft_with(&second_crd)).await;
+
+    assert_applied(&outcome, "definition", Change::Configured);
+    assert_applied(&outcome, "valid", Change::Created);
+    assert_failed(&outcome, "invalid", "INVALID", &["unknown field spec.weight"]);
+    assert!(!failure(&outcome, "invalid", "east").retryable);
+}
+
 /// A CRD that is stored but will never be served has failed with the reason, and withholds its
 /// objects.
 #[tokio::test]
