@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Files can have megabytes, and a request is copied when it is planned twice.
         .bytes(".switchyard.v1.File.content")
+        .type_attribute(".switchyard.v1.NamedOption", "#[derive(PartialOrd, Ord)]")
         // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug
         // leaves out.
         .skip_debug([

@@ -16,12 +16,11 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
-use switchyard_service::status::chain;
 use switchyard_service::{
     VERSION, dial, program,
     serve::InProcess,
-    status::{ErrorReason, reason_of},
-    telemetry, wording,
+    status::{ErrorReason, chain, reason_of},
+    telemetry,
 };
 use tokio::sync::OnceCell;
 use tonic::{
@@ -492,10 +491,7 @@ where
     S::Error: Into<BoxError>,
     S::Future: Send,
 {
-    let service = service.map_request(|mut request: http::Request<Body>| {
-        wording::ask_for_flags(request.headers_mut());
-        request
-    });
+    let service = service.map_response(crate::messages::response_with_flags);
     BoxCloneSyncService::new(service.map_err(|error: S::Error| Status::from_error(error.into())))
 }
 

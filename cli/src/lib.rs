@@ -15,6 +15,7 @@ mod interrupt;
 mod labels;
 mod limits;
 mod mask;
+mod messages;
 mod model;
 mod plan;
 mod reconnect;
@@ -35,10 +36,7 @@ pub mod report;
 use std::{ffi::OsString, process::ExitCode};
 
 use clap::FromArgMatches as _;
-use switchyard_service::{
-    telemetry,
-    wording::{Client, Wording},
-};
+use switchyard_service::telemetry;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -80,7 +78,7 @@ pub fn main() -> ExitCode {
                 ended = telemetry::trace_command(
                     "switchyard",
                     env!("CARGO_PKG_VERSION"),
-                    Box::pin(Wording::of_client(Client::Command).scope(work)),
+                    Box::pin(work),
                 ) => {
                     ended
                 }

@@ -2,19 +2,24 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use crate::{
+    connect::Planner,
+    error::Error,
+    mask,
+    messages::{problem_with_flags, status_with_flags},
+};
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use serde_json::Value;
-use switchyard_proto::hooks;
-use switchyard_proto::merge::clusters_of;
-use switchyard_proto::v1::{
-    self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
-    plan_response::Part, plan_step::Route,
+use switchyard_proto::{
+    hooks,
+    merge::clusters_of,
+    v1::{
+        self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
+        plan_response::Part, plan_step::Route,
+    },
 };
-use switchyard_service::wording::{Client, Wording};
 use tonic::Status;
-
-use crate::{connect::Planner, error::Error, mask};
 
 /// A plan, for the executor and for people.
 #[derive(Clone, Debug, Default)]
@@ -116,9 +121,7 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
         Planner::Server(client) => {
             client.clone().plan(request).await.map(|response| response.into_inner().boxed())
         }
-        Planner::Embedded(planner) => {
-            Wording::of_client(Client::Command).scope(planner.plan(request)).await
-        }
+        Planner::Embedded(planner) => planner.plan(request).await.map_err(status_with_flags),
     };
     let mut responses = responses.map_err(Refusal::Status)?;
     let mut plan = Plan::default();
@@ -133,7 +136,7 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
             // plan.
             Ok(Some(response)) if response.strategy.is_some() => {}
             Ok(Some(response)) => match response.part {
-                Some(Part::Problem(problem)) => problems.push(problem),
+                Some(Part::Problem(problem)) => problems.push(problem_with_flags(problem)),
                 Some(Part::Encoded(part)) => {
                     match part.kind() {
                         PlanPartKind::Header => {

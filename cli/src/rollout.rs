@@ -2,17 +2,17 @@
 
 use std::future::ready;
 
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
-use tonic::{Code, Status};
-
 use crate::{
     connect::Executor,
     error::{Error, OTHER_STORE},
+    messages::with_flags,
     model::rollout::View,
     reconnect::{Outage, is_lost, is_passing},
     render::Screen,
 };
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
+use tonic::{Code, Status};
 
 pub(crate) fn list(
     executor: &Executor,
@@ -90,7 +90,7 @@ pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Resul
     let state =
         executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
     if state.clusters_left_out == 0 {
-        return Ok(View::from(state));
+        return Ok(View::from(with_flags(state)));
     }
     let mut view = View::before_events(id);
     follow(executor, &mut view, |_| true, screen, |_| {}).await?;
@@ -126,6 +126,7 @@ pub(crate) async fn follow(
                 let event = events
                     .message()
                     .await?
+                    .map(with_flags)
                     .ok_or_else(|| Status::unavailable("the stream ended early"))?;
                 each(&event);
                 view.take(event);

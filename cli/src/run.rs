@@ -2,6 +2,14 @@
 
 use std::{cell::RefCell, collections::HashMap, sync::Arc, time::Duration};
 
+use crate::{
+    approval::Hold,
+    connect::Executor,
+    error::Error,
+    messages::with_flags,
+    reconnect::{Outage, is_lost, is_passing},
+    render::{self, Live, Screen},
+};
 use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use switchyard_proto::v1::{
     self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, WatchRunRequest,
@@ -11,14 +19,6 @@ use switchyard_service::status::{ErrorReason, reason_of};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
-
-use crate::{
-    approval::Hold,
-    connect::Executor,
-    error::Error,
-    reconnect::{Outage, is_lost, is_passing},
-    render::{self, Live, Screen},
-};
 
 /// A stream that was open for this long has worked, even if the run was silent.
 const STEADY: Duration = Duration::from_secs(10);
@@ -162,7 +162,7 @@ impl RunEventFollower<'_> {
             }
             if event.sequence > self.sequence {
                 self.sequence = event.sequence;
-                each(event);
+                each(with_flags(event));
             }
             if is_last {
                 return Ok(());

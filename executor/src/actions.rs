@@ -52,6 +52,7 @@ use std::{
 };
 
 use switchyard_proto::v1;
+use switchyard_service::message::UserMessage;
 use tokio::{
     sync::mpsc,
     time::{Duration, Instant},
@@ -203,7 +204,7 @@ pub(crate) struct AttemptResult {
     pub(crate) sent: u32,
     /// Time until the one write was answered, if known.
     pub(crate) took: Option<Duration>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
     /// State found on each cluster, if an adapter did the work.
     pub(crate) checked: Vec<ClusterCheckResult>,
     /// Observed state, in a dry run or a comparison.
@@ -255,7 +256,7 @@ impl AttemptResult {
     pub(crate) fn new(
         result: Result<UnitSuccess, Verdict>,
         sent: u32,
-        warnings: Vec<String>,
+        warnings: Vec<UserMessage>,
     ) -> Self {
         let checked = Vec::new();
         Self {
@@ -385,7 +386,7 @@ pub(crate) struct LeftOver {
     pub(crate) component: String,
     pub(crate) fate: LeftOverResult,
     pub(crate) kept: Option<KeepDecision>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
 }
 
 /// Result of the search for left-overs.
@@ -395,7 +396,7 @@ pub(crate) struct LeftOverResults {
     /// Whether there was a search.
     pub(crate) is_done: bool,
     /// What it may have missed, one sentence for each cluster.
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
     /// The clusters on which objects of the design may have been missed.
@@ -482,7 +483,7 @@ pub(crate) struct PrerequisiteOutcome {
 #[derive(Clone, Debug)]
 pub(crate) struct NeedDone {
     pub(crate) change: v1::Change,
-    pub(crate) note: String,
+    pub(crate) note: UserMessage,
 }
 
 /// The work on the chart failed.
@@ -509,7 +510,10 @@ impl PrerequisiteOutcome {
                 .unwrap_or_default(),
             release: recorded.release.clone(),
             result: match &recorded.error {
-                None => Ok(NeedDone { change: recorded.change(), note: recorded.note.clone() }),
+                None => Ok(NeedDone {
+                    change: recorded.change(),
+                    note: UserMessage::recorded(&recorded.note, &recorded.named_options),
+                }),
                 Some(error) => Err(NeedFailed { outcome, failure: Failure::recorded(error) }),
             },
         })
@@ -632,7 +636,7 @@ pub(crate) trait Actions: Send + Sync + 'static {
         self: Arc<Self>,
         _: Clusters<v1::DeploymentState>,
         _: bool,
-    ) -> impl Future<Output = Vec<String>> + Send + 'static {
+    ) -> impl Future<Output = Vec<UserMessage>> + Send + 'static {
         ready(Vec::new())
     }
 

@@ -27,7 +27,6 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{DEFAULT_STEP_TIMEOUT, references, v1};
-use switchyard_service::wording::Wording;
 
 pub(crate) use self::{
     hook::Hook,
@@ -79,8 +78,6 @@ pub(crate) struct Plan {
     pub(crate) prerequisites: HashSet<StepIx>,
     /// Trace context of the Plan call; empty if the call was not traced.
     pub(crate) traceparent: String,
-    /// The words of the run's messages.
-    pub(crate) wording: Wording,
 }
 
 /// Mode of a run.

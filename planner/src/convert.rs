@@ -15,13 +15,16 @@ pub(crate) use problems::{problems, sentence};
 use std::collections::HashSet;
 
 use prost::Message;
-use switchyard_proto::digest::PlanDigest;
-use switchyard_proto::{derived, v1};
-use switchyard_service::wording::{
-    by_client,
-    phrases::{
-        CLUSTERS, COMPONENT, DESIGN, SET_EXISTING_TAKE_OVER, WITHOUT_DEPENDENCIES, WITHOUT_ONLY,
-        WITHOUT_ROLL_BACK,
+use switchyard_proto::{derived, digest::PlanDigest, v1};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{
+            CLUSTERS, INCLUDE_DEPENDENCIES, ON_FAILURE, ONLY, PRUNE, REMOVE_DEPENDENCIES,
+            ROLL_BACK_ON_CANCEL, ROLL_BACK_ON_FAILURE, RequestOption, TAKE_OVER,
+            UPGRADE_DEPENDENCIES, WITH_DEPENDENCIES, WITH_DEPENDENTS,
+        },
     },
 };
 
@@ -43,7 +46,7 @@ pub struct Mistake {
     /// The path of the field in the request.
     pub field: String,
     /// What is wrong and what to do.
-    pub message: String,
+    pub message: UserMessage,
 }
 
 /// Reason why a request is refused before planning.
@@ -184,7 +187,7 @@ impl Intake {
             None | Some(v1::design::Source::FilesByCluster(_)) => {
                 mistakes.add(
                     "design",
-                    "the design is missing; set `document`, `structured` or `files`".into(),
+                    "the design is missing; set `document`, `structured` or `files`",
                 );
                 None
             }
@@ -270,54 +273,61 @@ impl Intake {
             && self.options.on_failure() == v1::OnFailure::RollBack;
         let on_cancel = self.options.roll_back_on_cancel
             && self.options.on_failure() != v1::OnFailure::RollBack;
-        let of_charts = &format!("has no effect {WITHOUT_DEPENDENCIES}");
         let prunes = partial && self.options.prune() == v1::Prune::Delete;
         let Selection { only, with_dependencies, with_dependents, .. } = selection;
-        let of_only = &format!("has no effect {WITHOUT_ONLY}");
-        let set: [([&str; 2], bool, &str); 7] = [
+
+        let without = |option: RequestOption, missing: RequestOption| {
+            message!("{} has no effect without {}", option, missing)
+        };
+        let candidates = [
             (
-                ["with_dependencies", "--with-dependencies"],
+                "with_dependencies",
                 *with_dependencies && only.is_empty(),
-                of_only,
+                without(WITH_DEPENDENCIES, ONLY),
             ),
             (
-                ["with_dependents", "--with-dependents"],
+                "with_dependents",
                 *with_dependents && only.is_empty(),
-                of_only,
+                without(WITH_DEPENDENTS, ONLY),
             ),
             (
-                ["options.upgrade_dependencies", "--upgrade-dependencies"],
+                "options.upgrade_dependencies",
                 upgrade_dependencies && deploys_without,
-                of_charts,
+                without(UPGRADE_DEPENDENCIES, INCLUDE_DEPENDENCIES),
             ),
             (
-                ["options.remove_dependencies", "--remove-dependencies"],
+                "options.remove_dependencies",
                 remove_dependencies && deploys_without,
-                of_charts,
+                without(REMOVE_DEPENDENCIES, INCLUDE_DEPENDENCIES),
             ),
             (
-                ["options.on_failure", "--on-failure"],
+                "options.on_failure",
                 rolls_back,
-                "has no effect: undeploying cannot be rolled back",
+                message!("{} has no effect: undeploying cannot be rolled back", ON_FAILURE),
             ),
             (
-                ["options.roll_back_on_cancel", "--rollback-on-cancel"],
+                "options.roll_back_on_cancel",
                 on_cancel,
-                &format!("has no effect {WITHOUT_ROLL_BACK}"),
+                without(ROLL_BACK_ON_CANCEL, ROLL_BACK_ON_FAILURE),
             ),
             (
-                ["options.prune", "--prune"],
+                "options.prune",
                 prunes,
-                &format!("has no effect: a plan for a part of a {DESIGN} removes nothing else"),
+                message!(
+                    "{} has no effect: a plan for a part of a deployment removes nothing else",
+                    PRUNE
+                ),
             ),
         ];
-        set.into_iter()
+        candidates
+            .into_iter()
             .filter(|(_, is_idle, _)| *is_idle)
-            .map(|([field, flag], _, why)| v1::Warning {
+            .map(|(field, _, message)| v1::Warning {
                 component_id: String::new(),
                 field: field.into(),
                 code: v1::WarningCode::OptionWithoutEffect.as_str().into(),
-                message: format!("{} {why}", by_client(field.trim_start_matches("options."), flag)),
+                message: message.text,
+                named_options: message.options,
                 at: Vec::new(),
                 file: String::new(),
             })
@@ -492,11 +502,11 @@ impl Mistakes {
     /// status.
     const MOST: usize = 1_000;
 
-    fn add(&mut self, field: impl Into<String>, message: String) {
+    fn add(&mut self, field: impl Into<String>, message: impl Into<UserMessage>) {
         if self.0.len() == Self::MOST {
             return;
         }
-        self.0.push(Mistake { field: field.into(), message });
+        self.0.push(Mistake { field: field.into(), message: message.into() });
     }
 }
 
@@ -514,7 +524,7 @@ pub(crate) fn check_clusters(selected: &[String]) -> Result<(), Unfit> {
 
 fn clusters(clusters: &[String], mistakes: &mut Mistakes) {
     if clusters.is_empty() {
-        mistakes.add("clusters", "no cluster is selected; select at least one".into());
+        mistakes.add("clusters", "no cluster is selected; select at least one");
     }
     if clusters.len() > MOST_CLUSTERS {
         let message =
@@ -528,7 +538,7 @@ fn clusters(clusters: &[String], mistakes: &mut Mistakes) {
                 format!("the cluster name has {} bytes; the limit is {MOST_NAME}", cluster.len());
             mistakes.add(format!("clusters[{index}]"), message);
         } else if cluster.trim().is_empty() {
-            mistakes.add(format!("clusters[{index}]"), "the cluster name is empty".into());
+            mistakes.add(format!("clusters[{index}]"), "the cluster name is empty");
         } else if !seen.insert(cluster) {
             mistakes.add(
                 format!("clusters[{index}]"),
@@ -543,7 +553,7 @@ fn files(files: &[v1::File], name: &str, mistakes: &mut Mistakes) {
     if files.is_empty() && name.is_empty() {
         mistakes.add(
             "design.files",
-            "there are no files; add some, or set `name` for a design without components".into(),
+            "there are no files; add some, or set `name` for a design without components",
         );
     }
     for (index, file) in
@@ -566,16 +576,11 @@ fn placements(
         |(index, v1::Placement { components, clusters })| {
             let field = format!("placements[{index}]");
             if components.is_empty() {
-                mistakes.add(
-                    format!("{field}.components"),
-                    format!("no {COMPONENT} is named; name at least one"),
-                );
+                mistakes
+                    .add(format!("{field}.components"), "no object is named; name at least one");
             }
             if clusters.is_empty() {
-                mistakes.add(
-                    format!("{field}.clusters"),
-                    "no cluster is named; name at least one".into(),
-                );
+                mistakes.add(format!("{field}.clusters"), "no cluster is named; name at least one");
             }
             let mut seen = HashSet::new();
             for (index, cluster) in clusters.iter().enumerate() {
@@ -583,7 +588,7 @@ fn placements(
                 if !all.contains(cluster) {
                     mistakes.add(
                         format!("{field}.clusters[{index}]"),
-                        format!("cluster {name} is not in {CLUSTERS}"),
+                        message!("cluster {name} is not in {}", CLUSTERS),
                     );
                 } else if !seen.insert(cluster) {
                     mistakes.add(
@@ -634,7 +639,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     }
     if options.revertible && options.on_failure() != v1::OnFailure::RollBack {
         let message = "needs ON_FAILURE_ROLL_BACK; leave `on_failure` out";
-        mistakes.add("options.revertible", message.into());
+        mistakes.add("options.revertible", message);
     }
 
     if options.default_namespace.is_empty() {
@@ -652,13 +657,14 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     }
     let managers = &options.take_over_managers;
     if managers.iter().any(String::is_empty) {
-        mistakes.add("options.take_over_managers", "must not contain an empty name".into());
+        mistakes.add("options.take_over_managers", "must not contain an empty name");
     } else if let Some(name) =
         managers.iter().find(|name| name.split('/').next() == Some("switchyard"))
     {
-        let message = format!(
-            "{} is the field manager of a {DESIGN}; {SET_EXISTING_TAKE_OVER} instead",
-            quoted(name)
+        let message = message!(
+            "{} is the field manager of a deployment; add {} instead",
+            quoted(name),
+            TAKE_OVER
         );
         mistakes.add("options.take_over_managers", message);
     }
@@ -764,5 +770,13 @@ fn warning(warning: Warning, origins: &Origins) -> v1::Warning {
     let Warning { at, place, component, field, code, message } = warning;
     let file = if place.is_some() { origins.name(at).to_owned() } else { String::new() };
     let at = place.into_iter().map(problems::position).collect();
-    v1::Warning { component_id: component, field, code: code.as_str().into(), message, at, file }
+    v1::Warning {
+        component_id: component,
+        field,
+        code: code.as_str().into(),
+        message: message.text,
+        named_options: message.options,
+        at,
+        file,
+    }
 }

@@ -23,10 +23,10 @@ use std::iter::Enumerate;
 use std::vec;
 
 pub(crate) use self::fields::{Field, Keys, Location};
+use switchyard_service::message::UserMessage;
+
 use self::typos::ComponentFormat;
 pub(crate) use self::typos::{Typo, TypoImpact, resembles};
-
-use switchyard_service::wording::by_client;
 
 use crate::budget::Budget;
 use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
@@ -267,7 +267,7 @@ impl Component<'_> {
         &self,
         code: ProblemCode,
         field: impl Into<Location>,
-        message: impl Into<String>,
+        message: impl Into<UserMessage>,
     ) -> Problem {
         let field = field.into();
         Problem::new(code, self.path(field), self.at(field), message).of(self.subject())
@@ -363,20 +363,16 @@ fn not_a_design(root: &Node<'_>) -> Problem {
         );
         return Problem::new(ProblemCode::NotADesign, "", root.at, message);
     }
-    let advice_for_manifests = by_client(None, foreign::among_manifests(root, ""));
-    if let Some(message) = advice_for_manifests {
+    if !foreign::is_design(root)
+        && let Some(message) = foreign::among_manifests(root, "")
+    {
         return Problem::new(ProblemCode::NotADesign, "", root.at, message);
     }
-    let found = match &root.value {
-        Value::Null => "the document is empty",
-        Value::List(_) => "the document is a list",
-        Value::Map(map) if map.get("kind").is_some() && map.get("apiVersion").is_some() => {
-            "the document is a Kubernetes manifest"
-        }
-        Value::Map(_) => {
-            "the document has neither `components` nor `services`, nor the `kind` of a manifest"
-        }
-        _ => "the document is a single value",
+
+    let found = if foreign::is_manifest(root) {
+        "the document is a Kubernetes manifest"
+    } else {
+        "the document has neither `components` nor `services`"
     };
     let message = format!(
         "{found}; a design is a map with a list of `components` (or, before 2024, a map of \

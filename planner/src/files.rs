@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use switchyard_service::message::UserMessage;
+
 use crate::budget::{Budget, Spent};
 use crate::problem::{Earlier, Problem, ProblemCode, Problems, shortened};
 use crate::text::{At, Place};
@@ -211,7 +213,11 @@ impl Origins {
     }
 
     /// Returns a problem as a sentence, with the files of its positions.
-    pub(crate) fn describe(&self, problem: &Problem) -> String {
+    pub(crate) fn describe(&self, problem: &Problem) -> UserMessage {
+        problem.message.clone().map(|_| self.sentence(problem))
+    }
+
+    fn sentence(&self, problem: &Problem) -> String {
         let Some(place) = problem.place.filter(|_| !self.name(problem.at).is_empty()) else {
             return problem.to_string();
         };

@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use switchyard_proto::v1;
+use switchyard_service::message::UserMessage;
 use wildmatch::WildMatchPattern;
 
 use self::change::{Changes, OverrideChange};
@@ -81,7 +82,7 @@ pub struct Variant {
 }
 
 /// Returns a problem of the fleet or of the request's patches, depending on its position.
-fn problem(field: impl Into<String>, at: At, message: impl Into<String>) -> Problem {
+fn problem(field: impl Into<String>, at: At, message: impl Into<UserMessage>) -> Problem {
     let code =
         if at >= At::PATCHES { ProblemCode::PatchInvalid } else { ProblemCode::FleetInvalid };
     Problem::new(code, field, at, message)

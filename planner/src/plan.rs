@@ -23,10 +23,6 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use switchyard_proto::v1::WarningCode;
-use switchyard_service::wording::{
-    self, Input,
-    phrases::{DESIGN, SET_INSTANCE},
-};
 
 use self::input::{InputContent, ParsedInput};
 pub use self::part::{Placement, Selection};
@@ -40,6 +36,10 @@ use crate::manifest::Marks;
 use crate::problem::{self, Problem, ProblemCode, Problems};
 use crate::registry::{Chart, Layers};
 use crate::route::{Route, Unusable};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::INSTANCE},
+};
 
 /// What a run does with the design.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -144,7 +144,7 @@ pub struct Warning {
     /// The kind of warning.
     pub code: WarningCode,
     /// What was found, and what to do.
-    pub message: String,
+    pub message: UserMessage,
 }
 
 /// The work for one component.
@@ -295,7 +295,6 @@ fn planned(
 
     let mut warnings = Warnings::default();
     let are_manifests = matches!(content, InputContent::Manifests(_));
-    wording::set_input(if are_manifests { Input::Manifests } else { Input::Design });
 
     let design = match content {
         InputContent::Design(node) => node.and_then(|node| {
@@ -327,7 +326,7 @@ fn planned(
             component: String::new(),
             field,
             code,
-            message,
+            message: message.into(),
         });
     }
 
@@ -335,7 +334,7 @@ fn planned(
     for (field, text) in [("name", &name), ("version", &version)] {
         if text.len() > MOST_TEXT {
             let message = format!(
-                "the {DESIGN}'s {field} has {} bytes; the limit is {MOST_TEXT}",
+                "the deployment's {field} has {} bytes; the limit is {MOST_TEXT}",
                 text.len()
             );
             problems.push(Problem::new(ProblemCode::LimitExceeded, field, At::START, message));
@@ -349,10 +348,11 @@ fn planned(
         id = design::derived_id(&options.name, "");
         name = options.name.clone().into();
     } else if !options.name.is_empty() {
-        let message = format!(
+        let message = message!(
             "the name {} is not used, because the design has an id of its own; for a second copy, \
-             {SET_INSTANCE}",
-            problem::quoted(&options.name)
+             add {}",
+            problem::quoted(&options.name),
+            INSTANCE
         );
         warnings.add(|| Warning::of_design("name", WarningCode::OptionWithoutEffect, message));
     }
@@ -529,14 +529,14 @@ impl Warning {
         self.at != At::START || !self.component.is_empty() || self.code == WarningCode::UnknownKey
     }
 
-    fn of_design(field: &str, code: WarningCode, message: String) -> Self {
+    fn of_design(field: &str, code: WarningCode, message: impl Into<UserMessage>) -> Self {
         Self {
             at: At::START,
             place: None,
             component: String::new(),
             field: field.into(),
             code,
-            message,
+            message: message.into(),
         }
     }
 }

@@ -10,7 +10,8 @@ use std::fmt;
 
 pub use found::Problems;
 pub use switchyard_proto::v1::ProblemCode;
-use switchyard_service::wording::phrases::COMPONENT;
+
+use switchyard_service::message::UserMessage;
 
 use crate::text::{At, Place, Text};
 
@@ -74,7 +75,7 @@ pub struct Problem {
     /// Position of the first occurrence, if this is a duplicate.
     pub earlier: Option<Earlier>,
     /// What is wrong, and what to do.
-    pub message: String,
+    pub message: UserMessage,
     /// Whether the mistake is a patch or an image that matches no object.
     pub hits_nothing: bool,
 }
@@ -90,7 +91,7 @@ impl Problem {
         code: ProblemCode,
         field: impl Into<String>,
         at: At,
-        message: impl Into<String>,
+        message: impl Into<UserMessage>,
     ) -> Self {
         Self {
             code,
@@ -124,9 +125,9 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(Subject { id, name }) = &self.component {
             if name.is_empty() {
-                write!(f, "unnamed {COMPONENT} ({id}): ")?;
+                write!(f, "unnamed object ({id}): ")?;
             } else {
-                write!(f, "{COMPONENT} {} ({id}): ", quoted(name))?;
+                write!(f, "object {} ({id}): ", quoted(name))?;
             }
         }
         f.write_str(&self.message)?;
@@ -192,7 +193,7 @@ mod tests {
         .of(Subject { id: "u2".into(), name: "api".into() });
         assert_eq!(
             problem.to_string(),
-            "component \"api\" (u2): depends on \"DB\" (line 12, column 9)"
+            "object \"api\" (u2): depends on \"DB\" (line 12, column 9)"
         );
     }
 

@@ -1,7 +1,5 @@
 //! Chooses how a component is carried out: directly or through an adapter.
 
-use switchyard_service::wording::phrases::SET_DEFAULT_REGISTRANT;
-
 use crate::problem::quoted;
 use crate::registry::{Address, NearMisses, Protocol, Registrant};
 
@@ -70,10 +68,9 @@ impl Route {
 /// Returns the message for a model without a registrant, with what to do.
 pub(crate) fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
     if model.is_empty() {
-        return format!(
-            "has no model, so no registrant can be found for it; set its `model`, or \
-             {SET_DEFAULT_REGISTRANT}"
-        );
+        return "has no model, so no registrant can be found for it; set its `model`, or add \
+                --default-registrant kubernetes"
+            .to_string();
     }
 
     let model_quoted = quoted(model);
@@ -90,12 +87,12 @@ pub(crate) fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &st
     match near.find(model) {
         Some(near) => format!(
             "no registrant for model {model_quoted}; did you mean {}? Otherwise add the model to \
-             the registry, or {SET_DEFAULT_REGISTRANT}",
+             the registry, or add --default-registrant kubernetes",
             quoted(near)
         ),
         None => format!(
-            "no registrant for model {model_quoted}; add the model to the registry, or \
-             {SET_DEFAULT_REGISTRANT}"
+            "no registrant for model {model_quoted}; add the model to the registry, or add \
+             --default-registrant kubernetes"
         ),
     }
 }

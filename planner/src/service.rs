@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest, PlanResponse};
-use switchyard_service::{budget, status, telemetry, wording::Wording};
+use switchyard_service::{budget, status, telemetry};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 use tracing::Span;
@@ -135,7 +135,6 @@ impl Planner {
         let stop_on_drop = StopOnDrop(Arc::clone(&budget));
         let span = Span::current();
         let spent = Arc::clone(&budget);
-        let wording = Wording::current();
         let planning = tokio::task::spawn_blocking(move || {
             let _within = span.enter();
             tracing::debug!(bytes, "planning started");
@@ -146,8 +145,7 @@ impl Planner {
                 budget: &spent,
                 of_response: &of_response,
             };
-            // Planning finds out what the input is, which decides the nouns of the problems.
-            let parts = wording.sync_scope(|| (planning.plan_for_all(request), Wording::current()));
+            let parts = planning.plan_for_all(request);
             // Released only when the work has ended, not already when the caller has gone.
             drop(permit);
             parts
@@ -156,16 +154,14 @@ impl Planner {
             tracing::info!(bytes, "planning took too long and was stopped");
             return Err(refuse::too_long(time).into());
         };
-        let (planned, wording) = planned.map_err(|error| {
+        let planned = planned.map_err(|error| {
             tracing::error!(%error, "planning panicked");
             status::internal().into_status()
         })?;
         let parts = match planned {
             Ok(parts) => parts,
             Err(Refused { status, why: Some((why, origins)) }) if problems_as_parts => {
-                let mut problems = convert::problems(why, origins);
-                let problems = std::iter::from_fn(move || wording.sync_scope(|| problems.next()))
-                    .map(|problem| Ok(part(problem)));
+                let problems = convert::problems(why, origins).map(|problem| Ok(part(problem)));
                 return Ok(Response::new(Box::pin(tokio_stream::iter(
                     problems.chain([Err(status)]),
                 ))));

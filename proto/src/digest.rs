@@ -8,7 +8,7 @@
 use prost::{
     DecodeError, Message,
     bytes::Buf,
-    encoding::{DecodeContext, decode_key, encode_varint, skip_field},
+    encoding::{self, DecodeContext, decode_key, decode_varint, encode_varint, skip_field},
 };
 use ring::digest::{Context, SHA256};
 
@@ -22,11 +22,13 @@ pub struct PlanDigest {
 }
 
 impl PlanDigest {
-    /// Starts with the header. Its `plan_id` and `traceparent` are left out.
+    /// Starts with the header. Its `plan_id` and `traceparent` are left out. So are the
+    /// `named_options` of its warnings, which only repeat a part of their messages.
     pub fn new(header: &PlanHeader) -> Self {
         let mut digest = Self { hash: Context::new(&SHA256), buffer: Vec::new() };
-        let bare =
+        let mut bare =
             PlanHeader { plan_id: String::new(), traceparent: String::new(), ..header.clone() };
+        bare.warnings.iter_mut().for_each(|warning| warning.named_options.clear());
         digest.message(&bare);
         digest
     }
@@ -38,7 +40,7 @@ impl PlanDigest {
     /// If the bytes are not a protobuf message.
     pub fn of_encoded_header(header: &[u8]) -> Result<Self, DecodeError> {
         let mut digest = Self { hash: Context::new(&SHA256), buffer: Vec::new() };
-        digest.bytes(&without_id_and_trace(header)?);
+        digest.bytes(&covered_fields(header)?);
         Ok(digest)
     }
 
@@ -74,19 +76,40 @@ impl PlanDigest {
 
 /// Field numbers of `plan_id` and `traceparent` in a header.
 const NOT_IN_THE_DIGEST: [u32; 2] = [1, 11];
+/// Field number of `warnings` in a header.
+const WARNINGS: u32 = 10;
+/// Field number of `named_options` in a warning.
+const NAMED_OPTIONS: u32 = 7;
 
-fn without_id_and_trace(header: &[u8]) -> Result<Vec<u8>, DecodeError> {
+/// Returns an encoded header without the fields that the digest leaves out.
+fn covered_fields(header: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut kept = Vec::with_capacity(header.len());
-    let mut rest = header;
-    while rest.has_remaining() {
-        let field = rest;
-        let (number, wire_type) = decode_key(&mut rest)?;
-        skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
-        if !NOT_IN_THE_DIGEST.contains(&number) {
-            kept.extend_from_slice(&field[..field.len() - rest.len()]);
+    for (number, mut field) in fields(header)? {
+        if number == WARNINGS {
+            decode_key(&mut field)?;
+            decode_varint(&mut field)?;
+
+            let covered = fields(field)?.into_iter().filter(|(number, _)| *number != NAMED_OPTIONS);
+            let warning: Vec<u8> = covered.flat_map(|(_, field)| field).copied().collect();
+            encoding::bytes::encode(WARNINGS, &warning, &mut kept);
+        } else if !NOT_IN_THE_DIGEST.contains(&number) {
+            kept.extend_from_slice(field);
         }
     }
     Ok(kept)
+}
+
+/// Splits an encoded message into its fields. Returns the number of each, and its bytes including
+/// the key.
+fn fields(mut message: &[u8]) -> Result<Vec<(u32, &[u8])>, DecodeError> {
+    let mut fields = Vec::new();
+    while message.has_remaining() {
+        let start = message;
+        let (number, wire_type) = decode_key(&mut message)?;
+        skip_field(wire_type, number, &mut message, DecodeContext::default())?;
+        fields.push((number, &start[..start.len() - message.len()]));
+    }
+    Ok(fields)
 }
 
 /// Returns the id of the plan that consists of `header` and `steps`.
@@ -101,6 +124,7 @@ pub fn plan_id<'a>(header: &PlanHeader, steps: impl IntoIterator<Item = &'a Plan
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::v1::{NamedOption, Warning};
 
     fn header() -> PlanHeader {
         PlanHeader { clusters: vec!["east".into()], step_count: 1, ..Default::default() }
@@ -135,6 +159,22 @@ mod tests {
         let header = crate::pool().get_message_by_name("switchyard.v1.PlanHeader").unwrap();
         let number = |name| header.get_field_by_name(name).unwrap().number();
         assert_eq!(NOT_IN_THE_DIGEST, [number("plan_id"), number("traceparent")]);
+    }
+
+    #[test]
+    fn client_may_drop_the_named_options_of_a_warning() {
+        let with_warning = |message: &str, named_options| {
+            let warning = Warning { message: message.into(), named_options, ..Default::default() };
+            PlanHeader { warnings: vec![warning], ..header() }
+        };
+        let option = NamedOption { name: "only".into(), value: String::new() };
+        let complete = with_warning("add `only`", vec![option]);
+
+        let id = plan_id(&with_warning("add `only`", Vec::new()), []);
+
+        assert_eq!(plan_id(&complete, []), id);
+        assert_eq!(PlanDigest::of_encoded_header(&complete.encode_to_vec()).unwrap().plan_id(), id);
+        assert_ne!(plan_id(&with_warning("other", Vec::new()), []), id);
     }
 
     #[test]

@@ -13,6 +13,7 @@ pub mod hooks;
 mod kept;
 pub mod mask;
 pub mod merge;
+pub mod named_options;
 pub mod options;
 mod redact;
 pub mod references;

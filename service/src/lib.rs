@@ -25,6 +25,7 @@ pub mod http_client;
 pub mod http_url;
 pub mod instruments;
 pub mod listen;
+pub mod message;
 pub mod metrics;
 pub mod peers;
 mod places;
@@ -42,7 +43,6 @@ pub mod text;
 pub mod tls;
 pub mod trace;
 mod web;
-pub mod wording;
 
 pub use shutdown::Shutdown;
 

@@ -36,7 +36,6 @@ use crate::{
     tls,
     trace::TraceLayer,
     web::WebLayer,
-    wording::WordingLayer,
 };
 
 /// Time limit for sending the last frames after all calls were ended.
@@ -266,7 +265,6 @@ impl Server {
             .layer(TraceLayer(Arc::clone(&watch)))
             .layer(AuthLayer(auth, Arc::clone(&watch)))
             .layer(GuardLayer(Arc::clone(&watch)))
-            .layer(WordingLayer)
             .service(routes.routes().prepare());
         if let Some(receiver) = in_process {
             receiver.send(BoxCloneSyncService::new(service.clone())).ok();

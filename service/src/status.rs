@@ -14,6 +14,12 @@ use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViol
 pub(crate) use fit::TEXT_BYTES;
 pub use fit::capped;
 pub use switchyard_proto::v1::ErrorReason;
+use switchyard_proto::v1::NamedOption;
+
+use crate::message::UserMessage;
+
+/// The beginning of each metadata key that lists an option which the refusal names.
+const OPTION_KEY: &str = "option_";
 
 /// Returns the reason of a status and its message, including the descriptions of violated
 /// preconditions, for the log.
@@ -48,17 +54,31 @@ pub struct Refusal {
     retry_after: Option<Duration>,
 }
 
-/// Creates a refusal. `text` is for people: what is wrong and what to do, without secrets.
-pub fn refusal(reason: ErrorReason, text: impl Into<String>) -> Refusal {
+/// Creates a refusal. `message` is for people: what is wrong and what to do, without secrets.
+pub fn refusal(reason: ErrorReason, message: impl Into<UserMessage>) -> Refusal {
+    let UserMessage { text, options } = message.into();
     Refusal {
         reason,
-        text: text.into(),
-        metadata: BTreeMap::new(),
+        text,
+        metadata: metadata_of(options).collect(),
         violations: Vec::new(),
         preconditions: Vec::new(),
         quotas: Vec::new(),
         retry_after: None,
     }
+}
+
+fn metadata_of(options: Vec<NamedOption>) -> impl Iterator<Item = (String, String)> {
+    options.into_iter().map(|option| (format!("{OPTION_KEY}{}", option.name), option.value))
+}
+
+/// Returns the options that the message of a refusal or its violations name.
+pub fn named_options(status: &Status) -> Vec<NamedOption> {
+    let metadata = status.get_details_error_info().map(|info| info.metadata).unwrap_or_default();
+    let option = |(key, value): (String, String)| {
+        Some(NamedOption { name: key.strip_prefix(OPTION_KEY)?.to_owned(), value })
+    };
+    metadata.into_iter().filter_map(option).collect()
 }
 
 impl Refusal {
@@ -70,7 +90,12 @@ impl Refusal {
 
     /// Adds a `BadRequest` violation. `field` is a path in the document; `description` states the
     /// mistake and what to do.
-    pub fn violation(mut self, field: impl Into<String>, description: impl Into<String>) -> Self {
+    pub fn violation(
+        mut self,
+        field: impl Into<String>,
+        description: impl Into<UserMessage>,
+    ) -> Self {
+        let description = self.quote(description);
         self.violations.push(FieldViolation::new(field, description));
         self
     }
@@ -80,9 +105,9 @@ impl Refusal {
         mut self,
         field: impl Into<String>,
         reason: impl Into<String>,
-        description: impl Into<String>,
+        description: impl Into<UserMessage>,
     ) -> Self {
-        let mut violation = FieldViolation::new(field, description);
+        let mut violation = FieldViolation::new(field, self.quote(description));
         violation.reason = reason.into();
         self.violations.push(violation);
         self
@@ -93,10 +118,18 @@ impl Refusal {
         mut self,
         kind: impl Into<String>,
         subject: impl Into<String>,
-        description: impl Into<String>,
+        description: impl Into<UserMessage>,
     ) -> Self {
+        let description = self.quote(description);
         self.preconditions.push(PreconditionViolation::new(kind, subject, description));
         self
+    }
+
+    /// Adds the options of a description to the metadata, and returns its text.
+    fn quote(&mut self, description: impl Into<UserMessage>) -> String {
+        let UserMessage { text, options } = description.into();
+        self.metadata.extend(metadata_of(options));
+        text
     }
 
     /// Adds a `QuotaFailure` violation: the subject of the limit, and its value.

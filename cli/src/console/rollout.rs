@@ -2,6 +2,17 @@
 
 use std::sync::Arc;
 
+use crate::{
+    connect::Executor,
+    messages::with_flags,
+    model::rollout::View,
+    report::{
+        address::Address,
+        diff::DryRunDiff,
+        page::{Live, Page},
+        rollout::RolloutReport,
+    },
+};
 use futures::future::join_all;
 use switchyard_proto::v1::{
     GetRolloutRequest, GetRolloutResponse, WatchRolloutRequest, WatchRolloutResponse,
@@ -14,16 +25,6 @@ use super::{
     problem::Problem,
     run::RunSoFar,
     viewer::{OF_STORE, Viewer},
-};
-use crate::{
-    connect::Executor,
-    model::rollout::View,
-    report::{
-        address::Address,
-        diff::DryRunDiff,
-        page::{Live, Page},
-        rollout::RolloutReport,
-    },
 };
 
 /// A rollout as far as it has got.
@@ -78,7 +79,7 @@ impl RolloutSoFar {
     ) -> Result<Self, Status> {
         let mut client = executor.rollouts.clone();
         let request = GetRolloutRequest { rollout_id: rollout_id.clone() };
-        let state = client.get_rollout(request).await?.into_inner();
+        let state = with_flags(client.get_rollout(request).await?.into_inner());
 
         let mut sequence = before.as_ref().map_or(0, |before| before.state.last_sequence);
         let mut events = before.map(|before| before.events.clone()).unwrap_or_default();
@@ -93,7 +94,7 @@ impl RolloutSoFar {
             let event = responses.message().await?;
             let event = event.ok_or_else(|| Status::unavailable("the stream ended early"))?;
             sequence = event.sequence;
-            added.push(event);
+            added.push(with_flags(event));
         }
         events.push(Arc::new(added));
         Ok(Self { state, events })

@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
+use crate::{
+    connect::Executor,
+    history,
+    messages::with_flags,
+    model::run::Run,
+    report::{
+        self,
+        page::{Live, Page},
+    },
+};
 use switchyard_proto::v1::{ExecuteResponse, GetRunRequest, PlanStep, WatchRunRequest};
 use tonic::{Code, Status};
 
 use super::{
     problem::Problem,
     viewer::{OF_STORE, Viewer},
-};
-use crate::{
-    connect::Executor,
-    history,
-    model::run::Run,
-    report::{
-        self,
-        page::{Live, Page},
-    },
 };
 
 /// A run as far as it has got.
@@ -72,7 +73,7 @@ impl RunSoFar {
             let event = responses.message().await?.and_then(|response| response.event);
             let event = event.ok_or_else(|| Status::unavailable("the stream ended early"))?;
             run.sequence = event.sequence;
-            added.push(event);
+            added.push(with_flags(event));
         }
         run.events.push(Arc::new(added));
         Ok(run)

@@ -1,16 +1,16 @@
 //! Shows the problems and warnings of the planner, with the lines of the files that they are about.
 
-use switchyard_proto::v1::{self, PlanRequest};
-
 use crate::{
     args,
     error::Error,
+    messages::with_flags,
     plan::{Plan, Refusal},
     render::{
         self, Excerpts, Screen,
         problems::{masked, originals, show_problems},
     },
 };
+use switchyard_proto::v1::{self, PlanRequest};
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
 pub(super) fn show_findings(
@@ -31,6 +31,7 @@ pub(super) fn show_findings(
 
     let excerpts = Excerpts::of(files);
     for warning in &plan.header.warnings {
+        let warning = &with_flags(warning.clone());
         let warning = v1::Warning {
             message: screen.masked(&warning.message),
             ..screen.source_map().original_warning(warning)

@@ -1,13 +1,17 @@
 //! The flag for each field of a request.
 
-use switchyard_proto::options::{self, DECLARATIONS};
+use switchyard_proto::{
+    options::{self, DECLARATIONS},
+    v1::NamedOption,
+};
 
 /// The fields that have a flag and are not run options.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 15] = [
     ("approval.digest", "--digest"),
     ("clusters", "--context"),
     ("default_registrant", "--default-registrant"),
     ("except", "--except"),
+    ("fleet", "--fleet"),
     ("images", "--image"),
     ("include_dependencies", "--include-dependencies"),
     ("instance", "--instance"),
@@ -16,6 +20,8 @@ const FIELDS: [(&str, &str); 12] = [
     ("only", "--only"),
     ("patches", "--patch"),
     ("placements", "--placement"),
+    ("with_dependencies", "--with-dependencies"),
+    ("with_dependents", "--with-dependents"),
 ];
 
 /// The messages of the API whose fields are flags.
@@ -31,6 +37,24 @@ pub(crate) fn flag_of_field(field: &str) -> Option<String> {
     listed.map(|(_, flag)| *flag).or_else(|| options::flag_of(name)).map(str::to_owned)
 }
 
+/// Returns the words for an option that a server's message names, such as `--existing adopt`.
+pub(crate) fn flag_of_option(option: &NamedOption) -> Option<String> {
+    let words = match (option.name.as_str(), option.value.as_str()) {
+        ("delete_data_of", object) => return Some(format!("--delete-data={object}")),
+        ("existing", "EXISTING_ADOPT") => "--existing adopt",
+        ("existing", "EXISTING_TAKE_OVER") => "--take-ownership",
+        ("hooks", "HOOKS_NEVER") => "--no-hooks",
+        ("name", _) => {
+            "a name after the subcommand, as in `switchyard deploy shop --filename web.yaml`"
+        }
+        ("on_failure", "ON_FAILURE_ROLL_BACK") => "--on-failure roll-back",
+        ("without_revisions", _) => "--history-max 0",
+        (name, "" | "true") | (name @ "prune", "PRUNE_DELETE") => return flag_of_field(name),
+        _ => return None,
+    };
+    Some(words.into())
+}
+
 /// Returns the fields whose names are no plain words, with their flags.
 pub(crate) fn of_options() -> impl Iterator<Item = (&'static str, &'static str)> {
     let options = DECLARATIONS.iter().filter_map(|option| Some((option.name, option.flag?)));
@@ -40,7 +64,6 @@ pub(crate) fn of_options() -> impl Iterator<Item = (&'static str, &'static str)>
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
-    use switchyard_service::wording::phrases;
 
     use super::*;
 
@@ -60,13 +83,13 @@ mod tests {
     }
 
     #[test]
-    fn servers_name_only_flags_that_exist() {
-        for phrase in phrases::OPTIONS {
-            let words = phrase.for_command.split([' ', ',']);
-            let flags: Vec<_> = words.filter(|word| word.starts_with("--")).collect();
+    fn every_option_in_a_message_has_a_flag_that_exists() {
+        for option in switchyard_service::message::options::ALL {
+            let words = flag_of_option(&(*option).into()).unwrap_or_default();
+            let flags: Vec<_> = words.split(' ').filter(|word| word.starts_with("--")).collect();
 
-            assert!(!flags.is_empty(), "{phrase:?}");
-            assert!(flags.into_iter().all(exists), "{phrase:?}");
+            assert!(!flags.is_empty(), "{option:?}");
+            assert!(flags.into_iter().all(exists), "{option:?}");
         }
     }
 }

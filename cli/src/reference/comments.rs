@@ -1,7 +1,5 @@
 //! Puts flags in place of options in the comments of the protos, for the manual's pages on the
-//! command. Messages need no such thing, since the servers word them for their client.
-
-use switchyard_service::wording::phrases;
+//! command.
 
 use crate::model::flags;
 
@@ -9,14 +7,7 @@ use crate::model::flags;
 const EXISTING: &str = "set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`";
 
 pub(super) fn with_flags(comment: &str) -> String {
-    let mut text = replaced(comment, EXISTING, "add --take-ownership or --existing share");
-    for phrase in phrases::OPTIONS {
-        // A single word in backticks may be a plain word, such as `clusters`.
-        if phrase.for_api.contains(' ') {
-            text = replaced(&text, phrase.for_api, phrase.for_command);
-        }
-    }
-
+    let text = replaced(comment, EXISTING, "add --take-ownership or --existing share");
     flags::of_options().fold(text, |text, (option, flag)| replaced(&text, option, flag))
 }
 
@@ -61,8 +52,8 @@ mod tests {
                 "add --force-conflicts, or name it in --take-over-managers; or",
             ),
             (
-                "delete it, or set `existing` to EXISTING_TAKE_OVER",
-                "delete it, or add --take-ownership",
+                "delete it, or set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`",
+                "delete it, or add --take-ownership or --existing share",
             ),
             (
                 "3 would be removed, and `prune_at_most` is 2",

@@ -131,16 +131,8 @@ pub fn refusal(status: &Status) -> String {
 
 /// `flag_of` returns the name to show in place of a field of the request.
 fn violated(status: &Status, flag_of: fn(&str) -> Option<String>) -> String {
-    let violations = violations(status);
-    // The message of such a refusal only repeats the violation, with the field's name in the API.
-    if let [Violation { subject, why, kind: ViolationKind::Field }] = &violations[..]
-        && let Some(flag) = flag_of(subject)
-    {
-        return format!("{flag}: {why}");
-    }
-
     let mut text = status.message().to_owned();
-    for Violation { subject, why, kind } in violations {
+    for Violation { subject, why, kind } in violations(status) {
         if status.message().contains(&why) {
             continue;
         }
@@ -236,7 +228,10 @@ mod tests {
                 "unusable clusters: name\ncluster name: gone",
             ),
         ] {
-            assert_eq!(violated(&refusal.into_status(), flag_of_field), wanted);
+            assert_eq!(
+                violated(&crate::messages::status_with_flags(refusal.into_status()), flag_of_field),
+                wanted
+            );
         }
     }
 

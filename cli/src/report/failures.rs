@@ -73,7 +73,7 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
                 let message = result.warnings.join("; ");
                 let causes_of_crash = result.container_log.iter().cloned().collect();
                 causes.push((
-                    (&Failure { reason, message, retryable: false, causes: causes_of_crash })
+                    (&Failure { reason, message, causes: causes_of_crash, ..Failure::default() })
                         .into(),
                     target,
                 ));

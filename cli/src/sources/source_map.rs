@@ -15,7 +15,6 @@ use switchyard_planner::{
     encoding,
 };
 use switchyard_proto::v1::{File, Position, Problem, Warning};
-use switchyard_service::wording::{Client, Wording};
 
 const TYPE_OF_VARIABLE: &str = "A value that is just one variable has the type of that variable, \
                                 even in quotes. For text, add a second variable to `vars` whose \
@@ -76,7 +75,7 @@ impl SourceMap {
             return Err(vec![self.problem("SYNTAX", At::new(start), error.to_string())]);
         }
         let with_position = |found: switchyard_planner::problem::Problem| {
-            let mut problem = self.problem(found.code.as_str(), found.at, found.message);
+            let mut problem = self.problem(found.code.as_str(), found.at, found.message.text);
             if self.line_at(found.at).contains("${{") {
                 problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ \
                                 vars.tag }}\"}."
@@ -84,8 +83,7 @@ impl SourceMap {
             }
             problem
         };
-        Wording::of_client(Client::Command)
-            .sync_scope(|| document::read_as_kubectl(text, start, format))
+        document::read_as_kubectl(text, start, format)
             .map_err(|problems| problems.into_iter().map(with_position).collect())
     }
 

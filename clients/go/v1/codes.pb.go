@@ -440,7 +440,8 @@ func (KeepReason) EnumDescriptor() ([]byte, []int) {
 // Reasons why a call is refused: the `reason` of the `google.rpc.ErrorInfo` (domain `switchyard`) in the details of every status
 // other than OK. A status without an ErrorInfo comes from a proxy or from the caller's own gRPC library, most likely because the
 // connection was lost: the same call can be repeated, Execute with its request id. In addition to the metadata listed here,
-// `left_out` is the number of violations that did not fit into the status.
+// `left_out` is the number of violations that did not fit into the status, and `option_NAME` has the value of each NamedOption that
+// the message or a violation names.
 //
 // Each comment gives the status code, the meaning, and what a client should do: *retry*, *report* the problem to somebody who can
 // fix it, or *give up*, because the client itself has to change.
@@ -662,7 +663,7 @@ const (
 	// Hint: Remove one of the two entries.
 	ProblemCode_PROBLEM_CODE_DUPLICATE_KEY ProblemCode = 2
 	// The document exceeds a limit of the planner, such as its size, its depth or its number of values.
-	// Hint: Shorten or split the design. YAML aliases and references count with everything they add.
+	// Hint: Shorten or split the input. YAML aliases and references count with everything they add.
 	ProblemCode_PROBLEM_CODE_LIMIT_EXCEEDED ProblemCode = 3
 	// The document is well-formed, but is not a design.
 	// Hint: Send Kubernetes manifests, or one Meshery design: a document with `components`, or with `services` in the
@@ -678,16 +679,16 @@ const (
 	// Hint: Set the component's `displayName`, or `metadata.name` in a manifest.
 	ProblemCode_PROBLEM_CODE_NAME_MISSING ProblemCode = 7
 	// A component has no kind.
-	// Hint: Set the component's kind, such as `Deployment`.
+	// Hint: Set the object's kind, such as `Deployment`.
 	ProblemCode_PROBLEM_CODE_KIND_MISSING ProblemCode = 8
 	// A component on the direct path has no apiVersion.
-	// Hint: Set the component's apiVersion, such as `v1` or `apps/v1`.
+	// Hint: Set the object's apiVersion, such as `v1` or `apps/v1`.
 	ProblemCode_PROBLEM_CODE_API_VERSION_MISSING ProblemCode = 9
 	// An apiVersion is not of the form `version` or `group/version`.
 	// Hint: Write it as `version` or `group/version`, such as `v1` or `apps/v1`.
 	ProblemCode_PROBLEM_CODE_API_VERSION_INVALID ProblemCode = 10
 	// A component is a `List` of objects.
-	// Hint: Make each object in the list a component of its own.
+	// Hint: In a manifest, put the objects under `items`. In a Meshery design, make each object a component of its own.
 	ProblemCode_PROBLEM_CODE_LIST_KIND ProblemCode = 11
 	// Two components have the same id.
 	// Hint: Give one of the two components a different id.
@@ -710,7 +711,7 @@ const (
 	// Hint: Remove one of the dependencies that form the cycle.
 	ProblemCode_PROBLEM_CODE_DEPENDENCY_CYCLE ProblemCode = 17
 	// The registry has no registrant for the component's model.
-	// Hint: Correct the model's name, add the model to the registry, or start the planner with `--default-registrant
+	// Hint: Correct the model's name, add the model to the registry, or add `--default-registrant
 	// kubernetes` to apply unlisted models directly.
 	ProblemCode_PROBLEM_CODE_NO_REGISTRANT ProblemCode = 18
 	// The registrant of a model has an address that cannot be dialled.
@@ -720,7 +721,7 @@ const (
 	// Hint: Fix the listed problems, then plan again.
 	ProblemCode_PROBLEM_CODE_MORE_PROBLEMS ProblemCode = 20
 	// `only`, `except` or `placements` of the request has an entry that is not exactly one component. The field is that of the request.
-	// Hint: Select each component by its id, or by a name that no other component has.
+	// Hint: Select each object by its id, which is KIND/NAME for a manifest, or by a name that no other object has.
 	ProblemCode_PROBLEM_CODE_SELECTION_INVALID ProblemCode = 21
 	// A key is most likely misspelled or misplaced; the message suggests the right one.
 	// Hint: Correct, move or remove the key.

@@ -3047,8 +3047,10 @@ type KeptObject struct {
 	// For FOREIGN_CONTENTS: whether the object is a Namespace that stays only for Secrets and ConfigMaps, such as operators leave behind.
 	// Nothing else has to stay for it, and a rollback that keeps it is complete. False for all other objects.
 	HoldsOnlyConfiguration bool `protobuf:"varint,4,opt,name=holds_only_configuration,json=holdsOnlyConfiguration,proto3" json:"holds_only_configuration,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// The options that `message` names.
+	NamedOptions  []*NamedOption `protobuf:"bytes,5,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeptObject) Reset() {
@@ -3109,6 +3111,13 @@ func (x *KeptObject) GetHoldsOnlyConfiguration() bool {
 	return false
 }
 
+func (x *KeptObject) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
+}
+
 // The plan was accepted, every cluster was found usable, and the run has started.
 type RunStarted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3145,7 +3154,9 @@ type RunStarted struct {
 	// Name of the caller who started the run; empty if the executor does not authenticate callers.
 	Caller string `protobuf:"bytes,14,opt,name=caller,proto3" json:"caller,omitempty"`
 	// `PlanHeader.warnings`: what the planner has changed or noticed. Empty if there are none. As many as fit into 256 KiB.
-	PlanWarnings  []*Warning `protobuf:"bytes,15,rep,name=plan_warnings,json=planWarnings,proto3" json:"plan_warnings,omitempty"`
+	PlanWarnings []*Warning `protobuf:"bytes,15,rep,name=plan_warnings,json=planWarnings,proto3" json:"plan_warnings,omitempty"`
+	// The options that `warnings` name.
+	NamedOptions  []*NamedOption `protobuf:"bytes,16,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3281,6 +3292,13 @@ func (x *RunStarted) GetCaller() string {
 func (x *RunStarted) GetPlanWarnings() []*Warning {
 	if x != nil {
 		return x.PlanWarnings
+	}
+	return nil
+}
+
+func (x *RunStarted) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
 	}
 	return nil
 }
@@ -3601,8 +3619,10 @@ type TargetResult struct {
 	// Dry run and comparison: the object exists and belongs to no design. A run that is held to this preview adopts it. Any other run
 	// fails with NOT_OURS, unless `existing` is EXISTING_ADOPT.
 	AdoptsIfApproved bool `protobuf:"varint,26,opt,name=adopts_if_approved,json=adoptsIfApproved,proto3" json:"adopts_if_approved,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The options that `warnings` name.
+	NamedOptions  []*NamedOption `protobuf:"bytes,27,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TargetResult) Reset() {
@@ -3826,6 +3846,13 @@ func (x *TargetResult) GetAdoptsIfApproved() bool {
 		return x.AdoptsIfApproved
 	}
 	return false
+}
+
+func (x *TargetResult) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
 }
 
 type isTargetResult_Target interface {
@@ -4352,7 +4379,9 @@ type PrerequisiteResult struct {
 	// What changed, or would change in a dry run: CREATED (installed), CONFIGURED (upgraded), UNCHANGED, REMOVED, ABSENT.
 	Change Change `protobuf:"varint,6,opt,name=change,proto3,enum=switchyard.v1.Change" json:"change,omitempty"`
 	// Additional information for people, such as why nothing was installed. May be empty.
-	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	// The options that `note` names.
+	NamedOptions  []*NamedOption `protobuf:"bytes,8,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4436,6 +4465,13 @@ func (x *PrerequisiteResult) GetNote() string {
 	return ""
 }
 
+func (x *PrerequisiteResult) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
+}
+
 // Failure of a step.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4448,7 +4484,9 @@ type Failure struct {
 	Retryable bool `protobuf:"varint,3,opt,name=retryable,proto3" json:"retryable,omitempty"`
 	// Individual causes, as the API server reported them. For a hook that failed: the end of a container's log, with the reason
 	// `ContainerLog` and the pod and container as the field.
-	Causes        []*Cause `protobuf:"bytes,4,rep,name=causes,proto3" json:"causes,omitempty"`
+	Causes []*Cause `protobuf:"bytes,4,rep,name=causes,proto3" json:"causes,omitempty"`
+	// The options that `message` names.
+	NamedOptions  []*NamedOption `protobuf:"bytes,5,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4507,6 +4545,13 @@ func (x *Failure) GetRetryable() bool {
 func (x *Failure) GetCauses() []*Cause {
 	if x != nil {
 		return x.Causes
+	}
+	return nil
+}
+
+func (x *Failure) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
 	}
 	return nil
 }
@@ -4632,8 +4677,10 @@ type RunSummary struct {
 	SearchGaps []string `protobuf:"bytes,21,rep,name=search_gaps,json=searchGaps,proto3" json:"search_gaps,omitempty"`
 	// Why the first object is not ready after the rollback, unless its own result says so. Set in the last message.
 	NotReadyAfterRollback string `protobuf:"bytes,22,opt,name=not_ready_after_rollback,json=notReadyAfterRollback,proto3" json:"not_ready_after_rollback,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The options that this summary or any earlier event of the run names.
+	NamedOptions  []*NamedOption `protobuf:"bytes,23,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunSummary) Reset() {
@@ -4818,6 +4865,13 @@ func (x *RunSummary) GetNotReadyAfterRollback() string {
 		return x.NotReadyAfterRollback
 	}
 	return ""
+}
+
+func (x *RunSummary) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
 }
 
 // A volume with data that a run deletes, or a CRD that it changes so that stored objects lose fields.
@@ -6266,13 +6320,14 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x06change\x18\x05 \x01(\x0e2\x15.switchyard.v1.ChangeR\x06change\x12,\n" +
 	"\x05error\x18\x06 \x01(\v2\x16.switchyard.v1.FailureR\x05error\x12-\n" +
 	"\x04kept\x18\a \x01(\v2\x19.switchyard.v1.KeptObjectR\x04kept\x12\x1a\n" +
-	"\bwarnings\x18\b \x03(\tR\bwarnings\"\x94\x01\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\"\xd5\x01\n" +
 	"\n" +
 	"KeptObject\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
 	"\bcontents\x18\x03 \x01(\tR\bcontents\x128\n" +
-	"\x18holds_only_configuration\x18\x04 \x01(\bR\x16holdsOnlyConfiguration\"\x94\x05\n" +
+	"\x18holds_only_configuration\x18\x04 \x01(\bR\x16holdsOnlyConfiguration\x12?\n" +
+	"\rnamed_options\x18\x05 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"\xd5\x05\n" +
 	"\n" +
 	"RunStarted\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
@@ -6293,7 +6348,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"comparison\x18\r \x01(\bR\n" +
 	"comparison\x12\x16\n" +
 	"\x06caller\x18\x0e \x01(\tR\x06caller\x12;\n" +
-	"\rplan_warnings\x18\x0f \x03(\v2\x16.switchyard.v1.WarningR\fplanWarnings\x1a9\n" +
+	"\rplan_warnings\x18\x0f \x03(\v2\x16.switchyard.v1.WarningR\fplanWarnings\x12?\n" +
+	"\rnamed_options\x18\x10 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
@@ -6312,7 +6368,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"waitingFor\x126\n" +
 	"\treadiness\x18\x05 \x01(\x0e2\x18.switchyard.v1.ReadinessR\treadiness\x12\x1a\n" +
 	"\battempts\x18\x06 \x01(\rR\battemptsB\b\n" +
-	"\x06target\"\xf6\b\n" +
+	"\x06target\"\xb7\t\n" +
 	"\fTargetResult\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\tR\x06stepId\x12\x1a\n" +
 	"\acluster\x18\x02 \x01(\tH\x00R\acluster\x12)\n" +
@@ -6342,7 +6398,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\rcontainer_log\x18\x17 \x01(\v2\x14.switchyard.v1.CauseR\fcontainerLog\x12\x18\n" +
 	"\acontent\x18\x18 \x01(\tR\acontent\x123\n" +
 	"\x16content_lines_left_out\x18\x19 \x01(\rR\x13contentLinesLeftOut\x12,\n" +
-	"\x12adopts_if_approved\x18\x1a \x01(\bR\x10adoptsIfApprovedB\b\n" +
+	"\x12adopts_if_approved\x18\x1a \x01(\bR\x10adoptsIfApproved\x12?\n" +
+	"\rnamed_options\x18\x1b \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptionsB\b\n" +
 	"\x06target\"<\n" +
 	"\n" +
 	"HookResult\x12\x14\n" +
@@ -6390,7 +6447,7 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"rootStepId\x12%\n" +
 	"\x0eroot_component\x18\x04 \x01(\tR\rrootComponent\x125\n" +
 	"\n" +
-	"root_error\x18\x05 \x01(\v2\x16.switchyard.v1.FailureR\trootError\"\x97\x02\n" +
+	"root_error\x18\x05 \x01(\v2\x16.switchyard.v1.FailureR\trootError\"\xd8\x02\n" +
 	"\x12PrerequisiteResult\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12*\n" +
 	"\x05chart\x18\x02 \x01(\v2\x14.switchyard.v1.ChartR\x05chart\x120\n" +
@@ -6398,16 +6455,18 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\v2\x16.switchyard.v1.FailureR\x05error\x12\x18\n" +
 	"\arelease\x18\x05 \x01(\tR\arelease\x12-\n" +
 	"\x06change\x18\x06 \x01(\x0e2\x15.switchyard.v1.ChangeR\x06change\x12\x12\n" +
-	"\x04note\x18\a \x01(\tR\x04note\"\x87\x01\n" +
+	"\x04note\x18\a \x01(\tR\x04note\x12?\n" +
+	"\rnamed_options\x18\b \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"\xc8\x01\n" +
 	"\aFailure\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tretryable\x18\x03 \x01(\bR\tretryable\x12,\n" +
-	"\x06causes\x18\x04 \x03(\v2\x14.switchyard.v1.CauseR\x06causes\"O\n" +
+	"\x06causes\x18\x04 \x03(\v2\x14.switchyard.v1.CauseR\x06causes\x12?\n" +
+	"\rnamed_options\x18\x05 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"O\n" +
 	"\x05Cause\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xb3\b\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xf4\b\n" +
 	"\n" +
 	"RunSummary\x120\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x16.switchyard.v1.VerdictR\averdict\x12=\n" +
@@ -6434,7 +6493,8 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x12deleted_data_count\x18\x14 \x01(\rR\x10deletedDataCount\x12\x1f\n" +
 	"\vsearch_gaps\x18\x15 \x03(\tR\n" +
 	"searchGaps\x127\n" +
-	"\x18not_ready_after_rollback\x18\x16 \x01(\tR\x15notReadyAfterRollback\x1a9\n" +
+	"\x18not_ready_after_rollback\x18\x16 \x01(\tR\x15notReadyAfterRollback\x12?\n" +
+	"\rnamed_options\x18\x17 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
@@ -6720,11 +6780,12 @@ var file_switchyard_v1_executor_service_proto_goTypes = []any{
 	(Hooks)(0),                                     // 80: switchyard.v1.Hooks
 	(*durationpb.Duration)(nil),                    // 81: google.protobuf.Duration
 	(Logs)(0),                                      // 82: switchyard.v1.Logs
-	(Operation)(0),                                 // 83: switchyard.v1.Operation
-	(*DesignRef)(nil),                              // 84: switchyard.v1.DesignRef
-	(*RunOptions)(nil),                             // 85: switchyard.v1.RunOptions
-	(*Component)(nil),                              // 86: switchyard.v1.Component
-	(*Chart)(nil),                                  // 87: switchyard.v1.Chart
+	(*NamedOption)(nil),                            // 83: switchyard.v1.NamedOption
+	(Operation)(0),                                 // 84: switchyard.v1.Operation
+	(*DesignRef)(nil),                              // 85: switchyard.v1.DesignRef
+	(*RunOptions)(nil),                             // 86: switchyard.v1.RunOptions
+	(*Component)(nil),                              // 87: switchyard.v1.Component
+	(*Chart)(nil),                                  // 88: switchyard.v1.Chart
 }
 var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	69,  // 0: switchyard.v1.DeployRequest.plan:type_name -> switchyard.v1.PlanRequest
@@ -6781,97 +6842,103 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	2,   // 51: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
 	44,  // 52: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
 	32,  // 53: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
-	34,  // 54: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
-	83,  // 55: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
-	84,  // 56: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
-	85,  // 57: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
-	64,  // 58: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
-	71,  // 59: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	5,   // 60: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
-	0,   // 61: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
-	2,   // 62: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
-	44,  // 63: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
-	81,  // 64: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
-	39,  // 65: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
-	5,   // 66: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
-	40,  // 67: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
-	40,  // 68: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
-	3,   // 69: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
-	4,   // 70: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
-	32,  // 71: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
-	38,  // 72: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
-	44,  // 73: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
-	45,  // 74: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
-	61,  // 75: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
-	86,  // 76: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
-	1,   // 77: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
-	0,   // 78: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
-	37,  // 79: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
-	42,  // 80: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
-	43,  // 81: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	81,  // 82: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
-	44,  // 83: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
-	42,  // 84: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
-	37,  // 85: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
-	44,  // 86: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
-	87,  // 87: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
-	0,   // 88: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
-	44,  // 89: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
-	2,   // 90: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
-	45,  // 91: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
-	7,   // 92: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
-	65,  // 93: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
-	49,  // 94: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
-	81,  // 95: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
-	8,   // 96: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
-	66,  // 97: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
-	6,   // 98: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
-	48,  // 99: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
-	47,  // 100: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
-	39,  // 101: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
-	6,   // 102: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
-	1,   // 103: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
-	0,   // 104: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
-	43,  // 105: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	5,   // 106: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
-	28,  // 107: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	67,  // 108: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
-	7,   // 109: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
-	60,  // 110: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
-	60,  // 111: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
-	72,  // 112: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
-	46,  // 113: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
-	73,  // 114: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
-	60,  // 115: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
-	84,  // 116: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
-	83,  // 117: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
-	76,  // 118: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
-	76,  // 119: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
-	7,   // 120: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
-	68,  // 121: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
-	6,   // 122: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
-	76,  // 123: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
-	9,   // 124: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
-	12,  // 125: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
-	12,  // 126: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
-	50,  // 127: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
-	52,  // 128: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
-	54,  // 129: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
-	56,  // 130: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
-	58,  // 131: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	10,  // 132: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
-	28,  // 133: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
-	28,  // 134: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
-	51,  // 135: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
-	53,  // 136: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
-	55,  // 137: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
-	57,  // 138: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
-	59,  // 139: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	132, // [132:140] is the sub-list for method output_type
-	124, // [124:132] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	83,  // 54: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
+	34,  // 55: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
+	84,  // 56: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
+	85,  // 57: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
+	86,  // 58: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
+	64,  // 59: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
+	71,  // 60: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	83,  // 61: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
+	5,   // 62: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
+	0,   // 63: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
+	2,   // 64: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
+	44,  // 65: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
+	81,  // 66: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
+	39,  // 67: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
+	5,   // 68: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
+	40,  // 69: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
+	40,  // 70: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
+	3,   // 71: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
+	4,   // 72: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
+	32,  // 73: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
+	38,  // 74: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
+	44,  // 75: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
+	45,  // 76: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
+	83,  // 77: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
+	61,  // 78: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
+	87,  // 79: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
+	1,   // 80: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
+	0,   // 81: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
+	37,  // 82: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
+	42,  // 83: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
+	43,  // 84: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	81,  // 85: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
+	44,  // 86: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
+	42,  // 87: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
+	37,  // 88: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
+	44,  // 89: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
+	88,  // 90: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
+	0,   // 91: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
+	44,  // 92: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
+	2,   // 93: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
+	83,  // 94: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
+	45,  // 95: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
+	83,  // 96: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
+	7,   // 97: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
+	65,  // 98: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
+	49,  // 99: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
+	81,  // 100: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
+	8,   // 101: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
+	66,  // 102: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
+	6,   // 103: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
+	48,  // 104: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
+	47,  // 105: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
+	83,  // 106: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
+	39,  // 107: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
+	6,   // 108: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
+	1,   // 109: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
+	0,   // 110: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
+	43,  // 111: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	5,   // 112: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
+	28,  // 113: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	67,  // 114: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
+	7,   // 115: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
+	60,  // 116: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
+	60,  // 117: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
+	72,  // 118: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
+	46,  // 119: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
+	73,  // 120: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
+	60,  // 121: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
+	85,  // 122: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
+	84,  // 123: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
+	76,  // 124: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
+	76,  // 125: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
+	7,   // 126: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
+	68,  // 127: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
+	6,   // 128: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
+	76,  // 129: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
+	9,   // 130: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
+	12,  // 131: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
+	12,  // 132: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
+	50,  // 133: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
+	52,  // 134: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
+	54,  // 135: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
+	56,  // 136: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
+	58,  // 137: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	10,  // 138: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
+	28,  // 139: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
+	28,  // 140: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
+	51,  // 141: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
+	53,  // 142: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
+	55,  // 143: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
+	57,  // 144: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
+	59,  // 145: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	138, // [138:146] is the sub-list for method output_type
+	130, // [130:138] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_executor_service_proto_init() }

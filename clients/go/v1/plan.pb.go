@@ -566,9 +566,9 @@ func (PlanPartKind) EnumDescriptor() ([]byte, []int) {
 // passed on unchanged.
 type PlanHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Hex SHA-256 of this header (without `plan_id` and `traceparent`) and of every step in order; each message is encoded
-	// deterministically and preceded by its length as a varint. The id does not depend on whether the plan was requested as
-	// `encoded`. Required: 64 digits; at most 253 bytes are read.
+	// Hex SHA-256 of this header (without `plan_id`, `traceparent` and the `named_options` of its warnings) and of every step in order;
+	// each message is encoded deterministically and preceded by its length as a varint. The id does not depend on whether the plan was
+	// requested as `encoded`. Required: 64 digits; at most 253 bytes are read.
 	PlanId string `protobuf:"bytes,1,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
 	// Whether the design is deployed or undeployed. Required: unspecified is refused.
 	Operation Operation `protobuf:"varint,2,opt,name=operation,proto3,enum=switchyard.v1.Operation" json:"operation,omitempty"`
@@ -1581,11 +1581,13 @@ type Warning struct {
 	// Description of the cause and of what to do, for people. Never empty. No separate limit.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// Position in the document of the component, or of whatever else the warning is about. Empty: the design came as structured
-	// data, or the warning is about the design or the request as a whole. At most one. `message` ends with it too.
+	// data, or the warning is about the design or the request as a whole. At most one.
 	At []*Position `protobuf:"bytes,5,rep,name=at,proto3" json:"at,omitempty"`
 	// `File.name` of the file that `at` is in; for a file in an archive, followed by `/` and its name there. Empty: there is no
 	// position, or the design did not come as files. No separate limit.
-	File          string `protobuf:"bytes,6,opt,name=file,proto3" json:"file,omitempty"`
+	File string `protobuf:"bytes,6,opt,name=file,proto3" json:"file,omitempty"`
+	// The options that `message` names. Empty: it names none. No separate limit.
+	NamedOptions  []*NamedOption `protobuf:"bytes,7,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1662,6 +1664,70 @@ func (x *Warning) GetFile() string {
 	return ""
 }
 
+func (x *Warning) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
+}
+
+// A request option that an error or a warning names. The message spells it in backticks, as `name` or as `name: value`. A client can
+// replace these words with its own name for the option, as the `switchyard` command does with its flags.
+type NamedOption struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a field of RunOptions or of the request, such as `force_conflicts`. Never empty. No separate limit.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The value that the message refers to, such as `true` or `EXISTING_ADOPT`. For a repeated field, one entry. Empty: the message
+	// names no value. No separate limit.
+	Value         string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamedOption) Reset() {
+	*x = NamedOption{}
+	mi := &file_switchyard_v1_plan_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamedOption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamedOption) ProtoMessage() {}
+
+func (x *NamedOption) ProtoReflect() protoreflect.Message {
+	mi := &file_switchyard_v1_plan_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamedOption.ProtoReflect.Descriptor instead.
+func (*NamedOption) Descriptor() ([]byte, []int) {
+	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *NamedOption) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamedOption) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 // Position in a text, as an editor shows it. Lines and columns count from 1; columns count characters.
 type Position struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1675,7 +1741,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_switchyard_v1_plan_proto_msgTypes[12]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1753,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_plan_proto_msgTypes[12]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1766,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{12}
+	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Position) GetLine() uint32 {
@@ -1833,7 +1899,7 @@ type RunOptions struct {
 
 func (x *RunOptions) Reset() {
 	*x = RunOptions{}
-	mi := &file_switchyard_v1_plan_proto_msgTypes[13]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1911,7 @@ func (x *RunOptions) String() string {
 func (*RunOptions) ProtoMessage() {}
 
 func (x *RunOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_plan_proto_msgTypes[13]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1924,7 @@ func (x *RunOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunOptions.ProtoReflect.Descriptor instead.
 func (*RunOptions) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{13}
+	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunOptions) GetStepTimeout() *durationpb.Duration {
@@ -2132,7 +2198,7 @@ type ObjectIdentity struct {
 
 func (x *ObjectIdentity) Reset() {
 	*x = ObjectIdentity{}
-	mi := &file_switchyard_v1_plan_proto_msgTypes[14]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2210,7 @@ func (x *ObjectIdentity) String() string {
 func (*ObjectIdentity) ProtoMessage() {}
 
 func (x *ObjectIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_plan_proto_msgTypes[14]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2223,7 @@ func (x *ObjectIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectIdentity.ProtoReflect.Descriptor instead.
 func (*ObjectIdentity) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{14}
+	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ObjectIdentity) GetApiVersion() string {
@@ -2203,7 +2269,7 @@ type EncodedPart struct {
 
 func (x *EncodedPart) Reset() {
 	*x = EncodedPart{}
-	mi := &file_switchyard_v1_plan_proto_msgTypes[15]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2281,7 @@ func (x *EncodedPart) String() string {
 func (*EncodedPart) ProtoMessage() {}
 
 func (x *EncodedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_switchyard_v1_plan_proto_msgTypes[15]
+	mi := &file_switchyard_v1_plan_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2294,7 @@ func (x *EncodedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncodedPart.ProtoReflect.Descriptor instead.
 func (*EncodedPart) Descriptor() ([]byte, []int) {
-	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{15}
+	return file_switchyard_v1_plan_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EncodedPart) GetKind() PlanPartKind {
@@ -2334,14 +2400,18 @@ const file_switchyard_v1_plan_proto_rawDesc = "" +
 	"\bSetAside\x12!\n" +
 	"\fcomponent_id\x18\x01 \x01(\tR\vcomponentId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04kind\x18\x03 \x01(\tR\x04kind\"\xad\x01\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\"\xee\x01\n" +
 	"\aWarning\x12!\n" +
 	"\fcomponent_id\x18\x01 \x01(\tR\vcomponentId\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x12\n" +
 	"\x04code\x18\x03 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12'\n" +
 	"\x02at\x18\x05 \x03(\v2\x17.switchyard.v1.PositionR\x02at\x12\x12\n" +
-	"\x04file\x18\x06 \x01(\tR\x04file\"6\n" +
+	"\x04file\x18\x06 \x01(\tR\x04file\x12?\n" +
+	"\rnamed_options\x18\a \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"7\n" +
+	"\vNamedOption\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"6\n" +
 	"\bPosition\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\rR\x06column\"\xdb\v\n" +
@@ -2465,7 +2535,7 @@ func file_switchyard_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_switchyard_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_switchyard_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_switchyard_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_switchyard_v1_plan_proto_goTypes = []any{
 	(Logs)(0),                   // 0: switchyard.v1.Logs
 	(Hooks)(0),                  // 1: switchyard.v1.Hooks
@@ -2488,16 +2558,17 @@ var file_switchyard_v1_plan_proto_goTypes = []any{
 	(*Chart)(nil),               // 18: switchyard.v1.Chart
 	(*SetAside)(nil),            // 19: switchyard.v1.SetAside
 	(*Warning)(nil),             // 20: switchyard.v1.Warning
-	(*Position)(nil),            // 21: switchyard.v1.Position
-	(*RunOptions)(nil),          // 22: switchyard.v1.RunOptions
-	(*ObjectIdentity)(nil),      // 23: switchyard.v1.ObjectIdentity
-	(*EncodedPart)(nil),         // 24: switchyard.v1.EncodedPart
-	(*durationpb.Duration)(nil), // 25: google.protobuf.Duration
+	(*NamedOption)(nil),         // 21: switchyard.v1.NamedOption
+	(*Position)(nil),            // 22: switchyard.v1.Position
+	(*RunOptions)(nil),          // 23: switchyard.v1.RunOptions
+	(*ObjectIdentity)(nil),      // 24: switchyard.v1.ObjectIdentity
+	(*EncodedPart)(nil),         // 25: switchyard.v1.EncodedPart
+	(*durationpb.Duration)(nil), // 26: google.protobuf.Duration
 }
 var file_switchyard_v1_plan_proto_depIdxs = []int32{
 	5,  // 0: switchyard.v1.PlanHeader.operation:type_name -> switchyard.v1.Operation
 	14, // 1: switchyard.v1.PlanHeader.design:type_name -> switchyard.v1.DesignRef
-	22, // 2: switchyard.v1.PlanHeader.options:type_name -> switchyard.v1.RunOptions
+	23, // 2: switchyard.v1.PlanHeader.options:type_name -> switchyard.v1.RunOptions
 	19, // 3: switchyard.v1.PlanHeader.set_aside:type_name -> switchyard.v1.SetAside
 	20, // 4: switchyard.v1.PlanHeader.warnings:type_name -> switchyard.v1.Warning
 	10, // 5: switchyard.v1.PlanHeader.versions:type_name -> switchyard.v1.ClusterVersion
@@ -2506,23 +2577,24 @@ var file_switchyard_v1_plan_proto_depIdxs = []int32{
 	16, // 8: switchyard.v1.PlanStep.direct:type_name -> switchyard.v1.DirectRoute
 	17, // 9: switchyard.v1.PlanStep.adapter:type_name -> switchyard.v1.AdapterRoute
 	18, // 10: switchyard.v1.PlanStep.chart:type_name -> switchyard.v1.Chart
-	23, // 11: switchyard.v1.PlanStep.object:type_name -> switchyard.v1.ObjectIdentity
+	24, // 11: switchyard.v1.PlanStep.object:type_name -> switchyard.v1.ObjectIdentity
 	12, // 12: switchyard.v1.PlanStep.variant:type_name -> switchyard.v1.StepVariant
 	6,  // 13: switchyard.v1.AdapterRoute.protocol:type_name -> switchyard.v1.AdapterProtocol
-	21, // 14: switchyard.v1.Warning.at:type_name -> switchyard.v1.Position
-	25, // 15: switchyard.v1.RunOptions.step_timeout:type_name -> google.protobuf.Duration
-	7,  // 16: switchyard.v1.RunOptions.on_disconnect:type_name -> switchyard.v1.OnDisconnect
-	3,  // 17: switchyard.v1.RunOptions.existing:type_name -> switchyard.v1.Existing
-	2,  // 18: switchyard.v1.RunOptions.prune:type_name -> switchyard.v1.Prune
-	4,  // 19: switchyard.v1.RunOptions.on_failure:type_name -> switchyard.v1.OnFailure
-	1,  // 20: switchyard.v1.RunOptions.hooks:type_name -> switchyard.v1.Hooks
-	0,  // 21: switchyard.v1.RunOptions.logs:type_name -> switchyard.v1.Logs
-	8,  // 22: switchyard.v1.EncodedPart.kind:type_name -> switchyard.v1.PlanPartKind
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	22, // 14: switchyard.v1.Warning.at:type_name -> switchyard.v1.Position
+	21, // 15: switchyard.v1.Warning.named_options:type_name -> switchyard.v1.NamedOption
+	26, // 16: switchyard.v1.RunOptions.step_timeout:type_name -> google.protobuf.Duration
+	7,  // 17: switchyard.v1.RunOptions.on_disconnect:type_name -> switchyard.v1.OnDisconnect
+	3,  // 18: switchyard.v1.RunOptions.existing:type_name -> switchyard.v1.Existing
+	2,  // 19: switchyard.v1.RunOptions.prune:type_name -> switchyard.v1.Prune
+	4,  // 20: switchyard.v1.RunOptions.on_failure:type_name -> switchyard.v1.OnFailure
+	1,  // 21: switchyard.v1.RunOptions.hooks:type_name -> switchyard.v1.Hooks
+	0,  // 22: switchyard.v1.RunOptions.logs:type_name -> switchyard.v1.Logs
+	8,  // 23: switchyard.v1.EncodedPart.kind:type_name -> switchyard.v1.PlanPartKind
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_plan_proto_init() }
@@ -2540,7 +2612,7 @@ func file_switchyard_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_switchyard_v1_plan_proto_rawDesc), len(file_switchyard_v1_plan_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -631,7 +631,9 @@ type Problem struct {
 	// the design did not come as files.
 	Files []string `protobuf:"bytes,8,rep,name=files,proto3" json:"files,omitempty"`
 	// Whether the problem is a patch or an image that has matched no object, and is otherwise valid.
-	HitsNothing   bool `protobuf:"varint,9,opt,name=hits_nothing,json=hitsNothing,proto3" json:"hits_nothing,omitempty"`
+	HitsNothing bool `protobuf:"varint,9,opt,name=hits_nothing,json=hitsNothing,proto3" json:"hits_nothing,omitempty"`
+	// The options that `message` names.
+	NamedOptions  []*NamedOption `protobuf:"bytes,10,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -727,6 +729,13 @@ func (x *Problem) GetHitsNothing() bool {
 		return x.HitsNothing
 	}
 	return false
+}
+
+func (x *Problem) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
 }
 
 // Request for the capabilities of a planner.
@@ -1504,7 +1513,7 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\bstrategy\x18\n" +
 	" \x01(\v2\x17.switchyard.v1.StrategyR\bstrategy\x12(\n" +
 	"\x10all_fields_known\x18d \x01(\bR\x0eallFieldsKnownB\x06\n" +
-	"\x04part\"\x84\x02\n" +
+	"\x04part\"\xc5\x02\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12!\n" +
 	"\fcomponent_id\x18\x02 \x01(\tR\vcomponentId\x12\x1c\n" +
@@ -1514,7 +1523,9 @@ const file_switchyard_v1_planner_service_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x12\n" +
 	"\x04hint\x18\a \x01(\tR\x04hint\x12\x14\n" +
 	"\x05files\x18\b \x03(\tR\x05files\x12!\n" +
-	"\fhits_nothing\x18\t \x01(\bR\vhitsNothing\"&\n" +
+	"\fhits_nothing\x18\t \x01(\bR\vhitsNothing\x12?\n" +
+	"\rnamed_options\x18\n" +
+	" \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"&\n" +
 	"$PlannerServiceGetCapabilitiesRequest\"\xf3\x01\n" +
 	"%PlannerServiceGetCapabilitiesResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
@@ -1607,11 +1618,12 @@ var file_switchyard_v1_planner_service_proto_goTypes = []any{
 	(*EncodedPart)(nil),                           // 22: switchyard.v1.EncodedPart
 	(*Strategy)(nil),                              // 23: switchyard.v1.Strategy
 	(*Position)(nil),                              // 24: switchyard.v1.Position
-	(*durationpb.Duration)(nil),                   // 25: google.protobuf.Duration
-	(*structpb.Struct)(nil),                       // 26: google.protobuf.Struct
-	(*structpb.Value)(nil),                        // 27: google.protobuf.Value
-	(AdapterProtocol)(0),                          // 28: switchyard.v1.AdapterProtocol
-	(*Chart)(nil),                                 // 29: switchyard.v1.Chart
+	(*NamedOption)(nil),                           // 25: switchyard.v1.NamedOption
+	(*durationpb.Duration)(nil),                   // 26: google.protobuf.Duration
+	(*structpb.Struct)(nil),                       // 27: google.protobuf.Struct
+	(*structpb.Value)(nil),                        // 28: google.protobuf.Value
+	(AdapterProtocol)(0),                          // 29: switchyard.v1.AdapterProtocol
+	(*Chart)(nil),                                 // 30: switchyard.v1.Chart
 }
 var file_switchyard_v1_planner_service_proto_depIdxs = []int32{
 	7,  // 0: switchyard.v1.PlanRequest.design:type_name -> switchyard.v1.Design
@@ -1631,27 +1643,28 @@ var file_switchyard_v1_planner_service_proto_depIdxs = []int32{
 	4,  // 14: switchyard.v1.PlanResponse.problem:type_name -> switchyard.v1.Problem
 	23, // 15: switchyard.v1.PlanResponse.strategy:type_name -> switchyard.v1.Strategy
 	24, // 16: switchyard.v1.Problem.at:type_name -> switchyard.v1.Position
-	25, // 17: switchyard.v1.PlannerServiceGetCapabilitiesResponse.max_planning_time:type_name -> google.protobuf.Duration
-	26, // 18: switchyard.v1.Design.structured:type_name -> google.protobuf.Struct
-	10, // 19: switchyard.v1.Design.files:type_name -> switchyard.v1.Files
-	8,  // 20: switchyard.v1.Design.files_by_cluster:type_name -> switchyard.v1.FilesByCluster
-	9,  // 21: switchyard.v1.FilesByCluster.groups:type_name -> switchyard.v1.FileGroup
-	11, // 22: switchyard.v1.FileGroup.files:type_name -> switchyard.v1.File
-	11, // 23: switchyard.v1.Files.files:type_name -> switchyard.v1.File
-	13, // 24: switchyard.v1.Registry.registrants:type_name -> switchyard.v1.Registrant
-	14, // 25: switchyard.v1.Registry.models:type_name -> switchyard.v1.Model
-	27, // 26: switchyard.v1.Registrant.port:type_name -> google.protobuf.Value
-	28, // 27: switchyard.v1.Registrant.protocol:type_name -> switchyard.v1.AdapterProtocol
-	29, // 28: switchyard.v1.Model.chart:type_name -> switchyard.v1.Chart
-	0,  // 29: switchyard.v1.PlannerService.Plan:input_type -> switchyard.v1.PlanRequest
-	5,  // 30: switchyard.v1.PlannerService.GetCapabilities:input_type -> switchyard.v1.PlannerServiceGetCapabilitiesRequest
-	3,  // 31: switchyard.v1.PlannerService.Plan:output_type -> switchyard.v1.PlanResponse
-	6,  // 32: switchyard.v1.PlannerService.GetCapabilities:output_type -> switchyard.v1.PlannerServiceGetCapabilitiesResponse
-	31, // [31:33] is the sub-list for method output_type
-	29, // [29:31] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	25, // 17: switchyard.v1.Problem.named_options:type_name -> switchyard.v1.NamedOption
+	26, // 18: switchyard.v1.PlannerServiceGetCapabilitiesResponse.max_planning_time:type_name -> google.protobuf.Duration
+	27, // 19: switchyard.v1.Design.structured:type_name -> google.protobuf.Struct
+	10, // 20: switchyard.v1.Design.files:type_name -> switchyard.v1.Files
+	8,  // 21: switchyard.v1.Design.files_by_cluster:type_name -> switchyard.v1.FilesByCluster
+	9,  // 22: switchyard.v1.FilesByCluster.groups:type_name -> switchyard.v1.FileGroup
+	11, // 23: switchyard.v1.FileGroup.files:type_name -> switchyard.v1.File
+	11, // 24: switchyard.v1.Files.files:type_name -> switchyard.v1.File
+	13, // 25: switchyard.v1.Registry.registrants:type_name -> switchyard.v1.Registrant
+	14, // 26: switchyard.v1.Registry.models:type_name -> switchyard.v1.Model
+	28, // 27: switchyard.v1.Registrant.port:type_name -> google.protobuf.Value
+	29, // 28: switchyard.v1.Registrant.protocol:type_name -> switchyard.v1.AdapterProtocol
+	30, // 29: switchyard.v1.Model.chart:type_name -> switchyard.v1.Chart
+	0,  // 30: switchyard.v1.PlannerService.Plan:input_type -> switchyard.v1.PlanRequest
+	5,  // 31: switchyard.v1.PlannerService.GetCapabilities:input_type -> switchyard.v1.PlannerServiceGetCapabilitiesRequest
+	3,  // 32: switchyard.v1.PlannerService.Plan:output_type -> switchyard.v1.PlanResponse
+	6,  // 33: switchyard.v1.PlannerService.GetCapabilities:output_type -> switchyard.v1.PlannerServiceGetCapabilitiesResponse
+	32, // [32:34] is the sub-list for method output_type
+	30, // [30:32] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_planner_service_proto_init() }

@@ -2433,7 +2433,9 @@ type RolloutCluster struct {
 	// for each tenth of the soak, and for each new state or failure.
 	Checks []*CheckResult `protobuf:"bytes,17,rep,name=checks,proto3" json:"checks,omitempty"`
 	// The result of each check in its last dry run, before the change.
-	ChecksBefore  []*CheckResult `protobuf:"bytes,18,rep,name=checks_before,json=checksBefore,proto3" json:"checks_before,omitempty"`
+	ChecksBefore []*CheckResult `protobuf:"bytes,18,rep,name=checks_before,json=checksBefore,proto3" json:"checks_before,omitempty"`
+	// The options that the messages of its runs name. `cause`, `notes` and `kept` quote those messages.
+	NamedOptions  []*NamedOption `protobuf:"bytes,19,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2590,6 +2592,13 @@ func (x *RolloutCluster) GetChecks() []*CheckResult {
 func (x *RolloutCluster) GetChecksBefore() []*CheckResult {
 	if x != nil {
 		return x.ChecksBefore
+	}
+	return nil
+}
+
+func (x *RolloutCluster) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
 	}
 	return nil
 }
@@ -2906,7 +2915,7 @@ const file_switchyard_v1_rollout_service_proto_rawDesc = "" +
 	"\bapproved\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bapproved\x12\x1f\n" +
 	"\vapproved_by\x18\x05 \x01(\tR\n" +
 	"approvedBy\x12\x19\n" +
-	"\btrace_id\x18\x06 \x01(\tR\atraceId\"\xe4\x04\n" +
+	"\btrace_id\x18\x06 \x01(\tR\atraceId\"\xa5\x05\n" +
 	"\x0eRolloutCluster\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05stage\x18\x02 \x01(\tR\x05stage\x128\n" +
@@ -2927,7 +2936,8 @@ const file_switchyard_v1_rollout_service_proto_rawDesc = "" +
 	"\n" +
 	"has_passed\x18\x10 \x01(\bR\thasPassed\x122\n" +
 	"\x06checks\x18\x11 \x03(\v2\x1a.switchyard.v1.CheckResultR\x06checks\x12?\n" +
-	"\rchecks_before\x18\x12 \x03(\v2\x1a.switchyard.v1.CheckResultR\fchecksBefore\"\xc0\x02\n" +
+	"\rchecks_before\x18\x12 \x03(\v2\x1a.switchyard.v1.CheckResultR\fchecksBefore\x12?\n" +
+	"\rnamed_options\x18\x13 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"\xc0\x02\n" +
 	"\vCheckResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.switchyard.v1.CheckStateR\x05state\x12\x19\n" +
@@ -3080,6 +3090,7 @@ var file_switchyard_v1_rollout_service_proto_goTypes = []any{
 	(OnStageFailure)(0),              // 47: switchyard.v1.OnStageFailure
 	(*PlannedStage)(nil),             // 48: switchyard.v1.PlannedStage
 	(*durationpb.Duration)(nil),      // 49: google.protobuf.Duration
+	(*NamedOption)(nil),              // 50: switchyard.v1.NamedOption
 }
 var file_switchyard_v1_rollout_service_proto_depIdxs = []int32{
 	36, // 0: switchyard.v1.StartRolloutRequest.header:type_name -> switchyard.v1.PlanHeader
@@ -3126,35 +3137,36 @@ var file_switchyard_v1_rollout_service_proto_depIdxs = []int32{
 	33, // 41: switchyard.v1.RolloutCluster.runs:type_name -> switchyard.v1.RolloutRun
 	32, // 42: switchyard.v1.RolloutCluster.checks:type_name -> switchyard.v1.CheckResult
 	32, // 43: switchyard.v1.RolloutCluster.checks_before:type_name -> switchyard.v1.CheckResult
-	1,  // 44: switchyard.v1.CheckResult.state:type_name -> switchyard.v1.CheckState
-	44, // 45: switchyard.v1.CheckResult.time:type_name -> google.protobuf.Timestamp
-	44, // 46: switchyard.v1.CheckResult.last_failure:type_name -> google.protobuf.Timestamp
-	5,  // 47: switchyard.v1.RolloutRun.purpose:type_name -> switchyard.v1.RolloutClusterState
-	6,  // 48: switchyard.v1.RolloutService.StartRollout:input_type -> switchyard.v1.StartRolloutRequest
-	10, // 49: switchyard.v1.RolloutService.WatchRollout:input_type -> switchyard.v1.WatchRolloutRequest
-	12, // 50: switchyard.v1.RolloutService.GetRollout:input_type -> switchyard.v1.GetRolloutRequest
-	16, // 51: switchyard.v1.RolloutService.GetStageDiff:input_type -> switchyard.v1.GetStageDiffRequest
-	18, // 52: switchyard.v1.RolloutService.GetDeniedActions:input_type -> switchyard.v1.GetDeniedActionsRequest
-	15, // 53: switchyard.v1.RolloutService.ListRollouts:input_type -> switchyard.v1.ListRolloutsRequest
-	21, // 54: switchyard.v1.RolloutService.ApproveRollout:input_type -> switchyard.v1.ApproveRolloutRequest
-	23, // 55: switchyard.v1.RolloutService.PauseRollout:input_type -> switchyard.v1.PauseRolloutRequest
-	25, // 56: switchyard.v1.RolloutService.ResumeRollout:input_type -> switchyard.v1.ResumeRolloutRequest
-	27, // 57: switchyard.v1.RolloutService.AbortRollout:input_type -> switchyard.v1.AbortRolloutRequest
-	9,  // 58: switchyard.v1.RolloutService.StartRollout:output_type -> switchyard.v1.StartRolloutResponse
-	11, // 59: switchyard.v1.RolloutService.WatchRollout:output_type -> switchyard.v1.WatchRolloutResponse
-	13, // 60: switchyard.v1.RolloutService.GetRollout:output_type -> switchyard.v1.GetRolloutResponse
-	17, // 61: switchyard.v1.RolloutService.GetStageDiff:output_type -> switchyard.v1.GetStageDiffResponse
-	19, // 62: switchyard.v1.RolloutService.GetDeniedActions:output_type -> switchyard.v1.GetDeniedActionsResponse
-	20, // 63: switchyard.v1.RolloutService.ListRollouts:output_type -> switchyard.v1.ListRolloutsResponse
-	22, // 64: switchyard.v1.RolloutService.ApproveRollout:output_type -> switchyard.v1.ApproveRolloutResponse
-	24, // 65: switchyard.v1.RolloutService.PauseRollout:output_type -> switchyard.v1.PauseRolloutResponse
-	26, // 66: switchyard.v1.RolloutService.ResumeRollout:output_type -> switchyard.v1.ResumeRolloutResponse
-	28, // 67: switchyard.v1.RolloutService.AbortRollout:output_type -> switchyard.v1.AbortRolloutResponse
-	58, // [58:68] is the sub-list for method output_type
-	48, // [48:58] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	50, // 44: switchyard.v1.RolloutCluster.named_options:type_name -> switchyard.v1.NamedOption
+	1,  // 45: switchyard.v1.CheckResult.state:type_name -> switchyard.v1.CheckState
+	44, // 46: switchyard.v1.CheckResult.time:type_name -> google.protobuf.Timestamp
+	44, // 47: switchyard.v1.CheckResult.last_failure:type_name -> google.protobuf.Timestamp
+	5,  // 48: switchyard.v1.RolloutRun.purpose:type_name -> switchyard.v1.RolloutClusterState
+	6,  // 49: switchyard.v1.RolloutService.StartRollout:input_type -> switchyard.v1.StartRolloutRequest
+	10, // 50: switchyard.v1.RolloutService.WatchRollout:input_type -> switchyard.v1.WatchRolloutRequest
+	12, // 51: switchyard.v1.RolloutService.GetRollout:input_type -> switchyard.v1.GetRolloutRequest
+	16, // 52: switchyard.v1.RolloutService.GetStageDiff:input_type -> switchyard.v1.GetStageDiffRequest
+	18, // 53: switchyard.v1.RolloutService.GetDeniedActions:input_type -> switchyard.v1.GetDeniedActionsRequest
+	15, // 54: switchyard.v1.RolloutService.ListRollouts:input_type -> switchyard.v1.ListRolloutsRequest
+	21, // 55: switchyard.v1.RolloutService.ApproveRollout:input_type -> switchyard.v1.ApproveRolloutRequest
+	23, // 56: switchyard.v1.RolloutService.PauseRollout:input_type -> switchyard.v1.PauseRolloutRequest
+	25, // 57: switchyard.v1.RolloutService.ResumeRollout:input_type -> switchyard.v1.ResumeRolloutRequest
+	27, // 58: switchyard.v1.RolloutService.AbortRollout:input_type -> switchyard.v1.AbortRolloutRequest
+	9,  // 59: switchyard.v1.RolloutService.StartRollout:output_type -> switchyard.v1.StartRolloutResponse
+	11, // 60: switchyard.v1.RolloutService.WatchRollout:output_type -> switchyard.v1.WatchRolloutResponse
+	13, // 61: switchyard.v1.RolloutService.GetRollout:output_type -> switchyard.v1.GetRolloutResponse
+	17, // 62: switchyard.v1.RolloutService.GetStageDiff:output_type -> switchyard.v1.GetStageDiffResponse
+	19, // 63: switchyard.v1.RolloutService.GetDeniedActions:output_type -> switchyard.v1.GetDeniedActionsResponse
+	20, // 64: switchyard.v1.RolloutService.ListRollouts:output_type -> switchyard.v1.ListRolloutsResponse
+	22, // 65: switchyard.v1.RolloutService.ApproveRollout:output_type -> switchyard.v1.ApproveRolloutResponse
+	24, // 66: switchyard.v1.RolloutService.PauseRollout:output_type -> switchyard.v1.PauseRolloutResponse
+	26, // 67: switchyard.v1.RolloutService.ResumeRollout:output_type -> switchyard.v1.ResumeRolloutResponse
+	28, // 68: switchyard.v1.RolloutService.AbortRollout:output_type -> switchyard.v1.AbortRolloutResponse
+	59, // [59:69] is the sub-list for method output_type
+	49, // [49:59] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_rollout_service_proto_init() }

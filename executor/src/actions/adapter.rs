@@ -173,7 +173,7 @@ impl ByAdapter<'_> {
         let AdapterTask { work, order, removes, .. } = task;
         let looks = self.look_after(task, response, called).await;
         let mut judged = judge::judge(task, response, &looks);
-        judged.warnings.extend(note);
+        judged.warnings.extend(note.map(Into::into));
 
         let otherwise = if matches!(response, Err(Error::Failed { .. })) {
             UnitOutcome::Failed
@@ -204,7 +204,8 @@ impl ByAdapter<'_> {
 
         if !removes && attempt.result.is_ok() {
             for look in &looks {
-                attempt.warnings.extend(look.taken(self.cx.cluster(look.at), called).await);
+                let warning = look.taken(self.cx.cluster(look.at), called).await;
+                attempt.warnings.extend(warning.map(Into::into));
             }
         }
         attempt

@@ -19,6 +19,8 @@ pub(super) mod scale;
 
 use serde_json::Value;
 
+use switchyard_service::{message, message::UserMessage};
+
 use self::{
     conflict::{Settled, SharedObject},
     hold::UntouchedObject,
@@ -144,10 +146,8 @@ async fn resolve_refusals<W: ApplyWriter>(
                     );
                 }
                 if let Some(design) = from {
-                    outcome.warnings.push(format!(
-                        "it belonged to {} and was taken over",
-                        task.describe(&design).await
-                    ));
+                    let owner = task.describe(&design).await;
+                    outcome.warnings.push(message!("it belonged to {owner} and was taken over"));
                 }
             }
             Ok(Settled::Share(shared)) => {
@@ -162,7 +162,7 @@ async fn resolve_refusals<W: ApplyWriter>(
     while let Some(failure) = refusal::of(&outcome, Reason::Invalid)
         && let Some(warning) = refusal::drop_nulls(task, &failure).await
     {
-        outcome.warnings.push(warning);
+        outcome.warnings.push(warning.into());
         outcome = after(outcome.warnings, writer.send(task, force).await);
     }
 
@@ -190,7 +190,7 @@ async fn resolve_refusals<W: ApplyWriter>(
 }
 
 /// Returns the outcome of a further request, with the warnings of the earlier requests.
-fn after<T>(mut warnings: Vec<String>, next: PatchOutcome<T>) -> PatchOutcome<T> {
+fn after<T>(mut warnings: Vec<UserMessage>, next: PatchOutcome<T>) -> PatchOutcome<T> {
     warnings.extend(next.warnings);
     PatchOutcome { result: next.result, warnings }
 }

@@ -22,7 +22,7 @@ use std::{
 
 use futures::future::join_all;
 use switchyard_proto::v1::{self, Change};
-use switchyard_service::attributes as common;
+use switchyard_service::{attributes as common, message::UserMessage};
 use tokio::{
     sync::OnceCell,
     time::{Duration, Instant},
@@ -159,7 +159,7 @@ const DRY_RUN: Manner = Manner {
 struct ChartResult {
     change: Change,
     release: String,
-    note: String,
+    note: UserMessage,
 }
 
 /// Failure of the work on a chart.
@@ -353,7 +353,8 @@ impl ChartInstaller {
                 .await;
         let (release, result) = match result {
             Ok(ChartResult { change, release, note }) => {
-                span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &note);
+                span.record(attributes::RELEASE, &release)
+                    .record(attributes::CHART_NOTE, &note.text);
                 (release, Ok(NeedDone { change, note }))
             }
             Err(Failed { outcome, failure, release }) => {
@@ -361,11 +362,11 @@ impl ChartInstaller {
                     { attributes::CLUSTER } = cluster.name,
                     chart = key.shown(),
                     reason = failure.reason.as_str(),
-                    message = failure.message,
+                    message = failure.message.text,
                     "the work on a component's chart failed"
                 );
                 span.record(attributes::RELEASE, &release)
-                    .record(attributes::CHART_NOTE, &failure.message);
+                    .record(attributes::CHART_NOTE, &failure.message.text);
                 span.record(common::ERROR_TYPE, failure.reason.as_str());
                 call.iter().chain([&span]).for_each(|span| errors::mark(span, &failure.message));
                 (release, Err(NeedFailed { outcome, failure }))
@@ -432,10 +433,7 @@ impl ChartInstaller {
         };
         work(&task).await.map_err(|mut failed| {
             if waited >= LONG_WAIT {
-                failed
-                    .failure
-                    .message
-                    .push_str(&format!("; it had waited in line for {waited:.1?}"));
+                failed.failure.message.push(format!("; it had waited in line for {waited:.1?}"));
             }
             failed
         })

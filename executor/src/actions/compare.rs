@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence, Standing};
+use switchyard_service::{message, message::UserMessage};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -68,7 +69,7 @@ pub(crate) struct Compare {
 struct Differences {
     fields: Vec<FieldDiff>,
     left_out: u32,
-    warnings: Vec<String>,
+    warnings: Vec<UserMessage>,
     /// The one of the warnings that says that the API server has refused the object.
     refusal: Option<String>,
 }
@@ -158,7 +159,7 @@ impl Compare {
                     return attempt;
                 }
             }
-            attempt.warnings.retain(|warning| Some(warning) != refusal.as_ref());
+            attempt.warnings.retain(|warning| Some(&warning.text) != refusal.as_ref());
         }
         attempt
     }
@@ -230,9 +231,9 @@ fn conflict(task: &ObjectTask<'_>, metadata: &Metadata, diff: &[FieldDiff]) -> O
         ..Default::default()
     };
     let text =
-        format!("it conflicts with the field manager {manager}; {}", classify::resolve_conflict());
+        message!("it conflicts with the field manager {manager}; {}", classify::resolve_conflict());
     (write::resolve(conflict, options.existing(), &task.object.head) != Resolution::Force)
-        .then(|| Failure::new(Reason::Conflict, capped(&text)))
+        .then(|| Failure::new(Reason::Conflict, text.map(capped)))
 }
 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is
@@ -241,7 +242,8 @@ fn conflict(task: &ObjectTask<'_>, metadata: &Metadata, diff: &[FieldDiff]) -> O
 pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, Verdict> {
     let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
-        let warnings = wait::not_ready(&task, || seen.object()).await.into_iter().collect();
+        let warnings =
+            wait::not_ready(&task, || seen.object()).await.into_iter().map(Into::into).collect();
         return Ok(
             UntouchedObject { warnings, ..UntouchedObject::listed(seen) }.into_attempt(&task)
         );
@@ -253,7 +255,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         None => task.read().await?,
     };
     let Some(live) = live else {
-        return Ok(absent(cx, task.object, &format!("{name} does not exist")));
+        return Ok(absent(cx, task.object, format!("{name} does not exist")));
     };
     task.signs = (!task.is_of_an_adapter())
         .then(|| Signs::of(&task.object.manifest, &live, &cx.manager, false));
@@ -263,7 +265,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     let metadata = metadata
         .map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
     let differs = |standing,
-                   text: String,
+                   text: UserMessage,
                    Differences { fields: diff, left_out: diff_left_out, warnings, refusal },
                    would_fail| {
         let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
@@ -278,12 +280,12 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
             refusal,
             ..Observed::default()
         };
-        Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
+        Ok(AttemptResult { warnings, ..not_as_planned(text, observed) })
     };
     if metadata.deletion_timestamp.is_some() {
         return differs(
             Standing::BeingDeleted,
-            format!("{name} is being deleted"),
+            message!("{name} is being deleted"),
             Differences::default(),
             Some(classify::being_deleted(&task.subject).failure().clone()),
         );
@@ -327,13 +329,24 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
             let no_causes = Failure::new(Reason::OwnedByDesign, "");
             let refusal = classify::owned_by_design(&task.subject, &owner, &[], no_causes);
             let would_fail = Some(refusal.failure().clone());
-            return differs(Standing::OfAnotherDesign, text, Differences::default(), would_fail);
+            return differs(
+                Standing::OfAnotherDesign,
+                text.into(),
+                Differences::default(),
+                would_fail,
+            );
         }
-        return differs(Standing::OfAnotherDesign, text, differences(task, &live).await?, None);
+        return differs(
+            Standing::OfAnotherDesign,
+            text.into(),
+            differences(task, &live).await?,
+            None,
+        );
     }
     let mut differences = differences(task, &live).await?;
     if differences.fields.is_empty() {
-        differences.warnings.extend(wait::not_ready(task, || Some(live.clone())).await);
+        let not_ready = wait::not_ready(task, || Some(live.clone())).await;
+        differences.warnings.extend(not_ready.map(Into::into));
         let mut attempt =
             UntouchedObject::read(task, &live, differences.warnings).into_attempt(task);
         if let Some(observed) = &mut attempt.observed {
@@ -349,7 +362,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
     let adoption = adoption::of_preview(task, &metadata);
     differences.warnings.extend(adoption.map(adoption::warning));
 
-    let mut attempt = differs(Standing::Differs, text, differences, would_fail)?;
+    let mut attempt = differs(Standing::Differs, text.into(), differences, would_fail)?;
     if let Some(observed) = &mut attempt.observed {
         observed.adopts_if_approved = adoption == Some(Permission::Proposed);
     }
@@ -381,7 +394,7 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
         }
         Err(Verdict::Refused(failure)) if lacks_rights(&failure) => {
             let warning = "compared field by field, because the credentials may not patch it";
-            outcome.warnings.push(warning.to_owned());
+            outcome.warnings.push(warning.into());
             Ok(by_field(outcome.warnings))
         }
         Err(Verdict::Refused(failure)) => {
@@ -389,14 +402,18 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
                 "compared field by field, because the API server refuses to apply it: {}",
                 failure.message
             );
-            outcome.warnings.push(warning.clone());
+            outcome.warnings.push(warning.clone().into());
             Ok(Differences { refusal: Some(warning), ..by_field(outcome.warnings) })
         }
         Err(verdict) => Err(verdict),
     }
 }
 
-fn absent(cx: &Context, object: &plan::DirectObject, text: &str) -> AttemptResult {
+fn absent(
+    cx: &Context,
+    object: &plan::DirectObject,
+    text: impl Into<UserMessage>,
+) -> AttemptResult {
     not_as_planned(
         text,
         Observed {
@@ -430,8 +447,8 @@ fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) 
     AttemptResult { observed: Some(Box::new(observed)), ..attempt }
 }
 
-fn not_as_planned(text: &str, observed: Observed) -> AttemptResult {
-    let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, capped(text)));
+fn not_as_planned(text: impl Into<UserMessage>, observed: Observed) -> AttemptResult {
+    let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, text.into().map(capped)));
     AttemptResult { observed: Some(Box::new(observed)), ..AttemptResult::ended(verdict) }
 }
 

@@ -148,7 +148,7 @@ impl Context {
             && let KeepDetail::Shared(sharing) = kept.detail
         {
             let named = self.cluster(at).describe(design, namespace).await;
-            kept.message = sharing.message(&named);
+            kept.message = sharing.message(&named).into();
         }
     }
 

@@ -92,7 +92,7 @@ pub(super) async fn remove_in_turn(
 
     if let Ok(remove::Removed { change: Change::Removed, uid, .. }) = &outcome.result {
         let warning = Box::pin(waits.for_owned(uid, WorkloadNeeds::OfStep(order.step))).await;
-        outcome.warnings.extend(warning);
+        outcome.warnings.extend(warning.map(Into::into));
     }
     outcome
 }

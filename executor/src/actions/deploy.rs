@@ -12,6 +12,7 @@ use std::{
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
+use switchyard_service::message::UserMessage;
 
 use self::{unit::DeployUnit, writer::Writes};
 use super::{
@@ -191,7 +192,7 @@ impl Deploy {
                 let (diff, diff_left_out) =
                     diff::written(task, &applied, &mut outcome.warnings).await;
                 if !task.is_awaited() {
-                    outcome.warnings.extend(wait::stuck_pod(task, &applied).await);
+                    outcome.warnings.extend(wait::stuck_pod(task, &applied).await.map(Into::into));
                 }
                 let evidence =
                     if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
@@ -270,7 +271,7 @@ async fn keep_design_version(task: &mut ObjectTask<'_>) {
 fn altered(
     task: &ObjectTask<'_>,
     applied: &AppliedObject,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Vec<FieldDiff> {
     if !task.options().report_altered || applied.change == Change::Unchanged {
         return Vec::new();

@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use switchyard_service::{message, message::UserMessage};
+
 use super::{inventory::InventoryObject, task::ObjectTask};
 use crate::{
     kubernetes::objects::{
@@ -58,7 +60,7 @@ fn no_longer<'a>(
 pub(super) async fn written(
     task: &ObjectTask<'_>,
     applied: &AppliedObject,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> (Vec<FieldDiff>, u32) {
     if !task.options().report_diff || applied.change != Change::Configured {
         return (Vec::new(), 0);
@@ -108,7 +110,7 @@ pub(super) async fn written(
 pub(super) fn altered(
     task: &ObjectTask<'_>,
     after: &Value,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Vec<FieldDiff> {
     let declared = task.declared_beside(after);
     let differences = all_differences(&declared, after);
@@ -123,7 +125,7 @@ pub(super) fn altered(
     } else {
         String::new()
     };
-    warnings.push(format!(
+    warnings.push(message!(
         "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy \
          may have changed them",
         paths.join(", ")

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use switchyard_proto::v1;
-use switchyard_service::budget::Budget;
+use switchyard_service::{budget::Budget, message};
 use tokio::sync::mpsc;
 use tokio::{sync::OnceCell, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -286,7 +286,7 @@ impl DirectActions {
         if omits_namespace {
             attempt.warnings.insert(
                 0,
-                format!("{} is cluster-scoped, so its namespace was omitted", object.head.kind),
+                message!("{} is cluster-scoped, so its namespace was omitted", &object.head.kind),
             );
         }
         attempt

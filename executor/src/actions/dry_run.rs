@@ -7,6 +7,7 @@ pub(super) mod schema;
 use std::sync::Arc;
 
 use switchyard_proto::v1;
+use switchyard_service::message;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -139,7 +140,7 @@ impl Actions for DryRun {
                 let not_allowed =
                     self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
                 attempt.warnings.extend(
-                    not_allowed.map(|refusal| format!("the run would be refused: {refusal}")),
+                    not_allowed.map(|refusal| message!("the run would be refused: {refusal}")),
                 );
                 attempt
             }

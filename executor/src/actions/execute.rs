@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::join_all;
 use switchyard_proto::v1;
+use switchyard_service::message::UserMessage;
 use tokio::{
     sync::mpsc,
     time::{Duration, Instant},
@@ -254,7 +255,7 @@ impl Actions for Execute {
         self: Arc<Self>,
         states: Clusters<v1::DeploymentState>,
         none_left: bool,
-    ) -> Vec<String> {
+    ) -> Vec<UserMessage> {
         self.direct.end_hooks(&states, none_left).await
     }
 

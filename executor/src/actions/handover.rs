@@ -6,8 +6,6 @@ use std::{
     fmt,
 };
 
-use switchyard_service::wording::{by_client, phrases::SET_ADAPTER_ALLOW};
-
 use crate::{
     clients::adapter::{self, allow::AddressPattern},
     kubernetes::client::access::AccessSource,
@@ -36,14 +34,12 @@ impl fmt::Display for NotAllowed {
              {clusters}"
         )?;
 
-        // The command has no way to send a kubeconfig.
         if *impersonates {
-            let advice = by_client("; send a kubeconfig with the request", "");
-            write!(f, ", which an adapter gets only with --impersonate=false{advice}")
+            write!(f, ", which an adapter gets only with --impersonate=false")?;
         } else {
-            let alternative = by_client(", or send a kubeconfig with the request", "");
-            write!(f, "; {SET_ADAPTER_ALLOW} {address}{alternative}")
+            write!(f, "; allow that with --adapter-allow {address}")?;
         }
+        write!(f, ". A caller of the API can send a kubeconfig with the request instead")
     }
 }
 

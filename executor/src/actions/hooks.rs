@@ -13,6 +13,7 @@ use switchyard_proto::{
     hooks::Phase,
     v1::{self, DeploymentState},
 };
+use switchyard_service::{message, message::UserMessage};
 use tokio::time::Instant;
 
 pub(crate) use self::recorded::{HookReport, Moment, RecordedHook};
@@ -58,7 +59,7 @@ impl DirectActions {
         &self,
         states: &Clusters<DeploymentState>,
         none_left: bool,
-    ) -> Vec<String> {
+    ) -> Vec<UserMessage> {
         let concerned =
             states.iter_enumerated().filter(|(at, _)| self.hooks_on(*at).may_have_record());
         join_all(concerned.map(|(at, state)| Box::pin(self.hooks_on(at).end(*state, none_left))))
@@ -201,7 +202,7 @@ impl<'a> HookRunner<'a> {
         Some(Failure::new(Reason::NotReady, capped(&text)))
     }
 
-    async fn end(self, state: DeploymentState, none_left: bool) -> Vec<String> {
+    async fn end(self, state: DeploymentState, none_left: bool) -> Vec<UserMessage> {
         let plan = self.plan;
         let mut warnings = self.delete_temporary(EndOf::Run).await;
         let is_done = matches!(state, DeploymentState::Deployed | DeploymentState::Undeployed);
@@ -233,7 +234,7 @@ impl<'a> HookRunner<'a> {
             };
             let cluster = self.cluster_name();
             let why = &verdict.failure().message;
-            warnings.push(format!(
+            warnings.push(message!(
                 "the record of the hooks on cluster {cluster} cannot be written, {effect}: {why}"
             ));
         }

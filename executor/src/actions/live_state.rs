@@ -102,7 +102,7 @@ impl<'a> LiveStateReader<'a> {
         let live = match self.read(unit, None).await {
             Ok(Some(live)) => live,
             Ok(None) => return format!("the {kind} does not exist"),
-            Err(verdict) => return verdict.failure().message.clone(),
+            Err(verdict) => return verdict.failure().message.text.clone(),
         };
 
         let declared: Value = serde_json::from_slice(&planned.manifest).unwrap_or_default();

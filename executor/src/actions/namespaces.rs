@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use switchyard_service::message;
 use tokio::{
     sync::OnceCell,
     time::{Instant, timeout_at},
@@ -69,7 +70,7 @@ impl Namespaces {
         match timeout_at(deadline, cell.get_or_try_init(create)).await.unwrap_or(Ok(&())) {
             Ok(()) => classify::namespace_created(missing),
             Err(Verdict::Refused(failure)) => Verdict::Refused(Failure {
-                message: format!("{}; creating it failed: {}", missing.message, failure.message),
+                message: message!("{}; creating it failed: {}", &missing.message, failure.message),
                 ..failure
             }),
             Err(verdict) => verdict,

@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::{message, message::UserMessage};
 
 use super::{
     AttemptRequest, AttemptResult, LeftOverResult,
@@ -69,19 +69,21 @@ async fn make_room(
         .map(|holder| format!("{}/{}", holder.metadata.namespace, holder.metadata.name))
         .collect::<Vec<_>>()
         .join(", ");
-    let blocked = |way_out: &str| {
-        let text = format!(
-            "{} needs the node port or address of Service {names}, which an earlier version of \
-             the {DESIGN} left; {way_out}",
-            classify::name(&task.subject)
+    let blocked = |way_out: UserMessage| {
+        let text = message!(
+            "{} needs the node port or address of Service {names}, which an earlier version of the \
+             deployment left; {}",
+            classify::name(&task.subject),
+            way_out
         );
-        Verdict::Refused(Failure { message: capped(&text), ..refused.clone() })
+        Verdict::Refused(Failure { message: text.map(capped), ..refused.clone() })
     };
     // A rollback could not bring it back.
     if !plan.prunes() || plan.options.on_failure() == v1::OnFailure::RollBack {
         return Err(blocked(
             "delete that Service, or deploy with a prune and without a rollback, which deletes it \
-             first",
+             first"
+                .into(),
         ));
     }
     // The API server has refused the port before it looked at the rest.
@@ -92,7 +94,7 @@ async fn make_room(
     {
         let kept = fates.iter().find_map(|left_over| left_over.kept.as_ref());
         return Err(blocked(
-            &kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it")),
+            kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it")),
         ));
     }
     if !plan.dry_run {
@@ -106,7 +108,11 @@ async fn make_room(
     };
     let warning =
         format!("Service {names} would be pruned first, because it has the node port or address");
-    Ok(AttemptResult::new(Ok(done(&task.subject, applied, Evidence::Read)), 0, vec![warning]))
+    Ok(AttemptResult::new(
+        Ok(done(&task.subject, applied, Evidence::Read)),
+        0,
+        vec![warning.into()],
+    ))
 }
 
 /// Returns the left-over Services that have what the task's Service asks for.

@@ -8,7 +8,13 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
-use switchyard_service::wording::phrases::{COMPONENT, DEFAULT_NAMESPACE, PRUNE_AT_MOST};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{DEFAULT_NAMESPACE, PRUNE_AT_MOST},
+    },
+};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +71,7 @@ pub(super) struct Pruner<'a> {
 struct LeftOverFate {
     result: LeftOverResult,
     kept: Option<KeepDecision>,
-    warnings: Vec<String>,
+    warnings: Vec<UserMessage>,
 }
 
 impl<'a> Pruner<'a> {
@@ -199,7 +205,7 @@ impl<'a> Pruner<'a> {
     /// Returns a warning for each cluster that has the deployment of an undeploy with files only
     /// with other default namespaces. The run finds its objects absent, and would pass for the
     /// removal that the caller has meant.
-    fn about_other_namespaces(&self) -> Vec<String> {
+    fn about_other_namespaces(&self) -> Vec<UserMessage> {
         let plan = &self.cx.plan;
         if !plan.undeploys() || plan.removes_by_name() {
             return Vec::new();
@@ -211,21 +217,19 @@ impl<'a> Pruner<'a> {
             if cluster.record.get().is_some() || copies.is_empty() {
                 return None;
             }
-            Some(capped(&format!(
-                "the deployment stays on cluster {name}: {}",
-                self.deployed_with(&copies)
-            )))
+            let advice = self.deployed_with(&copies);
+            Some(message!("the deployment stays on cluster {name}: {}", advice).map(capped))
         };
         plan.clusters.iter_enumerated().filter_map(warning).collect()
     }
 
-    fn deployed_with(&self, namespaces: &[&str]) -> String {
-        format!(
-            "it was deployed there with namespace {}, not {}; run again with \
-             {DEFAULT_NAMESPACE} {}",
+    fn deployed_with(&self, namespaces: &[&str]) -> UserMessage {
+        message!(
+            "it was deployed there with namespace {}, not {}; run again with {} {}",
             namespaces.join(" and "),
-            self.cx.plan.options.default_namespace,
-            namespaces.join(" or "),
+            &self.cx.plan.options.default_namespace,
+            DEFAULT_NAMESPACE,
+            namespaces.join(" or ")
         )
     }
 
@@ -250,7 +254,7 @@ impl<'a> Pruner<'a> {
         } else if plan.prunes() && has_failed {
             let why =
                 if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
-            self.hold_all(KeepReason::RunIncomplete, &format!("not every {COMPONENT} {why}"));
+            self.hold_all(KeepReason::RunIncomplete, format!("not every object {why}"));
         } else if plan.prunes() {
             let wait = |&found| successors::await_ready(self.direct, found, self.stop).boxed();
             let waits: Vec<_> = all.iter().map(wait).collect();
@@ -315,7 +319,7 @@ impl<'a> Pruner<'a> {
     /// Returns the clusters on which an undeploy by name has found only what was deployed with
     /// another default namespace, each with a warning. The caller has most likely named the wrong
     /// one.
-    fn elsewhere(&self, all: &[(ClusterIx, &Dropped)]) -> Vec<(ClusterIx, String)> {
+    fn elsewhere(&self, all: &[(ClusterIx, &Dropped)]) -> Vec<(ClusterIx, UserMessage)> {
         let plan = &self.cx.plan;
         let has_its_own = |&(at, dropped): &(ClusterIx, &Dropped)| {
             let judge = self.cx.judge(at, None);
@@ -334,8 +338,9 @@ impl<'a> Pruner<'a> {
             let namespaces: BTreeSet<_> =
                 dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
             let advice = self.deployed_with(&Vec::from_iter(namespaces.iter().map(String::as_str)));
-            let warning = format!("nothing was deleted on cluster {}: {advice}", plan.clusters[at]);
-            elsewhere.push((at, capped(&warning)));
+            let warning =
+                message!("nothing was deleted on cluster {}: {}", &plan.clusters[at], advice);
+            elsewhere.push((at, warning.map(capped)));
         }
         elsewhere
     }
@@ -374,7 +379,8 @@ impl<'a> Pruner<'a> {
         note_needs(cx, at, &dropped.objects);
     }
 
-    fn hold_all(&self, reason: KeepReason, why: &str) {
+    fn hold_all(&self, reason: KeepReason, why: impl Into<UserMessage>) {
+        let why = &why.into();
         self.cx
             .plan
             .clusters
@@ -396,7 +402,7 @@ impl<'a> Pruner<'a> {
         if number > most {
             self.hold_all(
                 KeepReason::PruneLimit,
-                &format!("{number} objects would be removed, and {PRUNE_AT_MOST} is {most}"),
+                message!("{number} objects would be removed, and {} is {most}", PRUNE_AT_MOST),
             );
         }
     }
@@ -536,7 +542,8 @@ impl<'a> Pruner<'a> {
                 let wait = async move {
                     let needs = WorkloadNeeds::OfLeftOver(found);
                     let wait = self.removal_wait(at, found);
-                    fate.warnings.extend(wait.for_owned(&found.metadata.uid, needs).await);
+                    fate.warnings
+                        .extend(wait.for_owned(&found.metadata.uid, needs).await.map(Into::into));
                 };
                 waits.push(wait.boxed());
             }

@@ -35,7 +35,7 @@ pub(super) async fn correct(
     let Ok(done) = result else { return };
     if cx.plan.undeploys() {
         return warnings
-            .extend(correct_removal(cx, (object, at), order.step, done).map(String::from));
+            .extend(correct_removal(cx, (object, at), order.step, done).map(Into::into));
     }
     if done.shared_with.is_some() {
         return;

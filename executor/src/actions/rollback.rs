@@ -21,6 +21,7 @@ use std::{
 use bytes::Bytes;
 use serde_json::{Value, value::RawValue};
 use switchyard_proto::v1::{self, Evidence};
+use switchyard_service::{message, message::UserMessage};
 use tokio::time::Instant;
 
 use super::{
@@ -537,7 +538,7 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
     if live.is_kept() {
-        return Err(refused(Reason::Cancelled, "it is marked to be kept".into()));
+        return Err(refused(Reason::Cancelled, "it is marked to be kept"));
     }
 
     let first_seen = OnceLock::new();
@@ -586,11 +587,11 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
 
 fn not_deleted(subject: &Subject<'_>, kept: &KeepDecision) -> Verdict {
     let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
-    let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
+    let text = message!("not rolled back, because {}", kept.about(&classify::name(subject)));
     Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) })
 }
 
-fn refused(reason: Reason, text: String) -> Verdict {
+fn refused(reason: Reason, text: impl Into<UserMessage>) -> Verdict {
     Verdict::Refused(Failure::new(reason, text))
 }
 

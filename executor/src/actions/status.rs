@@ -359,7 +359,7 @@ impl OfKind<'_> {
             ),
             Err(verdict) => ObjectStatus::unread(
                 id(planned, &namespace),
-                verdict.failure().message.clone(),
+                verdict.failure().message.text.clone(),
                 true,
             ),
         })

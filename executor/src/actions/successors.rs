@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use switchyard_proto::{references, v1::KeepReason};
-use switchyard_service::wording::phrases::SET_WITHOUT_WAITING;
+use switchyard_service::{message, message::options::WITHOUT_WAITING};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -57,10 +57,12 @@ pub(super) async fn await_ready(
     if let Some(LostReadiness { step, ready, .. }) = unready.into_iter().next() {
         let name = &cx.plan.steps[step].component.name;
         let cause = ready.cause.or(ready.note).unwrap_or_default();
-        let text = capped(&format!(
+        let text = message!(
             "the prune would delete a workload while {name} is not ready. If {name} needs a volume \
-             or a port of the old workload, {SET_WITHOUT_WAITING}. The cause is: {cause}"
-        ));
+             or a port of the old workload, add {}. The cause is: {cause}",
+            WITHOUT_WAITING
+        )
+        .map(capped);
         let kept = KeepDecision::new(KeepReason::RunIncomplete, text);
         cx.state.hold(at, KeepDecision { failure: Some(Reason::NotReady), ..kept });
     }

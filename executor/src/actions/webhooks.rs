@@ -58,7 +58,9 @@ impl RefusedWrite<'_> {
 
         if let (Verdict::Again { .. }, Some(parts)) = (&verdict, parts) {
             let passing = self.passing(parts);
-            warnings.extend(passing.iter().filter_map(|step| self.warning_about_user(*step)));
+            warnings.extend(
+                passing.iter().filter_map(|step| self.warning_about_user(*step)).map(Into::into),
+            );
             order.progress.lets_pass(passing);
         }
         AttemptResult { result: Err(verdict), warnings, ..attempt }

@@ -5,9 +5,7 @@
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
-use switchyard_service::{
-    Shutdown, budget::Budget, config::MAX_HELD_BYTES, program, wording::WordingLayer,
-};
+use switchyard_service::{Shutdown, budget::Budget, config::MAX_HELD_BYTES, program};
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
@@ -205,7 +203,6 @@ impl Embedded {
         .add_service(deployments)
         .add_service(rollout_service)
         .prepare();
-        let routes = Routes::from(routes.into_axum_router().layer(WordingLayer));
         Ok(Self { engine, ahead, rollouts, routes })
     }
 

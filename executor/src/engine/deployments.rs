@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures::future::OptionFuture;
 use http::header::USER_AGENT;
 use switchyard_proto::v1;
-use switchyard_service::{
-    auth::Identity,
-    wording::phrases::{DESIGN, SET_NAMESPACE_OF_FILTER},
-};
+use switchyard_service::auth::Identity;
 use tokio::time::Instant;
 
 use super::{
@@ -47,7 +44,7 @@ const MOST_OBJECTS: usize = 3 * 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MissingRevision {
     #[error(
-        "cluster {cluster} has no revision {number} of {DESIGN} {design_id} in namespace \
+        "cluster {cluster} has no revision {number} of deployment {design_id} in namespace \
          {namespace}"
     )]
     NotRecorded { cluster: String, design_id: String, namespace: String, number: u32 },
@@ -177,7 +174,7 @@ impl Engine {
         let needed =
             permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
-        let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
+        let unusable = |why: String| Error::Unusable(vec![(name.clone(), why.into())]);
         let listed = self.records(caller, (name, source), Some(design_id), namespace).await;
         let (cluster, records) = listed.map_err(|why| unusable(why.to_string()))?;
         let mut all = records.all.iter().map(|recorded| &recorded.deployment);
@@ -249,7 +246,7 @@ impl Engine {
                     namespaces.join(" or ")
                 );
                 if namespace.is_empty() {
-                    why += &format!(", or {SET_NAMESPACE_OF_FILTER}");
+                    why += ", or name the deployment's namespace (--namespace)";
                 }
                 Err(ListError::Forbidden(ReadError::Unusable(why)))
             }

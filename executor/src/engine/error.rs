@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use switchyard_service::{
-    attributes as common, auth,
+    attributes as common, auth, message,
+    message::UserMessage,
     status::{self, ErrorReason, Refusal, refusal},
 };
 use tonic::Code;
@@ -52,7 +53,7 @@ pub(crate) enum Error {
     Conflict(Vec<LockConflict>),
     /// The name of each cluster, and why it cannot be used.
     #[error("unusable clusters: {}; no cluster was changed", list(.0, |(name, _)| name))]
-    Unusable(Vec<(String, String)>),
+    Unusable(Vec<(String, UserMessage)>),
     #[error(
         "the adapters at {} may not receive the executor's own credentials; no cluster was changed",
         list(.0, |adapter| &adapter.address)
@@ -164,7 +165,7 @@ impl Error {
             Self::Unusable(clusters) => clusters.iter().fold(
                 refusal(ErrorReason::ClusterUnusable, text),
                 |refusal, (name, why)| {
-                    refusal.precondition("CLUSTER", name, format!("cluster {name}: {why}"))
+                    refusal.precondition("CLUSTER", name, message!("cluster {name}: {}", why))
                 },
             ),
             Self::AdaptersNotAllowed(adapters) => adapters.iter().fold(

@@ -1,13 +1,15 @@
 //! Refuses a plan without a fleet where the deployment was made with one. The run would remove the
 //! fleet's overrides, and skip its stages and approvals.
 
-use switchyard_service::wording::phrases::{SET_FLEET, SET_LEAVE_FLEET};
-
 use super::error::Error;
 use crate::{
     actions::ClusterHandle,
     plan::{Plan, target::Clusters},
     policy::responses::failure::capped,
+};
+use switchyard_service::{
+    message,
+    message::options::{FLEET, LEAVE_FLEET},
 };
 
 /// Call this after the clusters' records have been read.
@@ -26,12 +28,14 @@ pub(super) fn refuse_forgotten(plan: &Plan, sites: &Clusters<ClusterHandle>) -> 
             continue;
         }
 
-        let why = format!(
+        let why = message!(
             "the last deployment here had the fleet {recorded}. Without it, this run would remove \
-             the fleet's overrides and skip its stages. To keep them, {SET_FLEET}. To deploy \
-             without the fleet from now on, {SET_LEAVE_FLEET}"
+             the fleet's overrides and skip its stages. To keep them, add {}, or deploy the \
+             project. To deploy without the fleet from now on, add {}",
+            FLEET,
+            LEAVE_FLEET
         );
-        refusals.push((cluster.name.clone(), capped(&why)));
+        refusals.push((cluster.name.clone(), why.map(capped)));
     }
     if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use switchyard_proto::v1::{self, execute_response::Event, follow_up::Action};
-use switchyard_service::{auth::Identity, rollout::ROLLOUT_LABEL, status::capped};
+use switchyard_service::{
+    auth::Identity, message::UserMessage, rollout::ROLLOUT_LABEL, status::capped,
+};
 
 use super::{
     error::Error,
@@ -77,7 +79,7 @@ impl Engine {
     }
 }
 
-fn refused(what: impl Into<String>) -> Error {
+fn refused(what: impl Into<UserMessage>) -> Error {
     Error::Intake(super::intake::Error::Invalid { field: "follow_up".into(), what: what.into() })
 }
 

@@ -30,7 +30,10 @@ pub(super) async fn refuse(
 
     let checks = sites.iter_enumerated().map(|(at, site)| {
         let cluster = &site.cluster;
-        async move { Some((cluster.name.clone(), obstacle(engine, plan, at, cluster).await?)) }
+        async move {
+            let why = obstacle(engine, plan, at, cluster).await?;
+            Some((cluster.name.clone(), why.into()))
+        }
     });
     let obstacles = join_all(checks.map(|check| check.boxed())).await;
     let obstacles: Vec<_> = obstacles.into_iter().flatten().collect();

@@ -36,7 +36,8 @@ use switchyard_proto::{
 use switchyard_service::{
     VERSION,
     budget::{Exceeded, Share},
-    wording::{self, Input, Wording, phrases::REMOVE_DEPENDENCIES},
+    message,
+    message::{UserMessage, options::REMOVE_DEPENDENCIES},
 };
 
 use crate::{
@@ -67,7 +68,7 @@ pub(super) const REVERTS: &str = "switchyard.dev/reverts";
 pub(crate) enum Error {
     /// A message out of order, or a part that contradicts another.
     #[error("{field}: {what}")]
-    Invalid { field: String, what: String },
+    Invalid { field: String, what: UserMessage },
     #[error("the plan is incomplete: {0}")]
     Incomplete(String),
     #[error(
@@ -214,7 +215,7 @@ impl Addresses {
     }
 }
 
-fn invalid<T>(field: impl Into<String>, what: impl Into<String>) -> Result<T, Error> {
+fn invalid<T>(field: impl Into<String>, what: impl Into<UserMessage>) -> Result<T, Error> {
     Err(Error::Invalid { field: field.into(), what: what.into() })
 }
 
@@ -635,9 +636,10 @@ impl Intake {
         }
         if options.keep_objects {
             if !self.adapters.addresses.is_empty() || options.remove_dependencies {
-                let what = format!(
-                    "adapters and helm would delete all the same; leave out {REMOVE_DEPENDENCIES} \
-                     and the components of adapters"
+                let what = message!(
+                    "adapters and helm would delete all the same; leave out {} and the objects of \
+                     adapters",
+                    REMOVE_DEPENDENCIES
                 );
                 return invalid("header.options.keep_objects", what);
             }
@@ -655,12 +657,6 @@ impl Intake {
             // The objects of the other components have no step, but they are not left over.
             options.set_prune(v1::Prune::Never);
         }
-
-        // All steps are of one input, so one step tells its kind, unless that is a hook.
-        let sample = self.steps.iter().find(|step| !step.is_hook());
-        let is_design = sample.is_some_and(|step| !step.is_manifest());
-        let input = if is_design { Input::Design } else { Input::Manifests };
-        wording::set_input(input);
 
         let mut plan = Plan {
             id: header.plan_id,
@@ -683,7 +679,6 @@ impl Intake {
             steps: std::mem::take(&mut self.steps),
             prerequisites: Default::default(),
             traceparent: header.traceparent,
-            wording: Wording::new(Wording::current().client, input),
         };
         plan.link_references();
         plan.find_prerequisites();

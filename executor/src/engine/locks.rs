@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join_all};
-use switchyard_service::{status::capped, wording::phrases::DESIGN};
+use switchyard_service::status::capped;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -142,7 +142,9 @@ pub(super) async fn check_not_superseded(
             Closed::Overtaken(other) => {
                 format!("run {} has worked on cluster {name} since", quoted(other))
             }
-            Closed::Deleted => format!("the {DESIGN}'s Lease on cluster {name} was deleted since"),
+            Closed::Deleted => {
+                format!("the deployment's Lease on cluster {name} was deleted since")
+            }
         };
         superseded.push((cluster, why));
     }

@@ -58,7 +58,8 @@ pub(super) async fn refuse_missing(
 
     let checks = sites.iter_enumerated().map(|(at, site)| {
         let cluster = &site.cluster;
-        async move { Some((cluster.name.clone(), first_missing(plan, at, cluster).await?)) }.boxed()
+        async move { Some((cluster.name.clone(), first_missing(plan, at, cluster).await?.into())) }
+            .boxed()
     });
     let refusals: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
     if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }

@@ -15,8 +15,9 @@ use http::header::USER_AGENT;
 use switchyard_proto::v1::{ClusterInfo, Operation};
 use switchyard_service::{
     auth::Identity,
+    message,
+    message::{UserMessage, options::DEFAULT_NAMESPACE},
     status::capped,
-    wording::{self, phrases::SET_DEFAULT_NAMESPACE},
 };
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
@@ -236,7 +237,7 @@ impl Preflight {
                 Ok(connection)
             }
         };
-        let check = AbortOnDropHandle::new(tokio::spawn(wording::inherit(check).in_current_span()));
+        let check = AbortOnDropHandle::new(tokio::spawn(check.in_current_span()));
         self.begun.insert(
             name.to_owned(),
             Begun { at: Instant::now(), source, check, for_reads: Some(for_reads), list: None },
@@ -327,8 +328,8 @@ impl Preflight {
                     Err(error) => {
                         // The check may have begun before the secrets were known, so it could not
                         // mask them.
-                        unusable
-                            .push(((*name).clone(), secrets.secrets().mask(&error.to_string())));
+                        let why = secrets.secrets().mask(&error.to_string());
+                        unusable.push(((*name).clone(), why.into()));
                         continue;
                     }
                 };
@@ -336,7 +337,7 @@ impl Preflight {
                 if let Some(known) = same_among(&connection, at_url).await {
                     unusable.push((
                         (*name).clone(),
-                        format!("it is the same API server as cluster {}", known.name),
+                        format!("it is the same API server as cluster {}", known.name).into(),
                     ));
                     continue;
                 }
@@ -357,7 +358,7 @@ impl Preflight {
             {
                 unusable.push((
                     name,
-                    format!("its API server is {server}, but the stored run used {then}"),
+                    message!("its API server is {server}, but the stored run used {then}"),
                 ));
             }
         }
@@ -365,7 +366,7 @@ impl Preflight {
             unusable.extend(
                 clusters
                     .iter()
-                    .filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?))),
+                    .filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?.into()))),
             );
         }
         if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }
@@ -400,7 +401,7 @@ async fn sites(
         };
         match kubeconfig {
             Ok(for_adapters) => sites.push(ClusterHandle { cluster, for_adapters }),
-            Err(error) => unusable.push((name.clone(), error.to_string())),
+            Err(error) => unusable.push((name.clone(), error.to_string().into())),
         }
     }
     if unusable.is_empty() { Ok(sites) } else { Err(Error::Unusable(unusable)) }
@@ -412,7 +413,7 @@ pub(super) fn warning_of_namespace(
     plan: &Plan,
     at: ClusterIx,
     cluster: &Cluster,
-) -> Option<String> {
+) -> Option<UserMessage> {
     let uses_default = || {
         let mut objects = plan.objects_of(at);
         plan.options.default_namespace == "default"
@@ -423,11 +424,12 @@ pub(super) fn warning_of_namespace(
         return None;
     }
 
-    Some(format!(
+    Some(message!(
         "cluster {}: its context has the namespace `{}`, but objects without a namespace go to \
-         `default`; {SET_DEFAULT_NAMESPACE} to change that",
-        cluster.name,
-        capped(namespace, 256)
+         `default`; add {} to change that",
+        &cluster.name,
+        capped(namespace, 256),
+        DEFAULT_NAMESPACE
     ))
 }
 

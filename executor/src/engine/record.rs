@@ -12,7 +12,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState;
-use switchyard_service::wording::phrases::SET_WITHOUT_REVISIONS;
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::WITHOUT_REVISIONS},
+};
 use tokio::time::{Instant, timeout_at};
 
 use self::{
@@ -157,7 +160,7 @@ impl Recording {
         locks: &Locks,
         (stored, ending): (impl Future<Output = RevisionWriteResults>, &RunEnding),
         within: Duration,
-    ) -> Vec<String> {
+    ) -> Vec<UserMessage> {
         let deadline = Instant::now() + within.min(AT_THE_END);
         let stored = timeout_at(deadline, stored).await.ok();
         let decoded = &Decoded::default();
@@ -193,7 +196,7 @@ impl Recording {
         (at, record): (ClusterIx, &ClusterDeploymentRecord),
         (mut stored, ending): (Option<Result<WrittenRevisions, Failure>>, &RunEnding),
         deadline: Instant,
-    ) -> Vec<String> {
+    ) -> Vec<UserMessage> {
         let cluster = &record.cluster;
         let state = ending.states[at];
         let mut warnings = Vec::new();
@@ -213,11 +216,14 @@ impl Recording {
                 .await;
         }
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
-            warnings.push(capped(&format!(
+            let warning = message!(
                 "the plan was not stored as a revision on cluster {}, so a rollback cannot return \
-                 to it from there: {message}. To deploy without revisions, {SET_WITHOUT_REVISIONS}",
-                cluster.name
-            )));
+                 to it from there: {}. To deploy without revisions, add {}",
+                &cluster.name,
+                message,
+                WITHOUT_REVISIONS
+            );
+            warnings.push(warning.map(capped));
         }
         let mut run = self.deployments[at].clone();
         if self.asks_clusters {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use switchyard_proto::v1;
-use switchyard_service::{attributes::CALLER, wording};
+use switchyard_service::attributes::CALLER;
 use tracing::{Instrument, Span};
 
 use super::{
@@ -91,7 +91,7 @@ impl Engine {
         &self,
         starting: impl Future<Output = Result<RunFollower, Error>> + Send + 'static,
     ) -> Result<RunFollower, Error> {
-        let starting = wording::inherit(starting).in_current_span();
+        let starting = starting.in_current_span();
         self.tasks.spawn(starting).await.unwrap_or(Err(Error::Internal))
     }
 }

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use switchyard_service::wording::phrases::SET_WITHOUT_REVISIONS;
+use switchyard_service::{message, message::options::WITHOUT_REVISIONS};
 use tokio::time::Instant;
 
 use super::error::Error;
@@ -30,14 +30,15 @@ pub(super) async fn check(
             return None;
         }
 
-        let why = format!(
+        let why = message!(
             "the credentials may not store a revision in the lock namespace {lock_namespace}. In \
              namespace {}, the revision would reveal Secret {}/{} to everybody who may read \
-             Secrets there. Give --lock-namespace a namespace with suitable readers, or \
-             {SET_WITHOUT_REVISIONS} to store no revisions",
-            plan.options.default_namespace,
+             Secrets there. Give --lock-namespace a namespace with suitable readers, or add {} to \
+             store no revisions",
+            &plan.options.default_namespace,
             plan.namespace_of(secret),
-            secret.head.metadata.name,
+            &secret.head.metadata.name,
+            WITHOUT_REVISIONS
         );
         Some((cluster.name.clone(), why))
     };

@@ -203,7 +203,7 @@ impl StartingRun {
         } else if !plan.continues_without_client() && !earlier.must_roll_back(&plan) {
             run.cancel(v1::CancelledBy::ExecutorLost, "the run's process was lost").await;
         }
-        self.locks.warnings.extend(given_up);
+        self.locks.warnings.extend(given_up.into_iter().map(Into::into));
         self.task(run, controls, Some(claim), earlier).spawn(checked, direct);
         Ok(())
     }
@@ -319,8 +319,9 @@ impl StartingRun {
                 .recorded(&self.recording.deployments.raw[0], cluster)
                 .instrument(self.span.clone())
                 .await;
-            let lookup =
-                read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why.to_string())]))?;
+            let lookup = read.map_err(|why| {
+                Error::Unusable(vec![(cluster.name.clone(), why.to_string().into())])
+            })?;
             record = child.check_lookup(&cluster.name, lookup)?;
         }
         if child.inherited.is_empty() {
@@ -482,8 +483,7 @@ impl StartingRun {
                 .before(&secrets);
         }
         let plan = &self.accepted.plan;
-        let head =
-            intake::stored::with_client(head, plan.wording.client, plan.continues_without_client());
+        let head = intake::stored::with_client(head, plan.continues_without_client());
         let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();

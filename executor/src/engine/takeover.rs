@@ -194,9 +194,7 @@ async fn continue_or_end(
         TakeoverDecision::Continue => {}
     }
 
-    let wording = abandoned.accepted.plan.wording;
-    let carrying_on = carry_on(engine, claim.clone(), info, abandoned, cancel);
-    let Err(error) = wording.scope(carrying_on).await else {
+    let Err(error) = carry_on(engine, claim.clone(), info, abandoned, cancel).await else {
         history.metrics.taken_over(true);
         return Ok(());
     };
@@ -378,9 +376,7 @@ async fn end(
     }
 
     let ids = RunIds { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
-    let wording = recorded.as_ref().map(|(plan, _)| plan.wording).unwrap_or_default();
-    let finished =
-        wording.sync_scope(|| resume::conclude(recorded, ids, journal.clone(), why, gives_up));
+    let finished = resume::conclude(recorded, ids, journal.clone(), why, gives_up);
     journal.close();
     claim.commit(&journal).await;
     if let Some(lost) = journal.lost() {

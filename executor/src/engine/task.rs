@@ -7,7 +7,9 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
-use switchyard_service::{budget::Share, shutdown::Shutdown, telemetry};
+use switchyard_service::{
+    budget::Share, message, message::UserMessage, shutdown::Shutdown, telemetry,
+};
 use tokio::{
     sync::mpsc,
     task::JoinHandle,
@@ -164,8 +166,7 @@ impl RunTask {
                 claim
             })
         });
-        let wording = started.plan.wording;
-        tasks.spawn(wording.scope(started.carry_out(input, share, committing)));
+        tasks.spawn(started.carry_out(input, share, committing));
     }
 
     /// Returns this owner's first event: the run is resumed if it `has_begun`, and else started.
@@ -175,7 +176,7 @@ impl RunTask {
         epoch: u32,
         has_begun: bool,
     ) -> Event {
-        let warnings = self.locks.warnings.clone();
+        let (warnings, named_options) = message::split(self.locks.warnings.clone());
         if has_begun {
             let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
             return Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id });
@@ -186,6 +187,7 @@ impl RunTask {
         Event::RunStarted(v1::RunStarted {
             clusters,
             warnings,
+            named_options,
             options: self.options.take().map(|options| v1::RunOptions { on_disconnect, ..options }),
             plan_warnings: std::mem::take(&mut self.plan_warnings),
             ..runs::started(&self.run.at_start, Some(&self.plan))
@@ -332,7 +334,7 @@ impl StartedRun {
         &self,
         revision_writes: &RevisionWrites<'_>,
         ending: RunEnding,
-    ) -> Vec<String> {
+    ) -> Vec<UserMessage> {
         let Self { recording, plan, locks, shutdown, run, .. } = self;
 
         // A run that a Lease shows as ended is not continued, so the store must have its results

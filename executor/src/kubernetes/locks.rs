@@ -27,10 +27,7 @@ use futures::{
     future::{BoxFuture, Shared, join_all},
     stream::FuturesUnordered,
 };
-use switchyard_service::{
-    status::capped,
-    wording::{self, phrases::DESIGN},
-};
+use switchyard_service::{message::UserMessage, status::capped};
 use tokio::time::Duration;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
@@ -122,7 +119,7 @@ pub(crate) enum Error {
     #[error("{}", .0.first().map_or_else(String::new, LockConflict::to_string))]
     Conflict(Vec<LockConflict>),
     #[error("a cluster cannot be locked")]
-    Unusable(Vec<(String, String)>),
+    Unusable(Vec<(String, UserMessage)>),
 }
 
 /// Settings for the Leases.
@@ -184,7 +181,7 @@ pub(crate) struct Locks {
     pub(crate) records: Vec<Option<ClusterDeploymentRecord>>,
     /// Clusters without a lock, with what can be done about it, and previous runs that never
     /// recorded their end.
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
     tasks: TaskTracker,
     /// Whether the run has begun: until then it has done nothing.
     has_begun: AtomicBool,
@@ -196,7 +193,7 @@ struct Taking {
     held: Vec<Held>,
     design_history: Vec<DesignHistory>,
     records: Vec<Option<ClusterDeploymentRecord>>,
-    warnings: Vec<String>,
+    warnings: Vec<UserMessage>,
     /// By the name of the cluster.
     errors: Vec<(String, lease::Error)>,
 }
@@ -289,10 +286,10 @@ impl Locking {
             )
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
-        let taking = self.tasks.spawn(wording::inherit(taking).in_current_span());
+        let taking = self.tasks.spawn(taking.in_current_span());
         let (locks, errors) = taking
             .await
-            .map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
+            .map_err(|error| Error::Unusable(vec![(String::new(), error.to_string().into())]))?;
         if errors.is_empty() {
             return Ok(locks);
         }
@@ -483,11 +480,11 @@ impl Locking {
                 lease::Error::Barred(webhook) => format!(
                     "its Lease cannot be written, because the API server cannot call webhook \
                      {webhook}; repair its backend, or delete its configuration (undeploying its \
-                     {DESIGN} needs no Lease)"
+                     deployment needs no Lease)"
                 ),
                 lease::Error::Forbidden | lease::Error::Gone => continue,
             };
-            unusable.push((cluster, why));
+            unusable.push((cluster, why.into()));
         }
         if conflicts.is_empty() { Error::Unusable(unusable) } else { Error::Conflict(conflicts) }
     }
@@ -533,8 +530,9 @@ impl Taking {
                 if witness::is_elsewhere(taken, lock_request.deployment) {
                     runs.retain(|last_run| Some(*last_run) != taken.before.as_deref());
                 }
-                self.warnings
-                    .extend(runs.into_iter().filter_map(|before| without_end(name, before)));
+                self.warnings.extend(
+                    runs.into_iter().filter_map(|before| without_end(name, before)).map(Into::into),
+                );
                 held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
                 design_history = match &passed {
                     Some(passed) => design_history_of(Some(passed), Some(taken), &kinds),
@@ -572,7 +570,7 @@ impl Taking {
         );
         if let Some(warning) = warning {
             tracing::warn!(cluster = name, namespace = claim.namespace, "{warning}");
-            self.warnings.push(warning);
+            self.warnings.push(warning.into());
         }
         self.held.extend(
             held.into_iter().chain(second.as_ref().and_then(|acquired| Held::of(acquired, true))),
@@ -794,7 +792,7 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
 fn without_lease(cluster: &str, why: &str) -> String {
     format!(
         "on cluster {cluster} the run has no Lease, because {why}; somebody else can run this \
-         {DESIGN} there at the same time"
+         deployment there at the same time"
     )
 }
 
@@ -807,9 +805,9 @@ fn without_rights(cluster: &str, lock_namespace: &str, home: &str) -> String {
         format!("{home} or {lock_namespace}")
     };
     format!(
-        "the credentials for cluster {cluster} have no rights to Leases in namespace \
-         {namespaces}, so the run is not recorded there, and somebody else can run this \
-         {DESIGN} at the same time; grant get, create, patch and delete on \
-         leases.coordination.k8s.io in namespace {home}, or name another with --lock-namespace"
+        "the credentials for cluster {cluster} have no rights to Leases in namespace {namespaces}, \
+         so the run is not recorded there, and somebody else can run this deployment at the same \
+         time; grant get, create, patch and delete on leases.coordination.k8s.io in namespace \
+         {home}, or name another with --lock-namespace"
     )
 }

@@ -23,10 +23,12 @@ pub(crate) mod users;
 use std::collections::BTreeSet;
 
 use switchyard_proto::v1::{self, KeepReason};
-use switchyard_service::wording::{
-    by_client, by_input,
-    phrases::SET_DELETE_FOREIGN,
-    phrases::{DEFAULT_NAMESPACE, DESIGN, SET_ALLOW_PRUNE_ALL, TAKE_OVER_MANAGERS},
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{ALLOW_PRUNE_ALL, DEFAULT_NAMESPACE, DELETE_FOREIGN, PRUNE, TAKE_OVER_MANAGERS},
+    },
 };
 
 use self::keep::DeletionTrigger;
@@ -131,7 +133,7 @@ enum Plausible<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DependentObject {
     /// The object and why it stays, for a message.
-    by: String,
+    by: UserMessage,
     stay: Stay,
 }
 
@@ -205,7 +207,7 @@ pub(crate) enum Exit {
 pub(crate) struct KeepDecision {
     pub(crate) reason: KeepReason,
     /// The text that follows "… is kept: ".
-    pub(crate) message: String,
+    pub(crate) message: UserMessage,
     /// Set if the run fails to do what it was asked for.
     pub(crate) failure: Option<Reason>,
     /// The other design that owns the object, from now on or already.
@@ -303,7 +305,7 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         && !object.has_contents()
     {
         let text = format!(
-            "a copy of the {DESIGN} in namespace {namespace} may use it; deploy or undeploy that \
+            "a copy of the deployment in namespace {namespace} may use it; deploy or undeploy that \
              copy first"
         );
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
@@ -345,10 +347,7 @@ fn relation(
         (Owner::Design(other), _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            by_client(
-                format!("it carries the mark of {DESIGN} {other}, not of {}", instance.id),
-                format!("it belongs to another deployment, which has the id {other}"),
-            ),
+            format!("it belongs to another deployment, which has the id {other}"),
         )),
         // A deployment does not adopt the Namespace or CRD of a Helm release, so keeping it is no
         // failure of the undeploy.
@@ -368,7 +367,7 @@ fn relation(
         (Owner::Nobody, _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            format!("it carries no {DESIGN}'s mark, so it was not deployed by this engine"),
+            "it carries no deployment's mark, so it was not deployed by this engine",
         )),
         (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => {
             Ok(Relation::Owner(Some(tracking)))
@@ -376,7 +375,7 @@ fn relation(
         (Owner::Ours, Some(_)) => Err(not_ours(
             role,
             KeepReason::Copy,
-            format!("its tracking annotation names another object or {DESIGN}, so it is a copy"),
+            "its tracking annotation names another object or deployment, so it is a copy",
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => {
             Ok(Relation::Owner(None))
@@ -384,15 +383,14 @@ fn relation(
         (Owner::Ours, None) if !instance.has_applied(metadata) => Err(not_ours(
             role,
             KeepReason::NotOurs,
-            format!("it has the {DESIGN}'s label, but an adapter or somebody else created it"),
+            "it has the deployment's label, but an adapter or somebody else created it",
         )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => {
             Err(not_ours(
                 role,
                 KeepReason::PossibleCopy,
                 "it has no tracking annotation and may be a copy of what the plan has in another \
-                 namespace"
-                    .into(),
+                 namespace",
             ))
         }
         (Owner::Ours, None) => Ok(Relation::Owner(None)),
@@ -401,7 +399,11 @@ fn relation(
 
 /// Returns the decision to keep an object that is not the instance's. That is a failure if the plan
 /// names the object.
-fn not_ours(role: &PlanRelation<'_>, reason: KeepReason, text: String) -> KeepDecision {
+fn not_ours(
+    role: &PlanRelation<'_>,
+    reason: KeepReason,
+    text: impl Into<UserMessage>,
+) -> KeepDecision {
     let is_planned = matches!(role, PlanRelation::Planned { .. });
     KeepDecision {
         failure: is_planned.then_some(Reason::NotOurs),
@@ -420,9 +422,10 @@ fn untouchable(
         !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace))
     }) {
         let namespaces = tracking.namespaces();
-        let text = format!(
-            "it was deployed with default namespace {namespaces}; to remove it, run with \
-             {DEFAULT_NAMESPACE} {namespaces}"
+        let text = message!(
+            "it was deployed with default namespace {namespaces}; to remove it, run with {} \
+             {namespaces}",
+            DEFAULT_NAMESPACE
         );
         return Some(KeepDecision::new(KeepReason::OtherInstance, text));
     }
@@ -455,8 +458,10 @@ fn untouchable(
         && !release.is(facts.instance)
         && may_be_deleted
     {
-        let text = format!(
-            "{release} has it too; if that release no longer needs it, deploy it with `helm` in {TAKE_OVER_MANAGERS} first"
+        let text = message!(
+            "{release} has it too; if that release no longer needs it, deploy it with `helm` in {} \
+             first",
+            TAKE_OVER_MANAGERS
         );
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
@@ -484,18 +489,14 @@ fn untouchable(
         Plausible::Of(origins)
             if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) =>
         {
-            by_input(
-                "the design has no id, and no object in common with the deployment that left it, \
-                 which may be another design of the same name; give the design an id",
-                "the files have no object in common with the deployment that left it, which may \
-                 be another one of the same name; check the files and the name",
-            )
+            "the input has no object in common with the deployment that left it, which may be \
+             another one of the same name; check the input and the name"
         }
         Plausible::Yes | Plausible::Of(_) => return hold.cloned(),
     };
     Some(KeepDecision::not_attempted(
         KeepReason::ImplausiblePlan,
-        format!("{why}, or {SET_ALLOW_PRUNE_ALL}"),
+        message!("{why}, or use {} with {}", PRUNE, ALLOW_PRUNE_ALL),
     ))
 }
 
@@ -538,7 +539,7 @@ fn exit(
 }
 
 fn only_used() -> KeepDecision {
-    KeepDecision::new(KeepReason::NotOurs, format!("it belongs to no {DESIGN}, and was only used"))
+    KeepDecision::new(KeepReason::NotOurs, "it belongs to no deployment, and was only used")
 }
 
 fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> KeepDecision {
@@ -556,11 +557,11 @@ fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> K
             KeepReason::StillNeeded
         }
     };
-    KeepDecision { failure, ..KeepDecision::new(reason, format!("it is needed by {by}")) }
+    KeepDecision { failure, ..KeepDecision::new(reason, message!("it is needed by {}", by)) }
 }
 
 fn shared(with: &str, sharing: Sharing) -> KeepDecision {
-    let message = sharing.message(&format!("{DESIGN} {with}"));
+    let message = sharing.message(&format!("deployment {with}"));
     KeepDecision {
         shared_with: Some(with.into()),
         detail: KeepDetail::Shared(sharing),
@@ -569,8 +570,9 @@ fn shared(with: &str, sharing: Sharing) -> KeepDecision {
 }
 
 fn holds_foreign(what: &str, detail: fn(Box<str>) -> KeepDetail) -> KeepDecision {
-    let message = format!(
-        "it holds {what}; remove them, or undeploy the whole {DESIGN} and {SET_DELETE_FOREIGN}"
+    let message = message!(
+        "it holds {what}; remove them, or undeploy the whole deployment and add {}",
+        DELETE_FOREIGN
     );
     KeepDecision {
         failure: Some(Reason::ForeignContents),
@@ -582,7 +584,7 @@ fn holds_foreign(what: &str, detail: fn(Box<str>) -> KeepDetail) -> KeepDecision
 fn protected() -> KeepDecision {
     KeepDecision::new(
         KeepReason::Protected,
-        format!("`default` and `kube-*` are never deleted; only the {DESIGN}'s fields are removed"),
+        "`default` and `kube-*` are never deleted; only the deployment's fields are removed",
     )
 }
 
@@ -669,10 +671,10 @@ impl Contents {
 }
 
 impl KeepDecision {
-    pub(crate) fn new(reason: KeepReason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: KeepReason, message: impl Into<UserMessage>) -> Self {
         Self {
             reason,
-            message: capped(&message.into()),
+            message: message.into().map(capped),
             failure: None,
             shared_with: None,
             detail: KeepDetail::None,
@@ -680,13 +682,13 @@ impl KeepDecision {
     }
 
     /// Returns the reason for a prune that was asked for and is not attempted.
-    pub(crate) fn not_attempted(reason: KeepReason, message: impl Into<String>) -> Self {
+    pub(crate) fn not_attempted(reason: KeepReason, message: impl Into<UserMessage>) -> Self {
         Self { failure: Some(Reason::Cancelled), ..Self::new(reason, message) }
     }
 
     /// Returns the sentence about the object with this name.
-    pub(crate) fn about(&self, name: &str) -> String {
-        capped(&format!("{name} is kept: {}", self.message))
+    pub(crate) fn about(&self, name: &str) -> UserMessage {
+        message!("{name} is kept: {}", &self.message).map(capped)
     }
 
     /// Returns the failure, if keeping the object with this name is one.

@@ -19,7 +19,6 @@ use switchyard_proto::{
     PROJECT_LABEL, REJECTS_LABEL, derived,
     v1::{self, DeploymentState},
 };
-use switchyard_service::wording::{by_client, by_input, phrases::DESIGN};
 
 use self::{
     acknowledged::{Acknowledged, ComponentAcknowledgement},
@@ -131,18 +130,14 @@ pub(crate) struct RemainingObjects {
     pub(crate) is_nothing: bool,
 }
 
-/// Names a deployment in a message, with the id that its objects have in their label. A user of the
-/// command gets that id only if it does not follow from the name.
+/// Names a deployment in a message, with the id that its objects have in their label. The id is
+/// left out if it follows from the name.
 pub(crate) fn describe(name: &str, instance: &str, design: &str) -> String {
     let follows_from_name = derived::instance_id(&derived::id(name, ""), instance) == design;
-    let id = if by_client(false, follows_from_name) {
-        String::new()
-    } else {
-        format!(" ({} {design})", by_input("design", "id"))
-    };
+    let id = if follows_from_name { String::new() } else { format!(" (id {design})") };
 
     match (name, instance) {
-        ("", _) => format!("{DESIGN} {design}"),
+        ("", _) => format!("deployment {design}"),
         (name, "") => format!("the deployment {name}{id}"),
         (name, instance) => format!("the deployment {name}, instance {instance}{id}"),
     }

@@ -34,13 +34,16 @@ pub(crate) struct TaskReport {
     pub(crate) outcome: TaskOutcome,
     /// Present once the task's run has ended.
     pub(crate) notes: Option<Notes>,
+    /// The options that the outcome and the notes may name.
+    pub(crate) named_options: Vec<v1::NamedOption>,
     /// The latest results of the cluster's checks; empty if the task has evaluated none.
     pub(crate) checks: Vec<v1::CheckResult>,
 }
 
 impl Machine {
     pub(crate) fn report(&mut self, report: &TaskReport, now: SystemTime) -> Vec<RolloutLogEntry> {
-        let TaskReport { cluster: ix, task, run_id, mut outcome, notes, checks } = report.clone();
+        let TaskReport { cluster: ix, task, run_id, mut outcome, notes, checks, .. } =
+            report.clone();
         let Some(ClusterTask { purpose, .. }) =
             self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
         else {
@@ -62,6 +65,7 @@ impl Machine {
                 );
             }
         }
+        v1::NamedOption::add_new(&mut cluster.shown.named_options, &report.named_options);
         if let Some(notes) = notes {
             take_notes(&mut cluster.shown, purpose, notes);
         }

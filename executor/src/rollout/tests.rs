@@ -616,8 +616,15 @@ impl World {
         self.now += Duration::from_secs(seconds);
         let run_id =
             if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
-        let report =
-            TaskReport { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
+        let report = TaskReport {
+            cluster: ix,
+            task,
+            run_id,
+            outcome,
+            notes: None,
+            named_options: Vec::new(),
+            checks: Vec::new(),
+        };
         let entries = self.machine.report(&report, self.now);
         let repeated =
             if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };

@@ -32,7 +32,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use switchyard_proto::v1;
-use switchyard_service::wording::phrases::COMPONENT;
+use switchyard_service::message::UserMessage;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
@@ -108,7 +108,7 @@ pub(crate) async fn run<F: Actions>(
     actions: Arc<F>,
     limits: Clusters<Limit>,
     mut controls: mpsc::Receiver<Control>,
-    before_summary: impl AsyncFnOnce(RunEnding) -> Vec<String>,
+    before_summary: impl AsyncFnOnce(RunEnding) -> Vec<UserMessage>,
 ) -> Finished {
     let journal = &*account.journal.clone();
     // Only work in flight sends updates, and the driver takes all of them before it lets that work
@@ -302,10 +302,10 @@ impl RunningUnit {
     fn explained(&mut self, mut failure: Failure) -> Failure {
         match (failure.reason, &self.silent_webhook) {
             (Reason::WebhookUnavailable | Reason::ConversionUnavailable, _) => {
-                self.silent_webhook = Some(failure.message.clone());
+                self.silent_webhook = Some(failure.message.text.clone());
             }
             (Reason::Timeout, Some(earlier)) => {
-                failure.message = capped(&format!("{earlier}; then {}", failure.message));
+                failure.message = capped(&format!("{earlier}; then {}", failure.message)).into();
             }
             _ => self.silent_webhook = None,
         }
@@ -768,7 +768,7 @@ impl<F: Actions> Driver<F> {
     fn panicked(&self, step: StepIx, target: Target, work: UnitWorkKind) -> Worked {
         let (attempt, needs) = match work {
             UnitWorkKind::Attempt => {
-                let failure = internal_failure(&format!("this {COMPONENT}"));
+                let failure = internal_failure("this object");
                 (Some(AttemptResult::ended(Verdict::Refused(failure))), Vec::new())
             }
             UnitWorkKind::Preparation => {

@@ -20,7 +20,8 @@ use prost::Message;
 use prost_types::Timestamp;
 use switchyard_proto::{
     Kept,
-    v1::{ExecuteResponse, RunSummary, execute_response::Event},
+    named_options::HasMessages as _,
+    v1::{ExecuteResponse, NamedOption, RunSummary, execute_response::Event},
 };
 use switchyard_service::budget::Share;
 use tokio::sync::{Notify, watch};
@@ -64,6 +65,8 @@ struct JournalEvents {
     detail: usize,
     /// Number of summary messages among them.
     summaries: usize,
+    /// The options that they name. The summary lists all of them, because it quotes their messages.
+    named_options: Vec<NamedOption>,
     /// Whether the summary is complete.
     complete: bool,
     /// `None` unless the run is stored.
@@ -98,6 +101,7 @@ impl Journal {
             share,
             detail: 0,
             summaries: 0,
+            named_options: Vec::new(),
             complete: false,
             pending: None,
         };
@@ -111,10 +115,18 @@ impl Journal {
 
     /// Adds an event, cut to a size that every client accepts. Readers see it after the next
     /// [`publish`](Self::publish). Sequence numbers start at 1 and have no gaps.
-    pub(crate) fn append(&self, event: Event) {
+    pub(crate) fn append(&self, mut event: Event) {
         let time = Some(Timestamp::from(SystemTime::now()));
         let mut events = self.events();
         events.complete |= matches!(&event, Event::Summary(summary) if summary.complete);
+
+        event.visit_messages(&mut |_, options| {
+            NamedOption::add_new(&mut events.named_options, options)
+        });
+        if let Event::Summary(summary) = &mut event {
+            summary.named_options.clone_from(&events.named_options);
+        }
+
         let sequence = events.kept.len() as u64 + 1;
         let event = if events.detail > MAX_DETAIL { brief(event) } else { event };
         let mut message = ExecuteResponse { sequence, time, event: Some(event) };
@@ -288,7 +300,7 @@ impl JournalReader {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use switchyard_proto::v1::StepStarted;
+    use switchyard_proto::v1::{Failure, StepStarted, TargetResult};
     use switchyard_service::budget::Budget;
 
     use super::*;
@@ -307,6 +319,24 @@ mod tests {
             sequences.extend(batch.iter().map(|event| event.message().unwrap().sequence));
         }
         sequences
+    }
+
+    #[test]
+    fn summary_lists_the_options_of_earlier_events_also_after_a_takeover() {
+        let options =
+            ["only", "fleet"].map(|name| NamedOption { name: name.into(), value: String::new() });
+        let [before, after] = options.clone().map(|option| {
+            let error = Some(Failure { named_options: vec![option], ..Failure::default() });
+            Event::TargetResult(TargetResult { error, ..TargetResult::default() })
+        });
+        let recorded =
+            Kept::from(&ExecuteResponse { sequence: 1, time: None, event: Some(before) });
+        let journal = Journal::stored(Budget::new(0).share(0), vec![recorded], 0);
+
+        journal.append(after);
+        journal.append(Event::Summary(RunSummary { complete: true, ..RunSummary::default() }));
+
+        assert_eq!(journal.summary().unwrap().named_options, options);
     }
 
     #[tokio::test]

@@ -49,7 +49,8 @@ fn duration(duration: Duration) -> Option<prost_types::Duration> {
 fn failure(failure: &Failure) -> v1::Failure {
     v1::Failure {
         reason: failure.reason.as_str().into(),
-        message: failure.message.clone(),
+        message: failure.message.text.clone(),
+        named_options: failure.message.options.clone(),
         retryable: failure.retryable,
         causes: failure.causes.iter().map(cause).collect(),
     }
@@ -68,7 +69,8 @@ fn kept_object(kept: &KeepDecision) -> v1::KeptObject {
     };
     v1::KeptObject {
         reason: keep_reason_name(kept.reason).into(),
-        message: kept.message.clone(),
+        message: kept.message.text.clone(),
+        named_options: kept.message.options.clone(),
         contents: contents.into(),
         holds_only_configuration: kept.holds_only_configuration(),
     }
@@ -136,7 +138,8 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
         Ok(NeedDone { change, note }) => {
             message.outcome = v1::Outcome::Succeeded.into();
             message.change = (*change).into();
-            message.note = note.clone();
+            message.note = note.text.clone();
+            message.named_options = note.options.clone();
         }
         Err(NeedFailed { outcome, failure: why }) => {
             message.outcome = v1::Outcome::from(*outcome).into();

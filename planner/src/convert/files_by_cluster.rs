@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use switchyard_proto::v1;
-use switchyard_service::wording::phrases::CLUSTERS;
+use switchyard_service::{message, message::options::CLUSTERS};
 
 use super::{Mistakes, Unfit};
 use crate::problem::quoted;
@@ -32,8 +32,10 @@ impl FilesByCluster {
                 let field =
                     || format!("design.files_by_cluster.groups[{position}].clusters[{index}]");
                 match all.own.get_mut(cluster) {
-                    None => mistakes
-                        .add(field(), format!("cluster {} is not in {CLUSTERS}", quoted(cluster))),
+                    None => mistakes.add(
+                        field(),
+                        message!("cluster {} is not in {}", quoted(cluster), CLUSTERS),
+                    ),
                     Some(own) if own.last() == Some(&position) => {
                         mistakes
                             .add(field(), format!("cluster {} is named twice", quoted(cluster)));
@@ -49,9 +51,10 @@ impl FilesByCluster {
         };
         if !has_files(&all.common) {
             for cluster in clusters.iter().filter(|cluster| !has_files(&all.own[*cluster])) {
-                let message = format!(
-                    "cluster {} gets no file; add one for it, or leave it out of {CLUSTERS}",
-                    quoted(cluster)
+                let message = message!(
+                    "cluster {} gets no file; add one for it, or leave it out of {}",
+                    quoted(cluster),
+                    CLUSTERS
                 );
                 mistakes.add("design.files_by_cluster.groups", message);
             }

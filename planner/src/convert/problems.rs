@@ -56,7 +56,8 @@ fn problem(problem: Problem, origins: &Origins) -> v1::Problem {
             .map(String::from)
             .collect(),
         at: places.into_iter().map(|(_, place)| position(place)).collect(),
-        message,
+        message: message.text,
+        named_options: message.options,
         hint: hint.into(),
     }
 }

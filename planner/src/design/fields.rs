@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
+use switchyard_service::message::UserMessage;
+
 use super::keys::{self, Clash, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
@@ -168,7 +170,7 @@ impl<'t> ComponentReader<'_, 't> {
         code: ProblemCode,
         field: impl Into<String>,
         at: At,
-        message: impl Into<String>,
+        message: impl Into<UserMessage>,
     ) {
         self.problems
             .push(Problem::new(code, field, at, message).of(Subject::new(&self.id, &self.name)));

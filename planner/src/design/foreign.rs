@@ -1,11 +1,11 @@
 //! Recognises documents that are easily taken for a design or a manifest, and says what to do with
 //! them.
 
-use switchyard_service::wording::phrases::{
-    USE_A_CHART, USE_A_FLEET, USE_A_KUBECONFIG, USE_A_KUSTOMIZATION, USE_A_PROJECT, USE_VALUES,
-};
-
 use crate::document::{Node, Value};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::FLEET},
+};
 
 /// Keys under which Meshery's API has the text of a design.
 pub(crate) const WRAPPERS: [&[&str]; 4] = [
@@ -59,7 +59,7 @@ pub(crate) fn is_project(node: &Node<'_>) -> bool {
 
 /// Returns what to do with a document that is input for Kustomize, Helm or another flag of the
 /// command, or `None` if it is not.
-pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<String> {
+pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<UserMessage> {
     let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
     let stem = name.split('.').next().unwrap_or(name);
     let has = |key| node.get(&[key]).is_some();
@@ -67,19 +67,35 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<String> {
     let is_chart = matches!(node.get(&["apiVersion"]).and_then(Node::as_str), Some("v1" | "v2"))
         && (has("name") && has("version") && !has("kind"));
     if is_kustomization(node) || (!is_object && stem.eq_ignore_ascii_case("kustomization")) {
-        Some(format!("this is a kustomization, not an object; {USE_A_KUSTOMIZATION}"))
+        Some(
+            "this is a kustomization, not an object; use --kustomize FOLDER or -k FOLDER instead, \
+             or the output of `kustomize build`"
+                .into(),
+        )
     } else if is_chart || (!is_object && stem == "Chart") {
-        Some(format!("this describes a Helm chart, not an object; {USE_A_CHART}"))
+        Some(
+            "this describes a Helm chart, not an object; use --chart FOLDER instead, or the output \
+             of `helm template`"
+                .into(),
+        )
     } else if !is_object
         && (stem == "values" || stem.starts_with("values-") || stem.ends_with("-values"))
     {
-        Some(format!("these are values for a Helm chart, not an object; {USE_VALUES}"))
+        Some(
+            "these are values for a Helm chart, not an object; use --chart CHART --values FILE \
+             instead, or the output of `helm template`"
+                .into(),
+        )
     } else if is_kubeconfig(node) {
-        Some(format!("this is a kubeconfig, not an object; {USE_A_KUBECONFIG}"))
+        Some("this is a kubeconfig, not an object; leave it out, or give it to --kubeconfig".into())
     } else if is_project(node) {
-        Some(format!("this is a project file, not an object; {USE_A_PROJECT}"))
+        Some(
+            "this is a project file of the switchyard command, not an object; give it to --project \
+             instead"
+                .into(),
+        )
     } else if !has("kind") && has("clusters") && !is_design(node) {
-        Some(format!("this is a fleet file, not an object; {USE_A_FLEET}"))
+        Some(message!("this is a fleet file, not an object; give it to {} instead", FLEET))
     } else {
         None
     }
@@ -96,7 +112,7 @@ pub(crate) fn is_manifest(node: &Node<'_>) -> bool {
 }
 
 /// Returns why a document of a file cannot be among manifests, or `None` if it can.
-pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<String> {
+pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<UserMessage> {
     of_other_tool(node, file).or_else(|| {
         let why = match &node.value {
             _ if is_manifest(node) => return None,

@@ -1,7 +1,5 @@
 //! Finds causes of YAML syntax errors that the parser's message does not reveal.
 
-use switchyard_service::wording::phrases::USE_A_TEMPLATE;
-
 use crate::problem::{Problem, ProblemCode};
 use crate::text::At;
 
@@ -44,9 +42,10 @@ pub(super) fn explain(source: &str, problem: &mut Problem) {
     let mut spaces = lines.char_indices().filter(|(_, c)| is_false_space(*c)).take(20);
     if let Some((at, space)) = spaces.find(|(at, _)| separates(*at)) {
         problem.at = At::new(start + at);
-        problem.message = format!("cannot be read as YAML: {}", false_space(space));
+        problem.message = format!("cannot be read as YAML: {}", false_space(space)).into();
     } else if has_action_of_template(lines) {
-        problem.message += &format!(". If this is a template of a Helm chart, {USE_A_TEMPLATE}");
+        problem.message.text += ". If this is a template of a Helm chart, name the chart with \
+                                 --chart, or use the output of `helm template`";
     }
 }
 

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use switchyard_proto::LONGEST_SOAK;
+use switchyard_service::message::UserMessage;
 
 use self::selectors::{Labels, labels_of};
-use switchyard_service::wording::phrases::USE_A_PROJECT;
 
 use super::selector::is_word;
 use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
@@ -52,7 +52,8 @@ impl Fleet {
         let documents = reader.documents_of_file();
         match reader.only_document(documents, At::FLEET, 0) {
             Some(root) if foreign::is_project(&root) => {
-                let message = format!("this is a project file, not a fleet; {USE_A_PROJECT}");
+                let message = "this is a project file of the switchyard command, not a fleet; give \
+                               it to --project instead";
                 reader.problems.push(problem("", root.at, message));
             }
             Some(root) => _ = reader.root(&root),
@@ -394,7 +395,7 @@ impl<'b> FleetReader<'b> {
         read.map_or_else(|why| self.refuse(field, why), Some)
     }
 
-    fn warn(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) {
+    fn warn(&mut self, (node, path): &FleetField<'_>, why: impl Into<UserMessage>) {
         if self.fleet.warnings.len() < MAX_PROBLEMS {
             self.fleet.warnings.push(problem(path.clone(), node.at, why));
         }

@@ -6,6 +6,8 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use switchyard_service::message::UserMessage;
+
 use super::findings::{Rules, Severity};
 use super::models::Told;
 use super::{
@@ -593,7 +595,7 @@ impl<'t> Component<'t> {
             component: self.id.to_string(),
             field: field.into(),
             code,
-            message,
+            message: message.into(),
         }
     }
 }
@@ -652,7 +654,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         (name, namespace, route)
     }
 
-    fn report(&mut self, code: ProblemCode, field: Location, message: impl Into<String>) {
+    fn report(&mut self, code: ProblemCode, field: Location, message: impl Into<UserMessage>) {
         self.problems.push(self.component.problem(code, field, message));
     }
 

@@ -1,8 +1,10 @@
 //! Decides whether the input is a Meshery design or Kubernetes manifests, and reads it.
 
-use switchyard_proto::MAX_STEPS;
-use switchyard_proto::hooks::{Phase, Role};
-use switchyard_service::wording::phrases::SET_NAME;
+use switchyard_proto::{
+    MAX_STEPS,
+    hooks::{Phase, Role},
+};
+use switchyard_service::{message, message::options::NAME};
 
 use super::findings::Rules;
 use super::{Operation, PlanOptions, Warning, WarningCode, Warnings, hook_annotations};
@@ -245,8 +247,9 @@ pub(super) fn of_manifests<'t>(
         });
 
     if has_objects && options.name.is_empty() {
-        let message = format!(
-            "Kubernetes manifests need a name, by which their objects are found again; {SET_NAME}"
+        let message = message!(
+            "Kubernetes manifests need a name, by which their objects are found again; add {}",
+            NAME
         );
         reader.problems.push(Problem::new(ProblemCode::DesignNameMissing, "", At::START, message));
         return Ok(None);

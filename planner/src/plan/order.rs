@@ -2,8 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use switchyard_service::wording::phrases::COMPONENT;
-
 use super::draft::{Draft, Drafts};
 use super::{Warning, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
@@ -305,8 +303,8 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
     let definer = &semantic[before as usize].component;
     let user = &semantic[after as usize].component;
     let message = format!(
-        "this {COMPONENT} needs {} {}, which is declared to come after it; the declared order is \
-         kept, so this {COMPONENT} will most likely fail",
+        "this object needs {} {}, which is declared to come after it; the declared order is kept, \
+         so this object will most likely fail",
         shortened(&definer.kind),
         quoted(&definer.name)
     );
@@ -316,6 +314,6 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
         component: user.id.to_string(),
         field: user.position.path().into(),
         code: WarningCode::OrderNotKept,
-        message,
+        message: message.into(),
     }
 }

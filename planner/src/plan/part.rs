@@ -3,8 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use switchyard_service::wording::phrases::{A_COMPONENT, COMPONENT, DESIGN};
-
 use super::draft::{Draft, Drafts};
 use super::order::{Edges, names};
 use super::{Operation, WarningCode, Warnings};
@@ -80,7 +78,7 @@ impl Selection {
             for (entry, number) in table.numbers(components, &field, problems) {
                 if placed.insert(number, clusters.clone()).is_some() {
                     let message = format!(
-                        "{} has a placement already; name each {COMPONENT} once, with all of its \
+                        "{} has a placement already; name each object once, with all of its \
                          clusters",
                         quoted(&drafts.semantic[number as usize].component.name)
                     );
@@ -169,7 +167,7 @@ impl<'a> Table<'a> {
                 }
                 Some([]) => self.unknown(entry),
                 Some(several) => format!(
-                    "{} {COMPONENT}s are named {}: {}; use the id of the one you mean",
+                    "{} objects are named {}: {}; use the id of the one you mean",
                     several.len(),
                     quoted(entry),
                     self.some_ids(several)
@@ -235,7 +233,7 @@ impl<'a> Table<'a> {
         };
 
         format!(
-            "{} is not the id or name of {A_COMPONENT} of this {DESIGN}{}",
+            "{} is not the id or name of an object of this deployment{}",
             quoted(entry),
             advice.unwrap_or_default()
         )

@@ -238,7 +238,7 @@ fn conflict(conflict: Conflict) -> Refused {
         Conflict::Cycle(_) => {
             Unfit::Design(Problem::new(ProblemCode::DependencyCycle, "", At::START, message).into())
         }
-        _ => Unfit::Mistakes(vec![Mistake { field: "clusters".into(), message }]),
+        _ => Unfit::Mistakes(vec![Mistake { field: "clusters".into(), message: message.into() }]),
     })
 }
 

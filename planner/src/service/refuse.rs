@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use switchyard_service::{
+    message,
+    message::UserMessage,
     status::{self, ErrorReason, Refusal, refusal as refused},
-    wording::phrases::INPUT,
 };
 
 use crate::budget::{Budget, Spent};
@@ -20,7 +21,7 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
     match unfit {
         Unfit::TooLarge { bytes, limit } => {
             let text = format!(
-                "the {INPUT} has {bytes} bytes; the limit is {limit}. Split the {INPUT}, or raise \
+                "the input has {bytes} bytes; the limit is {limit}. Split the input, or raise \
                  --max-message-bytes"
             );
             refused(ErrorReason::MessageTooLarge, text)
@@ -42,7 +43,10 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
 
 /// Refuses a request whose registry is inconsistent.
 pub(super) fn registry(registry::Error { field, message }: registry::Error) -> Refusal {
-    unfit(Unfit::Mistakes(vec![Mistake { field: format!("registry.{field}"), message }]))
+    unfit(Unfit::Mistakes(vec![Mistake {
+        field: format!("registry.{field}"),
+        message: message.into(),
+    }]))
 }
 
 /// Refuses a design that cannot be planned.
@@ -83,7 +87,7 @@ pub(super) fn spent(spent: Spent, budget: &Budget) -> Refusal {
             let limit = budget.limit() / 1_000_000;
             let text = format!(
                 "planning this request needs more than {limit} MB of memory, the limit for a \
-                 request of its size; split the {INPUT}, select fewer clusters, or use fewer YAML \
+                 request of its size; split the input, select fewer clusters, or use fewer YAML \
                  aliases and references"
             );
             refused(ErrorReason::RequestTooCostly, text)
@@ -105,7 +109,7 @@ pub(super) fn too_busy() -> Refusal {
 pub(super) fn too_long(limit: Duration) -> Refusal {
     let limit = limit.as_secs_f64();
     let text = format!(
-        "planning took longer than {limit} s and was stopped; split the {INPUT}, or raise \
+        "planning took longer than {limit} s and was stopped; split the input, or raise \
          --max-planning-time"
     );
     refused(ErrorReason::RequestTooCostly, text).quota("max-planning-time", format!("{limit} s"))
@@ -140,7 +144,7 @@ fn design(
         "design refused",
     );
     let text = match problems {
-        [only] => format!("the {INPUT} has a problem: {}", origins.describe(only)),
+        [only] => message!("the input has a problem: {}", origins.describe(only)),
         _ => {
             let kinds: Vec<_> =
                 counts.iter().map(|(code, count)| format!("{count} {}", code.as_str())).collect();
@@ -149,7 +153,7 @@ fn design(
             } else {
                 String::new()
             };
-            format!("the {INPUT} has {count} problems: {}{more}", kinds.join(", "))
+            format!("the input has {count} problems: {}{more}", kinds.join(", ")).into()
         }
     };
     let refusal = refused(ErrorReason::DesignInvalid, text).metadata("problems", count.to_string());
@@ -170,12 +174,12 @@ const EACH: usize = 20;
 fn violations<'p>(
     problems: &'p [Problem],
     origins: &Origins,
-) -> Vec<(&'p str, &'static str, String)> {
+) -> Vec<(&'p str, &'static str, UserMessage)> {
     let alike = problems.len() > EACH;
     let mut groups: Vec<(&Problem, Vec<&Problem>)> = Vec::new();
     let mut first: HashMap<&str, usize> = HashMap::new();
     for problem in problems {
-        let known = if alike { first.get(problem.message.as_str()).copied() } else { None };
+        let known = if alike { first.get(problem.message.text.as_str()).copied() } else { None };
         match known.filter(|&index| groups[index].0.code == problem.code) {
             Some(index) => groups[index].1.push(problem),
             None => {
@@ -192,7 +196,7 @@ fn violations<'p>(
         .collect()
 }
 
-fn described(problem: &Problem, others: &[&Problem], origins: &Origins) -> String {
+fn described(problem: &Problem, others: &[&Problem], origins: &Origins) -> UserMessage {
     const NAMED: usize = 12;
     let problem = origins.describe(problem);
     if others.is_empty() {
@@ -204,7 +208,7 @@ fn described(problem: &Problem, others: &[&Problem], origins: &Origins) -> Strin
     };
     let named = others.iter().take(NAMED).map(name).collect::<Vec<_>>().join(", ");
     let more = if others.len() > NAMED { ", …" } else { "" };
-    format!("{problem}; the same holds for {} more: {named}{more}", others.len())
+    problem.map(|text| format!("{text}; the same holds for {} more: {named}{more}", others.len()))
 }
 
 fn preconditions(refusal: Refusal, addresses: &[BadAddress]) -> Refusal {

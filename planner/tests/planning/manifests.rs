@@ -484,7 +484,7 @@ async fn only_a_request_without_files_plans_nothing() {
     }
     assert_are(
         &problems(&mut server, of_text(config_map("a"))).await,
-        &[("DESIGN_NAME_MISSING", "--name")],
+        &[("DESIGN_NAME_MISSING", "add `name`")],
     );
     server
         .refused(PlanRequest { name: String::new(), ..none.clone() }, Code::InvalidArgument)

@@ -499,7 +499,7 @@ fn configuration_that_an_adapter_loses_is_warned_of() {
         let mut component = of_model(kind(component("mesh"), version, name), "istio");
         component["configuration"] = configuration;
         let plan = with(&own, &design([component])).unwrap();
-        plan.warnings.iter().map(|warning| warning.message.clone()).collect::<Vec<_>>()
+        plan.warnings.iter().map(|warning| warning.message.text.clone()).collect::<Vec<_>>()
     };
     let lost = |warnings: Vec<String>, what: &str| {
         assert!(

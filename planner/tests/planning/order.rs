@@ -53,7 +53,7 @@ fn malformed_declarations_are_refused_on_drawings_too() {
 #[test]
 fn what_was_meant_is_named() {
     let message = |name: &str| {
-        problems(&design([dependent("api", &[name]), component("db")]))[0].message.clone()
+        problems(&design([dependent("api", &[name]), component("db")]))[0].message.text.clone()
     };
     assert_eq!(
         message("DB"),
@@ -87,7 +87,7 @@ fn long_lists_are_cut_and_say_by_how_much() {
     let cycle = |number: usize| {
         let all = (0..number)
             .map(|ix| dependent(&format!("c{ix}"), &[&format!("c{}", (ix + 1) % number)]));
-        problems(&design(all.collect::<Vec<_>>()))[0].message.clone()
+        problems(&design(all.collect::<Vec<_>>()))[0].message.text.clone()
     };
     assert!(!cycle(3).contains("more"), "{}", cycle(3));
     assert!(cycle(100).contains(" more) → "), "{}", cycle(100));
@@ -143,10 +143,13 @@ fn what_a_drawing_names_plays_no_part() {
 fn cycles_are_reported_by_name() {
     let two = problems(&design([dependent("db", &["api"]), dependent("api", &["db"])]));
     assert_eq!(two.len(), 1);
-    assert_eq!(two[0].message, "its dependencies form a cycle: api → db → api; remove one of them");
+    assert_eq!(
+        two[0].message.text,
+        "its dependencies form a cycle: api → db → api; remove one of them"
+    );
     assert_eq!(two[0].field, "components[1].metadata.dependsOn[0]");
     let own = problems(&design([dependent("api", &["api"])]));
-    assert_eq!(own[0].message, "depends on itself: api → api; remove the entry");
+    assert_eq!(own[0].message.text, "depends on itself: api → api; remove the entry");
 }
 
 #[test]

@@ -130,7 +130,7 @@ async fn five_mistakes_are_five_violations() {
     for violation in &violations {
         assert!(
             violation.description.contains("line 1, column ")
-                && violation.description.contains("component \"")
+                && violation.description.contains("object \"")
         );
     }
     assert!(violations[0].description.contains("did you mean \"db\"?"));

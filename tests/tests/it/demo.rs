@@ -215,7 +215,7 @@ fn assert_asks_first_shows_both_paths_and_undeploys(text: &str) {
     line(
         text,
         "The dry run",
-        &["summer-sale", "as checked against the schema of component offers.shop.example"],
+        &["summer-sale", "as checked against the schema of object offers.shop.example"],
     );
     assert_eq!(line(text, "The dry run", &["to create"]), "20 to create");
     assert!(

@@ -127,12 +127,12 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         reported("wrong")
     );
     assert!(
-        reported(&taken).contains(&format!("created by component {namespace}")),
+        reported(&taken).contains(&format!("created by object {namespace}")),
         "{}",
         reported(&taken)
     );
     let gadget = outcome.target("gadget", "east").unwrap();
-    let checked = format!("as checked against the schema of component gadgets.{group}");
+    let checked = format!("as checked against the schema of object gadgets.{group}");
     assert!(
         gadget.warnings.iter().any(|warning| warning.starts_with(&checked)),
         "{:?}",
@@ -244,8 +244,7 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
     }
     let fine = asked.target("fine", "east").unwrap();
     assert!(
-        fine.warnings[0]
-            .starts_with(&format!("as checked against the schema of component {defines}"))
+        fine.warnings[0].starts_with(&format!("as checked against the schema of object {defines}"))
     );
     assert_eq!(fine.object.as_ref().unwrap().namespace, namespace);
 }

@@ -165,7 +165,7 @@ async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     world.run(deploy(&other)).await;
 
     let down = world.run(undeploy(&design)).await;
-    for (name, wanted) in [("bare", "no design's mark"), ("mine", other.id().as_str())] {
+    for (name, wanted) in [("bare", "no deployment's mark"), ("mine", other.id().as_str())] {
         let failure = down.target(name, "main").unwrap().error.clone().unwrap();
         assert_eq!(failure.reason, "NOT_OURS");
         assert!(failure.message.contains(wanted), "{}", failure.message);

@@ -4,6 +4,8 @@ use std::{process::Stdio, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use switchyard_proto::v1::NamedOption;
+use switchyard_service::message::options;
 use switchyard_tests::{
     programs,
     sandbox::{Cluster, Folder, Kubeconfig},
@@ -98,11 +100,14 @@ impl User {
         let output = self.shell(line).await.stdin(Stdio::null()).output();
         let output = tokio::time::timeout(LIMIT, output).await.expect(line).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Ran {
+        let ran = Ran {
             code: output.status.code().unwrap(),
             out: text(output.stdout),
             err: text(output.stderr),
-        }
+        };
+
+        assert_names_flags(&ran);
+        ran
     }
 
     /// Starts a line of the shell without a terminal.
@@ -143,6 +148,18 @@ impl Ran {
     /// Returns the lines of standard output as JSON.
     pub(crate) fn json(&self) -> Vec<Value> {
         self.out.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+    }
+}
+
+/// Fails if a server's message reached the user with an option of the API instead of its flag. This
+/// happens if the message was quoted with `format!` instead of `message!`.
+fn assert_names_flags(ran: &Ran) {
+    for option in options::ALL {
+        let spelling = NamedOption::from(*option).spelling();
+        // A plain word in backticks may be a key of the user's file.
+        let is_distinct = spelling.contains(['_', ':']);
+        let is_shown = ran.out.contains(&spelling) || ran.err.contains(&spelling);
+        assert!(!(is_distinct && is_shown), "{spelling} is shown instead of its flag: {ran:?}");
     }
 }
 

@@ -2,15 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use askama::Template;
-use futures::{TryStreamExt as _, stream};
-use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
-use tonic::Status;
-
 use crate::{
     args,
     connect::Executor,
     console::{problem::Problem, readings::Pace, viewer::Viewer},
+    messages::with_flags,
     model::{
         drift::{DriftResult, DriftVerdict},
         run::Run,
@@ -21,6 +17,10 @@ use crate::{
     },
     revisions::{self, ClusterRevision},
 };
+use askama::Template;
+use futures::{TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
+use tonic::Status;
 
 /// A comparison reads every object, and a server stores it as a run.
 const PACE: Pace = Pace { pause: Duration::from_secs(30), patience: Duration::from_secs(1) };
@@ -63,7 +63,7 @@ pub(super) async fn section(
 async fn compare(executor: Arc<Executor>, plan: v1::StoredPlan) -> Result<Comparison, Status> {
     let request = ExecuteRequest { part: Some(Part::Stored(plan)) };
     let events = executor.client.clone().compare(stream::iter([request])).await?;
-    let events: Vec<_> = events.into_inner().try_collect().await?;
+    let events: Vec<_> = events.into_inner().map_ok(with_flags).try_collect().await?;
 
     let diff = DryRunDiff::of(&Run::read(&[], &events));
     Ok(Comparison { verdict: DriftResult::Compared(events).verdict(), diff })

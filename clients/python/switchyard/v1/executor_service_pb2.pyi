@@ -517,19 +517,21 @@ class LeftOver(_message.Message):
     def __init__(self, object: _Optional[_Union[ObjectRef, _Mapping]] = ..., component_id: _Optional[str] = ..., cluster: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., change: _Optional[_Union[Change, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., kept: _Optional[_Union[KeptObject, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class KeptObject(_message.Message):
-    __slots__ = ("reason", "message", "contents", "holds_only_configuration")
+    __slots__ = ("reason", "message", "contents", "holds_only_configuration", "named_options")
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     CONTENTS_FIELD_NUMBER: _ClassVar[int]
     HOLDS_ONLY_CONFIGURATION_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     reason: str
     message: str
     contents: str
     holds_only_configuration: bool
-    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., contents: _Optional[str] = ..., holds_only_configuration: _Optional[bool] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., contents: _Optional[str] = ..., holds_only_configuration: _Optional[bool] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class RunStarted(_message.Message):
-    __slots__ = ("run_id", "plan_id", "trace_id", "step_count", "clusters", "warnings", "operation", "dry_run", "design", "options", "target_count", "labels", "comparison", "caller", "plan_warnings")
+    __slots__ = ("run_id", "plan_id", "trace_id", "step_count", "clusters", "warnings", "operation", "dry_run", "design", "options", "target_count", "labels", "comparison", "caller", "plan_warnings", "named_options")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -552,6 +554,7 @@ class RunStarted(_message.Message):
     COMPARISON_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
     PLAN_WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     run_id: str
     plan_id: str
     trace_id: str
@@ -567,7 +570,8 @@ class RunStarted(_message.Message):
     comparison: bool
     caller: str
     plan_warnings: _containers.RepeatedCompositeFieldContainer[_plan_pb2.Warning]
-    def __init__(self, run_id: _Optional[str] = ..., plan_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., step_count: _Optional[int] = ..., clusters: _Optional[_Iterable[_Union[ClusterInfo, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., design: _Optional[_Union[_plan_pb2.DesignRef, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., target_count: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., comparison: _Optional[bool] = ..., caller: _Optional[str] = ..., plan_warnings: _Optional[_Iterable[_Union[_plan_pb2.Warning, _Mapping]]] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, run_id: _Optional[str] = ..., plan_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., step_count: _Optional[int] = ..., clusters: _Optional[_Iterable[_Union[ClusterInfo, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., operation: _Optional[_Union[_plan_pb2.Operation, str]] = ..., dry_run: _Optional[bool] = ..., design: _Optional[_Union[_plan_pb2.DesignRef, _Mapping]] = ..., options: _Optional[_Union[_plan_pb2.RunOptions, _Mapping]] = ..., target_count: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., comparison: _Optional[bool] = ..., caller: _Optional[str] = ..., plan_warnings: _Optional[_Iterable[_Union[_plan_pb2.Warning, _Mapping]]] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class ClusterInfo(_message.Message):
     __slots__ = ("name", "server", "version")
@@ -604,7 +608,7 @@ class StepProgress(_message.Message):
     def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., waiting_for: _Optional[str] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., attempts: _Optional[int] = ...) -> None: ...
 
 class TargetResult(_message.Message):
-    __slots__ = ("step_id", "cluster", "adapter_address", "outcome", "change", "error", "attempts", "elapsed", "warnings", "object", "readiness", "diff", "shared_with", "altered", "diff_left_out", "evidence", "observed", "standing", "kept", "recreated", "hook", "would_fail", "container_log", "content", "content_lines_left_out", "adopts_if_approved")
+    __slots__ = ("step_id", "cluster", "adapter_address", "outcome", "change", "error", "attempts", "elapsed", "warnings", "object", "readiness", "diff", "shared_with", "altered", "diff_left_out", "evidence", "observed", "standing", "kept", "recreated", "hook", "would_fail", "container_log", "content", "content_lines_left_out", "adopts_if_approved", "named_options")
     STEP_ID_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     ADAPTER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -631,6 +635,7 @@ class TargetResult(_message.Message):
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     CONTENT_LINES_LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     ADOPTS_IF_APPROVED_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     step_id: str
     cluster: str
     adapter_address: str
@@ -657,7 +662,8 @@ class TargetResult(_message.Message):
     content: str
     content_lines_left_out: int
     adopts_if_approved: bool
-    def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., change: _Optional[_Union[Change, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., attempts: _Optional[int] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., diff: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., shared_with: _Optional[str] = ..., altered: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., diff_left_out: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, str]] = ..., observed: _Optional[str] = ..., standing: _Optional[_Union[Standing, str]] = ..., kept: _Optional[_Union[KeptObject, _Mapping]] = ..., recreated: _Optional[bool] = ..., hook: _Optional[_Union[HookResult, _Mapping]] = ..., would_fail: _Optional[_Union[Failure, _Mapping]] = ..., container_log: _Optional[_Union[Cause, _Mapping]] = ..., content: _Optional[str] = ..., content_lines_left_out: _Optional[int] = ..., adopts_if_approved: _Optional[bool] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., adapter_address: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., change: _Optional[_Union[Change, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., attempts: _Optional[int] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., object: _Optional[_Union[ObjectRef, _Mapping]] = ..., readiness: _Optional[_Union[Readiness, str]] = ..., diff: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., shared_with: _Optional[str] = ..., altered: _Optional[_Iterable[_Union[FieldDiff, _Mapping]]] = ..., diff_left_out: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, str]] = ..., observed: _Optional[str] = ..., standing: _Optional[_Union[Standing, str]] = ..., kept: _Optional[_Union[KeptObject, _Mapping]] = ..., recreated: _Optional[bool] = ..., hook: _Optional[_Union[HookResult, _Mapping]] = ..., would_fail: _Optional[_Union[Failure, _Mapping]] = ..., container_log: _Optional[_Union[Cause, _Mapping]] = ..., content: _Optional[str] = ..., content_lines_left_out: _Optional[int] = ..., adopts_if_approved: _Optional[bool] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class HookResult(_message.Message):
     __slots__ = ("event", "because")
@@ -746,7 +752,7 @@ class Withheld(_message.Message):
     def __init__(self, step_id: _Optional[str] = ..., component: _Optional[str] = ..., root_step_id: _Optional[str] = ..., root_component: _Optional[str] = ..., root_error: _Optional[_Union[Failure, _Mapping]] = ...) -> None: ...
 
 class PrerequisiteResult(_message.Message):
-    __slots__ = ("cluster", "chart", "outcome", "error", "release", "change", "note")
+    __slots__ = ("cluster", "chart", "outcome", "error", "release", "change", "note", "named_options")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CHART_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
@@ -754,6 +760,7 @@ class PrerequisiteResult(_message.Message):
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     chart: _plan_pb2.Chart
     outcome: Outcome
@@ -761,19 +768,22 @@ class PrerequisiteResult(_message.Message):
     release: str
     change: Change
     note: str
-    def __init__(self, cluster: _Optional[str] = ..., chart: _Optional[_Union[_plan_pb2.Chart, _Mapping]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., release: _Optional[str] = ..., change: _Optional[_Union[Change, str]] = ..., note: _Optional[str] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, cluster: _Optional[str] = ..., chart: _Optional[_Union[_plan_pb2.Chart, _Mapping]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., error: _Optional[_Union[Failure, _Mapping]] = ..., release: _Optional[str] = ..., change: _Optional[_Union[Change, str]] = ..., note: _Optional[str] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class Failure(_message.Message):
-    __slots__ = ("reason", "message", "retryable", "causes")
+    __slots__ = ("reason", "message", "retryable", "causes", "named_options")
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     RETRYABLE_FIELD_NUMBER: _ClassVar[int]
     CAUSES_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     reason: str
     message: str
     retryable: bool
     causes: _containers.RepeatedCompositeFieldContainer[Cause]
-    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., retryable: _Optional[bool] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., retryable: _Optional[bool] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class Cause(_message.Message):
     __slots__ = ("field", "reason", "message")
@@ -786,7 +796,7 @@ class Cause(_message.Message):
     def __init__(self, field: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class RunSummary(_message.Message):
-    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest", "deleted_data", "deleted_data_count", "search_gaps", "not_ready_after_rollback")
+    __slots__ = ("verdict", "counts", "rows", "complete", "trace_id", "elapsed", "run_id", "critical_path", "cancelled_by", "not_ready", "left_overs", "standings", "warnings", "kept", "state", "clusters", "cancel_reason", "digest", "deleted_data", "deleted_data_count", "search_gaps", "not_ready_after_rollback", "named_options")
     class CountsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -823,6 +833,7 @@ class RunSummary(_message.Message):
     DELETED_DATA_COUNT_FIELD_NUMBER: _ClassVar[int]
     SEARCH_GAPS_FIELD_NUMBER: _ClassVar[int]
     NOT_READY_AFTER_ROLLBACK_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     verdict: Verdict
     counts: _containers.ScalarMap[str, int]
     rows: _containers.RepeatedCompositeFieldContainer[SummaryRow]
@@ -845,7 +856,8 @@ class RunSummary(_message.Message):
     deleted_data_count: int
     search_gaps: _containers.RepeatedScalarFieldContainer[str]
     not_ready_after_rollback: str
-    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ..., search_gaps: _Optional[_Iterable[str]] = ..., not_ready_after_rollback: _Optional[str] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, verdict: _Optional[_Union[Verdict, str]] = ..., counts: _Optional[_Mapping[str, int]] = ..., rows: _Optional[_Iterable[_Union[SummaryRow, _Mapping]]] = ..., complete: _Optional[bool] = ..., trace_id: _Optional[str] = ..., elapsed: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., run_id: _Optional[str] = ..., critical_path: _Optional[_Iterable[str]] = ..., cancelled_by: _Optional[_Union[CancelledBy, str]] = ..., not_ready: _Optional[int] = ..., left_overs: _Optional[int] = ..., standings: _Optional[_Mapping[str, int]] = ..., warnings: _Optional[_Iterable[str]] = ..., kept: _Optional[int] = ..., state: _Optional[_Union[DeploymentState, str]] = ..., clusters: _Optional[_Iterable[_Union[ClusterState, _Mapping]]] = ..., cancel_reason: _Optional[str] = ..., digest: _Optional[str] = ..., deleted_data: _Optional[_Iterable[_Union[DeletedData, _Mapping]]] = ..., deleted_data_count: _Optional[int] = ..., search_gaps: _Optional[_Iterable[str]] = ..., not_ready_after_rollback: _Optional[str] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class DeletedData(_message.Message):
     __slots__ = ("cluster", "object", "unconfirmed")

@@ -274,20 +274,30 @@ class SetAside(_message.Message):
     def __init__(self, component_id: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[str] = ...) -> None: ...
 
 class Warning(_message.Message):
-    __slots__ = ("component_id", "field", "code", "message", "at", "file")
+    __slots__ = ("component_id", "field", "code", "message", "at", "file", "named_options")
     COMPONENT_ID_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     AT_FIELD_NUMBER: _ClassVar[int]
     FILE_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     component_id: str
     field: str
     code: str
     message: str
     at: _containers.RepeatedCompositeFieldContainer[Position]
     file: str
-    def __init__(self, component_id: _Optional[str] = ..., field: _Optional[str] = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., at: _Optional[_Iterable[_Union[Position, _Mapping]]] = ..., file: _Optional[str] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[NamedOption]
+    def __init__(self, component_id: _Optional[str] = ..., field: _Optional[str] = ..., code: _Optional[str] = ..., message: _Optional[str] = ..., at: _Optional[_Iterable[_Union[Position, _Mapping]]] = ..., file: _Optional[str] = ..., named_options: _Optional[_Iterable[_Union[NamedOption, _Mapping]]] = ...) -> None: ...
+
+class NamedOption(_message.Message):
+    __slots__ = ("name", "value")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: str
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
 
 class Position(_message.Message):
     __slots__ = ("line", "column")

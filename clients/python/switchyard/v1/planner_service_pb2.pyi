@@ -102,7 +102,7 @@ class PlanResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_plan_pb2.PlanHeader, _Mapping]] = ..., step: _Optional[_Union[_plan_pb2.PlanStep, _Mapping]] = ..., trailer: _Optional[_Union[_plan_pb2.PlanTrailer, _Mapping]] = ..., encoded: _Optional[_Union[_plan_pb2.EncodedPart, _Mapping]] = ..., problem: _Optional[_Union[Problem, _Mapping]] = ..., strategy: _Optional[_Union[_fleet_pb2.Strategy, _Mapping]] = ..., all_fields_known: _Optional[bool] = ...) -> None: ...
 
 class Problem(_message.Message):
-    __slots__ = ("code", "component_id", "component", "field", "at", "message", "hint", "files", "hits_nothing")
+    __slots__ = ("code", "component_id", "component", "field", "at", "message", "hint", "files", "hits_nothing", "named_options")
     CODE_FIELD_NUMBER: _ClassVar[int]
     COMPONENT_ID_FIELD_NUMBER: _ClassVar[int]
     COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -112,6 +112,7 @@ class Problem(_message.Message):
     HINT_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
     HITS_NOTHING_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     code: str
     component_id: str
     component: str
@@ -121,7 +122,8 @@ class Problem(_message.Message):
     hint: str
     files: _containers.RepeatedScalarFieldContainer[str]
     hits_nothing: bool
-    def __init__(self, code: _Optional[str] = ..., component_id: _Optional[str] = ..., component: _Optional[str] = ..., field: _Optional[str] = ..., at: _Optional[_Iterable[_Union[_plan_pb2.Position, _Mapping]]] = ..., message: _Optional[str] = ..., hint: _Optional[str] = ..., files: _Optional[_Iterable[str]] = ..., hits_nothing: _Optional[bool] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, code: _Optional[str] = ..., component_id: _Optional[str] = ..., component: _Optional[str] = ..., field: _Optional[str] = ..., at: _Optional[_Iterable[_Union[_plan_pb2.Position, _Mapping]]] = ..., message: _Optional[str] = ..., hint: _Optional[str] = ..., files: _Optional[_Iterable[str]] = ..., hits_nothing: _Optional[bool] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class PlannerServiceGetCapabilitiesRequest(_message.Message):
     __slots__ = ()

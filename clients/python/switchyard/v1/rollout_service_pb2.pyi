@@ -433,7 +433,7 @@ class RolloutStage(_message.Message):
     def __init__(self, settings: _Optional[_Union[_fleet_pb2.PlannedStage, _Mapping]] = ..., state: _Optional[_Union[StageState, str]] = ..., digest: _Optional[str] = ..., approved: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., approved_by: _Optional[str] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class RolloutCluster(_message.Message):
-    __slots__ = ("name", "stage", "state", "failed", "skipped", "cause", "soaked", "runs", "diff_id", "warning", "unknown", "waits_for", "notes", "kept", "unchanged", "has_passed", "checks", "checks_before")
+    __slots__ = ("name", "stage", "state", "failed", "skipped", "cause", "soaked", "runs", "diff_id", "warning", "unknown", "waits_for", "notes", "kept", "unchanged", "has_passed", "checks", "checks_before", "named_options")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STAGE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -452,6 +452,7 @@ class RolloutCluster(_message.Message):
     HAS_PASSED_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     CHECKS_BEFORE_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     name: str
     stage: str
     state: RolloutClusterState
@@ -470,7 +471,8 @@ class RolloutCluster(_message.Message):
     has_passed: bool
     checks: _containers.RepeatedCompositeFieldContainer[CheckResult]
     checks_before: _containers.RepeatedCompositeFieldContainer[CheckResult]
-    def __init__(self, name: _Optional[str] = ..., stage: _Optional[str] = ..., state: _Optional[_Union[RolloutClusterState, str]] = ..., failed: _Optional[bool] = ..., skipped: _Optional[bool] = ..., cause: _Optional[str] = ..., soaked: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[RolloutRun, _Mapping]]] = ..., diff_id: _Optional[str] = ..., warning: _Optional[str] = ..., unknown: _Optional[bool] = ..., waits_for: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., unchanged: _Optional[bool] = ..., has_passed: _Optional[bool] = ..., checks: _Optional[_Iterable[_Union[CheckResult, _Mapping]]] = ..., checks_before: _Optional[_Iterable[_Union[CheckResult, _Mapping]]] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, name: _Optional[str] = ..., stage: _Optional[str] = ..., state: _Optional[_Union[RolloutClusterState, str]] = ..., failed: _Optional[bool] = ..., skipped: _Optional[bool] = ..., cause: _Optional[str] = ..., soaked: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[RolloutRun, _Mapping]]] = ..., diff_id: _Optional[str] = ..., warning: _Optional[str] = ..., unknown: _Optional[bool] = ..., waits_for: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ..., unchanged: _Optional[bool] = ..., has_passed: _Optional[bool] = ..., checks: _Optional[_Iterable[_Union[CheckResult, _Mapping]]] = ..., checks_before: _Optional[_Iterable[_Union[CheckResult, _Mapping]]] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class CheckResult(_message.Message):
     __slots__ = ("name", "state", "value", "time", "message", "failures", "last_failure", "has_had_value")

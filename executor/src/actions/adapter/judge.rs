@@ -1,6 +1,7 @@
 //! Derives the verdict on an adapter's work from its response and the state of the clusters. Pure.
 
 use switchyard_proto::v1;
+use switchyard_service::{message, message::UserMessage};
 
 use super::{AdapterTask, before::StateBeforeCall, look::StateAfterCall};
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
 #[derive(Debug, PartialEq)]
 pub(super) struct Judged {
     pub(super) result: Result<v1::Change, Verdict>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<UserMessage>,
 }
 
 impl Judged {
@@ -39,7 +40,7 @@ impl Judged {
     }
 
     fn with_warning(self, warning: String) -> Self {
-        Self { warnings: vec![warning], ..self }
+        Self { warnings: vec![warning.into()], ..self }
     }
 }
 
@@ -66,8 +67,9 @@ pub(super) fn without_call(
         return nothing_to_do.then(|| Judged::done(change.into()));
     };
 
-    let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
-    let message = format!("the adapter at {} was not called: {}", task.address, why.join("; "));
+    let causes = barred.map(|verdict| verdict.failure().message.clone());
+    let why = causes.reduce(|all, cause| message!("{}; {}", all, cause)).unwrap_or_default();
+    let message = message!("the adapter at {} was not called: {}", task.address, why);
     Some(Judged::not(lead.clone().with_message(message)))
 }
 

@@ -180,8 +180,8 @@ impl StateAfterCall {
         Some(match taken {
             PreviousOwner::Unowned => {
                 format!(
-                    "the object existed on cluster {cluster} without any design's mark; it is now \
-                     removed with the design"
+                    "the object existed on cluster {cluster} without any deployment's mark; it is \
+                     now removed with the design"
                 )
             }
             PreviousOwner::From(other) => {
@@ -398,6 +398,6 @@ fn unknown(subject: &Subject<'_>, unseen: Unseen) -> ObjectPresence {
         Unseen::NotServed => {
             format!("kind {} of {} is not served", subject.kind, subject.api_version)
         }
-        Unseen::Unreadable(verdict) => verdict.failure().message.clone(),
+        Unseen::Unreadable(verdict) => verdict.failure().message.text.clone(),
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
+use switchyard_service::message;
 
 use super::hold::{Prepared, UntouchedObject};
 use crate::{
@@ -71,19 +72,19 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
         return Ok(Prepared::Write { deleted_data: vec![crd.reference()] });
     }
     if !keeps {
-        let text = format!(
+        let text = message!(
             "{} was not changed, because that may delete data: {loss}; keep these fields in the \
              CRD, or {} to delete them",
             classify::name(&task.subject),
             data::permission_for_crd(name)
         );
-        return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, capped(&text))));
+        return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))));
     }
 
     let warning = capped(&format!(
         "the CRD was left as it is, since the planned one may destroy data: {loss}"
     ));
-    let mut attempt = UntouchedObject::read(task, &live, vec![warning]).into_attempt(task);
+    let mut attempt = UntouchedObject::read(task, &live, vec![warning.into()]).into_attempt(task);
     wait::note_conversion(task);
     if let Ok(done) = &mut attempt.result {
         done.readiness =

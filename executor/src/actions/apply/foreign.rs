@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
-use switchyard_service::wording::phrases::{DESIGN, SET_EXISTING_TAKE_OVER};
+use switchyard_service::{message, message::options::TAKE_OVER};
 
 use super::{adjust, hold::UntouchedObject};
 use crate::{
@@ -92,19 +92,21 @@ pub(in crate::actions) async fn of_unowned(
     }
 
     if is_usable_as_it_is(task).await? {
-        let owner = release.map_or_else(|| format!("no {DESIGN}"), |release| release.to_string());
+        let owner =
+            release.map_or_else(|| "no deployment".to_string(), |release| release.to_string());
         let warning = capped(&format!("it belongs to {owner}, and was left as it is"));
-        return Ok(Some(UntouchedObject::read(task, live, vec![warning]).into()));
+        return Ok(Some(UntouchedObject::read(task, live, vec![warning.into()]).into()));
     }
 
     match (release, permission) {
         (Some(release), _) => {
-            let text = format!(
+            let text = message!(
                 "{} belongs to {release}; remove it from that release or from this deployment, or \
-                 {SET_EXISTING_TAKE_OVER}",
-                classify::name(&task.subject)
+                 add {}",
+                classify::name(&task.subject),
+                TAKE_OVER
             );
-            Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
+            Err(Verdict::Refused(Failure::new(Reason::NotOurs, text.map(capped))))
         }
         (None, Permission::Missing) => Err(adoption::refusal(task)),
         (None, _) => Ok(None),
@@ -152,14 +154,15 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
         return Ok(());
     }
 
-    let text = format!(
+    let text = message!(
         "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give \
-         one of the two another name, or {SET_EXISTING_TAKE_OVER}",
+         one of the two another name, or add {}",
         classify::name(&task.subject),
         tracking.namespaces(),
-        fields.join(", ")
+        fields.join(", "),
+        TAKE_OVER
     );
-    Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, capped(&text))))
+    Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, text.map(capped))))
 }
 
 /// Returns the first fields that an apply would change, apart from the ownership metadata.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, Standing};
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::message::UserMessage;
 
 use super::conflict;
 use crate::{
@@ -42,17 +42,16 @@ impl Prepared {
 
 /// Returns the warning for a paused object that no list has shown.
 pub(in crate::actions) fn pause_unseen() -> String {
-    format!(
-        "it has the annotation `switchyard.dev/apply: paused`, which did not prevent the write, \
-         because the run did not know the object as the {DESIGN}'s"
-    )
+    "it has the annotation `switchyard.dev/apply: paused`, which did not prevent the write, \
+     because the run did not know the object as the deployment's"
+        .to_string()
 }
 
 /// An object that stays as it is.
 pub(in crate::actions) struct UntouchedObject {
     pub(in crate::actions) applied: AppliedObject,
     pub(in crate::actions) evidence: Evidence,
-    pub(in crate::actions) warnings: Vec<String>,
+    pub(in crate::actions) warnings: Vec<UserMessage>,
     /// Token for the object's state, in a dry run or a comparison.
     pub(in crate::actions) token: String,
 }
@@ -72,7 +71,7 @@ impl UntouchedObject {
     pub(in crate::actions) fn read(
         task: &ObjectTask<'_>,
         live: &Value,
-        warnings: Vec<String>,
+        warnings: Vec<UserMessage>,
     ) -> Self {
         let mut applied = unchanged(Metadata::of(live));
         let mut token = String::new();
@@ -227,10 +226,11 @@ pub(in crate::actions) fn decide(
 
     let warning = match marker {
         _ if is_paused => Some(PAUSED.into()),
-        _ if !is_ours => Some(format!(
-            "it is create-only and exists without the {DESIGN}'s mark, so it is neither adopted \
-             nor removed with the {DESIGN}"
-        )),
+        _ if !is_ours => Some(
+            "it is create-only and exists without the deployment's mark, so it is neither adopted \
+             nor removed with the deployment"
+                .to_string(),
+        ),
         marker => marker.map(|marker| {
             format!(
                 "it was left as it is, because the live object has `{marker}`; remove that to \
@@ -238,5 +238,7 @@ pub(in crate::actions) fn decide(
             )
         }),
     };
-    Ok(Some(UntouchedObject::read(task, live, warning.into_iter().collect()).into()))
+    Ok(Some(
+        UntouchedObject::read(task, live, warning.into_iter().map(Into::into).collect()).into(),
+    ))
 }

@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use switchyard_service::message::UserMessage;
+
 use super::adjust;
 use crate::{
     actions::task::ObjectTask,
@@ -39,10 +41,11 @@ pub(in crate::actions) fn warnings(
     object: &Value,
     fields: &[ForeignField],
     fate: ForeignFieldOutcome,
-) -> Vec<String> {
+) -> Vec<UserMessage> {
     if fields.is_empty() {
         return Vec::new();
     }
     let secrets = task.secrets(object);
-    others::warnings(fields, fate).iter().map(|warning| capped(&secrets.mask(warning))).collect()
+    let mask = |text: &str| capped(&secrets.mask(text));
+    others::warnings(fields, fate).into_iter().map(|warning| warning.map(mask)).collect()
 }

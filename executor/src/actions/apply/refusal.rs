@@ -8,6 +8,8 @@ use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 
+use switchyard_service::{message, message::UserMessage};
+
 use crate::{
     actions::{rights, task::ObjectTask},
     kubernetes::objects::{
@@ -168,17 +170,17 @@ pub(super) async fn to_recreate(
     }
 
     validate_as_new(task, std::slice::from_ref(&live)).await.map_err(|verdict| {
-        let text = format!(
+        let text = message!(
             "the new object is not accepted, so the present one stays: {}",
-            verdict.failure().message
+            &verdict.failure().message
         );
-        verdict.with_message(capped(&text))
+        verdict.with_message(text.map(capped))
     })?;
 
     let uid = OnceLock::from(Metadata::of(&live).uid);
     let removal = Removal { purpose: Purpose::Recreate, ..task.removal(&uid) };
     match remove::dry_run(task.cluster, &removal, task.order.response_deadline).await.result? {
-        Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
+        Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, kept.about("it"))),
         Removed { kept: None, .. } => Ok(Some(live)),
     }
 }
@@ -209,12 +211,17 @@ pub(in crate::actions) async fn as_new(task: &ObjectTask<'_>) -> Value {
     manifest
 }
 
-fn not_recreated(task: &ObjectTask<'_>, immutable: &Failure, why: &str) -> Verdict {
+fn not_recreated(
+    task: &ObjectTask<'_>,
+    immutable: &Failure,
+    why: impl Into<UserMessage>,
+) -> Verdict {
     let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
     let name = classify::name(&task.subject);
-    let text = format!(
-        "{name} changes an immutable field ({}) and is not recreated: {why}",
-        fields.join(", ")
+    let text = message!(
+        "{name} changes an immutable field ({}) and is not recreated: {}",
+        fields.join(", "),
+        why
     );
-    Verdict::Refused(Failure { message: capped(&text), ..immutable.clone() })
+    Verdict::Refused(Failure { message: text.map(capped), ..immutable.clone() })
 }

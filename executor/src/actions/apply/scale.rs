@@ -3,6 +3,7 @@
 use memchr::memmem;
 use serde_json::Value;
 use switchyard_proto::v1::ObjectRef;
+use switchyard_service::message;
 
 use crate::{
     actions::task::ObjectTask,
@@ -105,18 +106,19 @@ pub(in crate::actions) async fn check(
     let kept: Vec<_> = claims.clone().filter(|claim| judge.is_asked_to_keep(*claim)).collect();
     let with_data: Vec<_> = claims.clone().filter(|claim| judge.protects_data(*claim)).collect();
     let loss = if !kept.is_empty() {
-        format!("volumes that are marked to be kept: {}", data::listed(&kept))
+        format!("volumes that are marked to be kept: {}", data::listed(&kept)).into()
     } else if !with_data.is_empty() {
-        format!("volumes with data: {}; {}", data::listed(&with_data), judge.data_advice())
+        message!("volumes with data: {}; {}", data::listed(&with_data), judge.data_advice())
     } else {
         return Ok(claims.filter(Live::holds_data).map(|claim| claim.reference()).collect());
     };
 
-    let text = format!(
-        "{} is not scaled down, because its policy `whenScaled: Delete` would delete {loss}",
-        classify::name(&task.subject)
+    let text = message!(
+        "{} is not scaled down, because its policy `whenScaled: Delete` would delete {}",
+        classify::name(&task.subject),
+        loss
     );
-    Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, capped(&text))))
+    Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))))
 }
 
 async fn list(task: &ObjectTask<'_>, kind: &Kind) -> Result<Vec<Metadata>, Verdict> {

@@ -7,7 +7,10 @@ use std::{
 };
 
 use switchyard_proto::v1::{KeepReason, ObjectRef};
-use switchyard_service::wording::phrases::SET_DELETE_FOREIGN;
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::DELETE_FOREIGN},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -100,7 +103,7 @@ impl ChartInstaller {
         for object in with_data {
             let checked = self.check_data(task, release, object).await;
             data.extend(checked.map_err(|failure| Failure {
-                message: failure::capped(&format!("{what}: {}", failure.message)),
+                message: message!("{what}: {}", failure.message).map(failure::capped),
                 ..failure
             })?);
         }
@@ -202,16 +205,17 @@ impl ChartInstaller {
                 Failure::new(Reason::ApiUnavailable, text)
             })?;
             if foreign.count > 0 {
-                let text = format!(
-                    "{what}: its definitions and namespaces hold {} outside the design, which \
-                     would be deleted with them: {}; {SET_DELETE_FOREIGN} to delete them too",
+                let text = message!(
+                    "{what}: its definitions and namespaces hold {} outside the deployment, which \
+                     would be deleted with them: {}; add {} to delete them too",
                     foreign.count_text(),
-                    foreign.names.join(", ")
+                    foreign.names.join(", "),
+                    DELETE_FOREIGN
                 );
                 return Err(Failure::new(Reason::ForeignContents, text).into());
             }
             if let Some(kept) = foreign.contents().objection() {
-                return Err(refusal(&kept, format!("{what}: {}", kept.message)).into());
+                return Err(refusal(&kept, message!("{what}: {}", &kept.message)).into());
             }
         }
 
@@ -220,7 +224,7 @@ impl ChartInstaller {
 }
 
 /// Helm cannot spare single objects, so any object that has to stay keeps the whole release.
-fn refusal(kept: &KeepDecision, message: String) -> Failure {
+fn refusal(kept: &KeepDecision, message: UserMessage) -> Failure {
     let is_for_data = kept.reason == KeepReason::HoldsData;
     Failure::new(if is_for_data { Reason::WouldDeleteData } else { Reason::StillNeeded }, message)
 }

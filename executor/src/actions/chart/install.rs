@@ -7,7 +7,10 @@
 use std::cmp::Ordering;
 
 use switchyard_proto::v1::Change;
-use switchyard_service::wording::phrases::SET_UPGRADE_DEPENDENCIES;
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::UPGRADE_DEPENDENCIES},
+};
 
 use super::{
     ChartInstaller, ChartResult, ChartTask, Failed,
@@ -34,9 +37,9 @@ impl ChartInstaller {
             });
             if let Some(release) = there {
                 let note = if self.has_other_values(task, &release).await? {
-                    format!(
-                        "installed already, with other values; {SET_UPGRADE_DEPENDENCIES} to \
-                         change them"
+                    message!(
+                        "installed already, with other values; add {} to change them",
+                        UPGRADE_DEPENDENCIES
                     )
                 } else {
                     "installed already".into()
@@ -114,9 +117,9 @@ impl ChartInstaller {
                 match history.last() {
                     Some(last) if worked_once && !upgrades => {
                         let why = self.secrets(task).render(&last.description);
-                        let text = format!(
-                            "the last upgrade of {place} failed: {why}; \
-                             {SET_UPGRADE_DEPENDENCIES} to try it again"
+                        let text = message!(
+                            "the last upgrade of {place} failed: {why}; add {} to try it again",
+                            UPGRADE_DEPENDENCIES
                         );
                         Err(Failure::new(Reason::ChartFailed, text).into())
                     }
@@ -231,6 +234,6 @@ impl ChartInstaller {
     }
 }
 
-fn unchanged(release: &ListedRelease, note: String) -> ChartResult {
-    ChartResult { change: Change::Unchanged, release: release.name.clone(), note }
+fn unchanged(release: &ListedRelease, note: impl Into<UserMessage>) -> ChartResult {
+    ChartResult { change: Change::Unchanged, release: release.name.clone(), note: note.into() }
 }

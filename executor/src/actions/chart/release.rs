@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use switchyard_proto::v1::Change;
+use switchyard_service::message;
 
 use super::{
     ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
@@ -187,7 +188,7 @@ impl ChartInstaller {
                     note.push_str(", without the definitions in its crds, which stay as they are");
                 }
                 note.push_str(manner.caveat);
-                return Ok(ChartResult { change, release: release.into(), note });
+                return Ok(ChartResult { change, release: release.into(), note: note.into() });
             }
             Err(error) => error,
         };
@@ -211,7 +212,7 @@ impl ChartInstaller {
         {
             failed.outcome = UnitOutcome::Indeterminate;
             failed.failure.message =
-                format!("cannot be determined in a dry run: {}", failed.failure.message);
+                message!("cannot be determined in a dry run: {}", &failed.failure.message);
         }
         Err(failed)
     }

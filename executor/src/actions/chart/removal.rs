@@ -1,7 +1,10 @@
 //! Removes a chart after the last component that needs it is gone.
 
 use switchyard_proto::v1::Change;
-use switchyard_service::wording::phrases::SET_REMOVE_DEPENDENCIES;
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::REMOVE_DEPENDENCIES},
+};
 
 use super::{
     ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
@@ -18,7 +21,7 @@ impl ChartInstaller {
         others: &[&str],
     ) -> Result<ChartResult, Failed> {
         let removes = self.plan.options.remove_dependencies;
-        let left = |release: String, why: String| {
+        let left = |release: String, why: UserMessage| {
             let what = if release.is_empty() {
                 "its release".to_owned()
             } else {
@@ -26,14 +29,14 @@ impl ChartInstaller {
             };
             ChartResult {
                 change: Change::Unchanged,
-                note: format!("left installed: {what}{why}"),
+                note: message!("left installed: {what}{}", why),
                 release,
             }
         };
         if removes && !others.is_empty() {
             return Ok(left(
                 String::new(),
-                format!(", which is still needed by {}", others.join(", ")),
+                format!(", which is still needed by {}", others.join(", ")).into(),
             ));
         }
         let ours = match self.releases(task, ReleaseFilter::OfChart).await {
@@ -48,7 +51,7 @@ impl ChartInstaller {
             return Ok(ChartResult { change: Change::Absent, release: names, note });
         }
         if !removes {
-            return Ok(left(names, format!("; {SET_REMOVE_DEPENDENCIES} to remove it")));
+            return Ok(left(names, message!("; add {} to remove it", REMOVE_DEPENDENCIES)));
         }
         for release in &ours {
             let removed = self.remove_release(task, release).await;

@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use switchyard_service::message::UserMessage;
+
 use super::{unit::DeployUnit, writer};
 use crate::{
     actions::{
@@ -35,7 +37,7 @@ pub(super) async fn apply(
     unit: &DeployUnit,
     mut applied: AppliedObject,
     has_conflicted: bool,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Result<AppliedObject, Verdict> {
     // A value that was taken from others may have changed since the list, and back.
     if applied.change == Change::Configured
@@ -90,7 +92,7 @@ async fn has_changed_only_annotations(task: &ObjectTask<'_>, applied: &AppliedOb
 async fn complete_records(
     task: &ObjectTask<'_>,
     mut applied: AppliedObject,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Result<AppliedObject, Verdict> {
     let ObjectTask { cx, cluster, order, subject, resource, .. } = task;
     let mut patch = task.patch(false).await;
@@ -136,7 +138,7 @@ async fn complete_records(
 async fn settle_with_others(
     task: &ObjectTask<'_>,
     mut applied: AppliedObject,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Result<AppliedObject, Verdict> {
     if !applied.has_other_managers {
         return Ok(applied);
@@ -161,6 +163,6 @@ async fn settle_with_others(
         applied = AppliedObject { change, only_records: true, ..again };
     }
     warnings.extend(other_managers::warnings(task, &object, &stay, ForeignFieldOutcome::Stay));
-    warnings.extend(is_paused.then(pause_unseen));
+    warnings.extend(is_paused.then(pause_unseen).map(Into::into));
     Ok(applied)
 }

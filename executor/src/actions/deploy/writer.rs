@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
+use switchyard_service::message;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -133,7 +134,7 @@ impl ApplyWriter for Writes {
             Ok(Removed { kept: None, .. }) => {}
             Ok(Removed { kept: Some(kept), .. }) => {
                 let name = classify::name(&task.subject);
-                let text = format!(
+                let text = message!(
                     "{name} changes an immutable field and is not recreated: {}",
                     kept.about("it")
                 );

@@ -7,6 +7,7 @@
 
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
+use switchyard_service::message;
 
 use super::{request, schema::CrdSchemas};
 use crate::{
@@ -153,7 +154,7 @@ pub(super) async fn deploy(
             if invalid.reason == Reason::Invalid
                 && let Some(checked) = Box::pin(schemas.check_if_redefined(task)).await =>
         {
-            warnings.push(checked?);
+            warnings.push(checked?.into());
             let namespace = task.subject.namespace.to_owned();
             let applied =
                 AppliedObject { change: Change::Created, namespace, ..AppliedObject::default() };
@@ -214,7 +215,7 @@ async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunAppli
             if let Some(after) = &mut tried.after {
                 after["metadata"]["namespace"] = namespace.into();
             }
-            warnings.push(format!(
+            warnings.push(message!(
                 "tried in namespace {TRIED_IN}, because namespace {namespace} does not exist \
                  before the run"
             ));
@@ -223,7 +224,7 @@ async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunAppli
         Err(Verdict::Refused(failure))
             if matches!(failure.reason, Reason::Invalid | Reason::TooLarge) =>
         {
-            let message = format!("{} (tried in namespace {TRIED_IN})", failure.message);
+            let message = message!("{} (tried in namespace {TRIED_IN})", failure.message);
             Err(Verdict::Refused(Failure { message, ..failure }))
         }
         Ok(_) | Err(_) => return None,

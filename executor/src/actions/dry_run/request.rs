@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use switchyard_service::message::UserMessage;
+
 use crate::{
     actions::{
         apply::{adjust, hold::pause_unseen, other_managers, refusal},
@@ -86,7 +88,7 @@ async fn as_if_migrated(
 async fn add_take_over(
     task: &ObjectTask<'_>,
     result: &mut DryRunApplied,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Result<(), Verdict> {
     let DryRunApplied {
         applied,
@@ -107,7 +109,7 @@ async fn add_take_over(
         ForeignFieldOutcome::WouldBeRemoved,
     ));
     warnings.extend(other_managers::warnings(task, after, &stay, ForeignFieldOutcome::Stay));
-    warnings.extend(fields::is_paused(before).then(pause_unseen));
+    warnings.extend(fields::is_paused(before).then(pause_unseen).map(Into::into));
     if !go.is_empty() {
         go.iter().for_each(|field| field.remove_from(after));
         let secrets = || Secrets::around(&task.object.manifest, &task.cx.secrets);

@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
-use switchyard_service::wording::phrases::COMPONENT;
+use switchyard_service::message;
 use tokio::{
     sync::OnceCell,
     time::{Instant, timeout_at},
@@ -80,7 +80,7 @@ impl<'a> Crd<'a> {
             let id = CrdId::OfStep { step: by, variant: crd.variant };
             return Some(Self {
                 id,
-                owner: format!("{COMPONENT} {}", step.component.name),
+                owner: format!("object {}", step.component.name),
                 manifest: &crd.manifest,
             });
         }
@@ -157,13 +157,13 @@ impl CrdSchemas {
                 let text =
                     format!("{owner} defines kind {}, but not in version {version}", subject.kind);
                 return AttemptResult::ended(Verdict::Refused(Failure {
-                    message: text,
+                    message: text.into(),
                     ..failure.clone()
                 }));
             }
             Ok(Err(Unusable::Unreadable)) => {
                 let text =
-                    format!("{}; the schema of its definition cannot be read", failure.message);
+                    message!("{}; the schema of its definition cannot be read", &failure.message);
                 return AttemptResult::ended(missing.with_message(text));
             }
             Err(_) => return AttemptResult::ended(missing),
@@ -192,7 +192,7 @@ impl CrdSchemas {
             subject.kind
         );
         AttemptResult {
-            warnings: vec![note],
+            warnings: vec![note.into()],
             ..AttemptResult::done(done(&subject, applied, Evidence::Written), 0)
         }
     }

@@ -8,7 +8,7 @@ use switchyard_proto::{
     hooks::{self, Event},
     v1::{self, DeploymentState},
 };
-use switchyard_service::{attributes as common, wording::phrases::SET_HOOKS_NEVER};
+use switchyard_service::{attributes as common, message, message::options::NO_HOOKS};
 use tokio::{
     sync::mpsc::UnboundedSender,
     time::{Duration, Instant, sleep},
@@ -170,12 +170,12 @@ impl HookRunner<'_> {
             StoredHookRecord::Forbidden
                 if self.plan.tests() || (is_noted && self.plan.undeploys()) =>
             {
-                let text = format!(
+                let text = message!(
                     "the hooks of this deployment are recorded in a Secret in namespace {} on \
-                     cluster {}, which the credentials may not read; give the manifests, or \
-                     {SET_HOOKS_NEVER}",
+                     cluster {}, which the credentials may not read; give the manifests, or add {}",
                     self.home(),
-                    self.cluster_name()
+                    self.cluster_name(),
+                    NO_HOOKS
                 );
                 Err(Verdict::Refused(Failure::new(Reason::Forbidden, text)))
             }

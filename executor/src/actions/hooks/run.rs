@@ -9,7 +9,10 @@ use switchyard_proto::{
     hooks::{self, Event, Phase},
     v1::{self, Evidence, Readiness},
 };
-use switchyard_service::wording::phrases::{DESIGN, SET_EXISTING_TAKE_OVER};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::TAKE_OVER},
+};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -240,14 +243,18 @@ impl HookRun<'_> {
                 Reason::OwnedByDesign,
                 format!("belongs to {}", self.cluster().describe(other, subject.namespace).await),
             ),
-            _ => (Reason::NotOurs, format!("is no hook, and was not deployed with this {DESIGN}")),
+            _ => (
+                Reason::NotOurs,
+                "is no hook, and was not deployed with this deployment".to_string(),
+            ),
         };
-        let text = format!(
+        let text = message!(
             "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the \
-             object, or {SET_EXISTING_TAKE_OVER}",
-            classify::name(subject)
+             object, or add {}",
+            classify::name(subject),
+            TAKE_OVER
         );
-        Verdict::Refused(Failure::new(reason, capped(&text)))
+        Verdict::Refused(Failure::new(reason, text.map(capped)))
     }
 
     /// Has the API server validate the object. Any other refusal may be due to what the run has not
@@ -296,10 +303,9 @@ impl HookRun<'_> {
             if dropped.is_empty() {
                 break;
             }
-            log.warnings.push(capped(&format!(
-                "left out, because the schema does not allow it: {}",
-                dropped.join(", ")
-            )));
+            let warning =
+                message!("left out, because the schema does not allow it: {}", dropped.join(", "));
+            log.warnings.push(warning.map(capped));
             log.sent += 1;
             let patch = Patch { manifest: manifest.to_string().into(), ..patch.clone() };
             outcome = apply::apply(self.cluster(), &patch, deadline).await;
@@ -524,7 +530,7 @@ impl HookRunner<'_> {
 
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for
     /// each that stays.
-    pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<String> {
+    pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<UserMessage> {
         let temporary =
             || self.state.temporary.lock().expect("nothing panics while it holds the lock");
         let objects: Vec<_> = temporary()
@@ -543,6 +549,7 @@ impl HookRunner<'_> {
             };
             warnings.extend(deleted.err().map(|verdict| {
                 format!("a hook was not deleted after it had run: {}", verdict.failure().message)
+                    .into()
             }));
         }
         warnings

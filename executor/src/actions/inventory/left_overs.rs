@@ -22,7 +22,10 @@ use switchyard_proto::{
     references,
     v1::{Change, KeepReason},
 };
-use switchyard_service::wording::phrases::{DESIGN, PRUNE_DELETE};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::PRUNE},
+};
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
@@ -85,7 +88,7 @@ pub(in crate::actions) struct Dropped {
     /// Whether the design may have more objects, as far as the Lease and the lists can tell.
     pub(in crate::actions) is_unproven: bool,
     /// The kinds that may have more, by cause.
-    gaps: BTreeMap<String, Vec<String>>,
+    gaps: BTreeMap<UserMessage, Vec<String>>,
 }
 
 /// The search on one cluster.
@@ -149,8 +152,8 @@ impl LeftOverSearches {
 }
 
 impl Dropped {
-    fn gap(&mut self, kind: &str, cause: &str) {
-        let kinds = self.gaps.entry(cause.to_owned()).or_default();
+    fn gap(&mut self, kind: &str, cause: impl Into<UserMessage>) {
+        let kinds = self.gaps.entry(cause.into()).or_default();
         if !kinds.iter().any(|known| known == kind) {
             kinds.push(kind.to_owned());
         }
@@ -167,24 +170,25 @@ impl Dropped {
                 "only the plan's namespaces were searched, because listing all is forbidden",
             ),
             Err(ListError::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
-            Err(ListError::Failed(why)) => self.gap(kind, &why.to_string()),
+            Err(ListError::Failed(why)) => self.gap(kind, why.to_string()),
         }
     }
 
-    pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<String> {
+    pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<UserMessage> {
         let gaps = self.gaps.iter().map(|(cause, kinds)| {
             let more = if kinds.len() > NAMED {
                 format!(" and {} more", kinds.len() - NAMED)
             } else {
                 String::new()
             };
-            format!("{}{more} ({cause})", kinds[..kinds.len().min(NAMED)].join(", "))
+            message!("{}{more} ({})", kinds[..kinds.len().min(NAMED)].join(", "), cause)
         });
-        let gaps = gaps.reduce(|all, gap| format!("{all}; {gap}"))?;
-        Some(capped(&format!(
-            "the search for left-overs on cluster {cluster} was incomplete, so some may remain: \
-             {gaps}"
-        )))
+        let gaps = gaps.reduce(|all, gap| message!("{}; {}", all, gap))?;
+        let warning = message!(
+            "the search for left-overs on cluster {cluster} was incomplete, so some may remain: {}",
+            gaps
+        );
+        Some(warning.map(capped))
     }
 }
 
@@ -197,7 +201,7 @@ impl LeftOverSearch<'_> {
             if design_history.is_none() {
                 self.dropped.gap(
                     "all kinds",
-                    &format!("the run keeps no Leases; {PRUNE_DELETE} searches without one"),
+                    message!("the run keeps no Leases; {} searches without one", PRUNE),
                 );
             }
             return self.dropped;
@@ -218,11 +222,11 @@ impl LeftOverSearch<'_> {
             && (recorded.is_complete == Some(false)
                 || matches!(design_history, None | Some(DesignHistory::Unknown)))
         {
-            let cause = format!(
-                "the {DESIGN}'s Lease was lost or cannot be read; {PRUNE_DELETE} searches without \
-                 it"
+            let cause = message!(
+                "the deployment's Lease was lost or cannot be read; {} searches without it",
+                PRUNE
             );
-            self.dropped.gap("kinds that the plan does not have", &cause);
+            self.dropped.gap("kinds that the plan does not have", cause);
         }
         self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
 
@@ -288,7 +292,7 @@ impl LeftOverSearch<'_> {
     /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.
     async fn unrecorded_kinds(&mut self, lists: &ClusterListings) -> Vec<(String, String)> {
         let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
-        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", &why.to_string()));
+        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why.to_string()));
         let listed: HashSet<_> =
             lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
         let rest =

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::{message, message::UserMessage};
 
 use super::{RollbackSnapshot, read_value, refused};
 use crate::{
@@ -53,7 +53,7 @@ pub(super) async fn object(
         Ok(Some(applied)) => {
             before.restored.get_or_init(|| applied.clone());
             if !task.options().require_ready {
-                warnings.extend(wait::stuck_pod(task, &applied).await);
+                warnings.extend(wait::stuck_pod(task, &applied).await.map(Into::into));
             }
             let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
             AttemptResult::new(Ok(done(&subject, applied, Evidence::Written)), 1, warnings)
@@ -172,7 +172,7 @@ async fn try_restore(
     task: &ObjectTask<'_>,
     before: &RollbackSnapshot,
     former: &Value,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<UserMessage>,
 ) -> Result<Option<AppliedObject>, Verdict> {
     let ObjectTask { cluster, order, .. } = task;
     let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else {
@@ -203,9 +203,9 @@ async fn try_restore(
     }
     let owners = restore_owners(task, &patch, (former, &found), now.clone()).await;
     if owners.is_none() {
-        warnings.push(format!(
+        warnings.push(message!(
             "its fields have their former values, but some that others owned still belong to the \
-             {DESIGN}"
+             deployment"
         ));
     }
 

@@ -2,7 +2,13 @@
 //! was adopted, so that happens only on request.
 
 use switchyard_proto::v1::Existing;
-use switchyard_service::wording::phrases::{DEFAULT_NAMESPACE, DESIGN, SET_EXISTING_ADOPT};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{ADOPT, DEFAULT_NAMESPACE},
+    },
+};
 
 use super::ObjectTask;
 use crate::{
@@ -88,17 +94,17 @@ fn is_untouched_default(task: &ObjectTask<'_>, metadata: &Metadata) -> bool {
 }
 
 /// Returns the warning for an object that the run adopts, or would adopt.
-pub(in crate::actions) fn warning(permission: Permission) -> String {
+pub(in crate::actions) fn warning(permission: Permission) -> UserMessage {
     if permission == Permission::Proposed {
-        format!(
-            "it exists and belongs to no {DESIGN}. Approving this preview adopts it, so that an \
-             undeploy deletes it; for a run without an approval, {SET_EXISTING_ADOPT}"
+        message!(
+            "it exists and belongs to no deployment. Approving this preview adopts it, so that an \
+             undeploy deletes it; for a run without an approval, add {}",
+            ADOPT
         )
     } else {
-        format!(
-            "it existed before and carried no {DESIGN}'s mark; it now belongs to the {DESIGN} and \
-             is removed with it"
-        )
+        "it existed before and carried no deployment's mark; it now belongs to the deployment and \
+         is removed with it"
+            .into()
     }
 }
 
@@ -114,10 +120,10 @@ pub(in crate::actions) fn refusal(task: &ObjectTask<'_>) -> Verdict {
     let named = task.subject.namespace;
     let default = &task.options().default_namespace;
     if !named.is_empty() && named != default && default != "default" {
-        failure.message += &format!(
-            ". Its manifest names the namespace {named}, so {DEFAULT_NAMESPACE} {default} does not \
-             apply to it"
-        );
+        failure.message.push(message!(
+            ". Its manifest names the namespace {named}, so {} {default} does not apply to it",
+            DEFAULT_NAMESPACE
+        ));
     }
     Verdict::Refused(failure)
 }

@@ -7,11 +7,7 @@ use switchyard_proto::v1::{
     self,
     deployment_service_server::{DeploymentService, DeploymentServiceServer},
 };
-use switchyard_service::{
-    auth::Identity,
-    status::internal,
-    wording::{Input, Wording},
-};
+use switchyard_service::{auth::Identity, status::internal};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, codec::CompressionEncoding};
 use tracing::{Instrument as _, Span};
@@ -71,7 +67,6 @@ impl Deployments {
         let clusters = self.engine.may_read_clusters(caller.as_deref(), named).await?;
         let call = Arc::new((self.clone(), caller, filter));
         let span = Span::current();
-        let wording = Wording::new(Wording::current().client, Input::Manifests);
         let of_cluster = move |cluster: ClusterPermit| {
             let call = call.clone();
             let reading = async move {
@@ -80,7 +75,7 @@ impl Deployments {
                 read(engine, caller.as_deref(), &cluster, filter).await
             };
             // In a task, so that a caller who stops reading holds no place.
-            let reading = wording.scope(reading).instrument(span.clone());
+            let reading = reading.instrument(span.clone());
             tokio_util::task::AbortOnDropHandle::new(tokio::spawn(reading))
         };
         let messages = stream::iter(clusters).map(of_cluster).buffered(AT_ONCE).flat_map(|read| {
@@ -176,10 +171,7 @@ impl DeploymentService for Deployments {
         let v1::GetStatusRequest { filter, access } = request.into_inner();
         let filter = filter.unwrap_or_default();
         if filter.name.is_empty() {
-            return Err(refuse::request(
-                "filter.name",
-                "name the deployment, or give the id of its design",
-            ));
+            return Err(refuse::request("filter.name", "name the deployment, or give its id"));
         }
         self.respond(caller, filter, access, |engine, caller, cluster, filter| {
             engine.status(caller, cluster, filter).boxed()

@@ -16,7 +16,7 @@ use switchyard_proto::{
     KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part},
 };
-use switchyard_service::{auth::Identity, received::Received, wording::phrases::INPUT};
+use switchyard_service::{auth::Identity, received::Received};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
@@ -304,8 +304,11 @@ fn with_known_servers(
 ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
     let recorded = clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
     if accepted.plan.clusters.len() > recorded {
-        let what = format!("the API servers of that run are not recorded; plan its {INPUT} again");
-        return Err(refuse::intake(&intake::Error::Invalid { field: field.into(), what }));
+        let what = "the API servers of that run are not recorded; plan its input again";
+        return Err(refuse::intake(&intake::Error::Invalid {
+            field: field.into(),
+            what: what.into(),
+        }));
     }
     Ok((accepted, clusters))
 }

@@ -13,7 +13,6 @@ use switchyard_service::{
     attributes,
     status::{self, ErrorReason, capped, refusal},
     telemetry,
-    wording::{self, Client, Wording},
 };
 use tokio::time::{Instant, timeout_at};
 use tonic::{
@@ -99,9 +98,6 @@ impl PlannerClient {
         let mut call = PlanCall::begin(self.timeout);
         let mut headers = HeaderMap::new();
         telemetry::inject(&call.span, &mut headers);
-        if Wording::current().client == Client::Command {
-            wording::ask_for_flags(&mut headers);
-        }
 
         if let PlannerPlace::Remote(remote) = &self.place {
             call.planner = format!("the planner at {}", remote.url);

@@ -1,6 +1,9 @@
 //! Builds the status for every refused call.
 
-use switchyard_service::status::{self, ErrorReason, refusal};
+use switchyard_service::{
+    message::UserMessage,
+    status::{self, ErrorReason, refusal},
+};
 use tonic::Status;
 
 use crate::{
@@ -38,7 +41,7 @@ pub(crate) fn ended(run_id: &str, end: FeedEnd) -> Result<(), Status> {
     })
 }
 
-fn plain(reason: ErrorReason, text: impl Into<String>) -> Status {
+fn plain(reason: ErrorReason, text: impl Into<UserMessage>) -> Status {
     refusal(reason, text).into_status()
 }
 
@@ -114,5 +117,5 @@ pub(crate) fn unknown_run(run_id: &str) -> Status {
 /// Refuses a request for a revision that a cluster does not have.
 pub(super) fn revision(why: impl std::fmt::Display) -> Status {
     let what = why.to_string();
-    intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what })
+    intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what: what.into() })
 }

@@ -13,7 +13,6 @@ use switchyard_service::{
     received::Received,
     rpc, status,
     trace::Unparented,
-    wording,
 };
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -171,8 +170,7 @@ impl Executor {
             compares,
             deadline,
         };
-        self.streams
-            .spawn(wording::inherit(session.serve(preflight, unparented)).in_current_span());
+        self.streams.spawn(session.serve(preflight, unparented).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 }

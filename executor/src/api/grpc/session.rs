@@ -16,7 +16,6 @@ use switchyard_service::{
     shutdown::Shutdown,
     status, telemetry,
     trace::Unparented,
-    wording::phrases::DESIGN,
 };
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
@@ -200,12 +199,11 @@ fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
         return Err(refuse::intake(&intake::Error::Invalid { field: "follow_up".into(), what }));
     }
     if accepted.plan.operation != Operation::Deploy {
-        let what = format!(
-            "the plan undeploys or tests its {DESIGN}; Compare needs a plan that deploys it"
-        );
+        let what =
+            "the plan undeploys or tests its deployment; Compare needs a plan that deploys it";
         return Err(refuse::intake(&intake::Error::Invalid {
             field: "header.operation".into(),
-            what,
+            what: what.into(),
         }));
     }
     accepted.compare_only();

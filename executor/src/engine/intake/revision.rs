@@ -17,7 +17,7 @@ use switchyard_proto::{
     merge::{clusters_of, is_declared},
     v1,
 };
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::message;
 
 use super::{Accepted, Error, Intake, decode, invalid, narrow::Whole, stored};
 use crate::kubernetes::{client::access, objects::revisions::RevisionContent};
@@ -154,7 +154,7 @@ impl Intake {
     ) -> Result<(v1::PlanHeader, Vec<v1::PlanStep>), Error> {
         let damaged = || Error::Invalid {
             field: FIELD.into(),
-            what: format!(
+            what: message!(
                 "the Secrets of revision {number} are damaged or were replaced; choose another \
                  revision"
             ),
@@ -179,7 +179,7 @@ impl Intake {
             .as_ref()
             .is_none_or(|design| crate::plan::design_key(design, "") != design_id)
         {
-            return invalid(FIELD, format!("revision {number} is a plan of another {DESIGN}"));
+            return invalid(FIELD, format!("revision {number} is a plan of another deployment"));
         }
         let mut rest = &all[..];
         let mut steps = Vec::new();

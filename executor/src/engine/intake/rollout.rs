@@ -15,7 +15,6 @@ use switchyard_proto::{
 use switchyard_service::{
     budget::{Budget, Share},
     status::capped,
-    wording::phrases::{A_COMPONENT, DESIGN},
 };
 
 use super::{
@@ -170,10 +169,7 @@ impl PartialRolloutRequest {
         }) {
             return invalid(
                 "header",
-                format!(
-                    "the plans of a rollout must be of one {DESIGN}, and either all dry runs or \
-                     none"
-                ),
+                "the plans of a rollout must be of one deployment, and either all dry runs or none",
             );
         }
         let whole = accepted
@@ -263,8 +259,8 @@ fn variant(
     let cluster = &plan.clusters[at];
     if let Some(step) = whole.needing_another_cluster(cluster) {
         let what = format!(
-            "{} depends on {A_COMPONENT} that is not on cluster `{cluster}`; a rollout deploys \
-             each cluster alone",
+            "{} depends on an object that is not on cluster `{cluster}`; a rollout deploys each \
+             cluster alone",
             step.component.as_ref().map_or("", |component| &component.name)
         );
         return invalid("step.depends_on", what);

@@ -17,13 +17,7 @@ use switchyard_proto::{
     options::replayed,
     v1::{self, cluster_access, execute_request::Part, follow_up::Action, plan_step::Route},
 };
-use switchyard_service::{
-    budget::Share,
-    wording::{
-        Client, Wording,
-        phrases::{COMPONENT, DESIGN},
-    },
-};
+use switchyard_service::budget::Share;
 
 use super::{Accepted, Error, Intake, decode, invalid, restore};
 
@@ -60,9 +54,7 @@ pub(super) struct StoredPlanHead {
     shares_steps: bool,
     #[prost(message, repeated, tag = "5")]
     sources: Vec<v1::PlanSource>,
-    /// Whether the run's messages name the command's flags.
-    #[prost(bool, tag = "6")]
-    names_flags: bool,
+    // Tag 6 is reserved, because stored runs may contain it.
     /// Whether the run continues without its client, which may follow from its request id.
     #[prost(bool, tag = "7")]
     outlasts_client: bool,
@@ -154,11 +146,10 @@ impl PartsEncoder {
     }
 }
 
-/// Adds the client of a run to its head, so that a successor goes on in the same words. A revision
-/// does not have it, since it is the same whoever has deployed it.
-pub(crate) fn with_client(head: Bytes, client: Client, outlasts_client: bool) -> Bytes {
-    let names_flags = client == Client::Command;
-    let addition = StoredPlanHead { names_flags, outlasts_client, ..StoredPlanHead::default() };
+/// Records in the head of a run whether the run continues without its client. A revision does not
+/// record this, because a revision is the same whoever deployed it.
+pub(crate) fn with_client(head: Bytes, outlasts_client: bool) -> Bytes {
+    let addition = StoredPlanHead { outlasts_client, ..StoredPlanHead::default() };
     // Encoded messages that follow each other are merged when they are read.
     [&head[..], &addition.encode_to_vec()].concat().into()
 }
@@ -178,10 +169,8 @@ pub(crate) fn restore(
         intake.take(Some(Part::Cluster(access)))?;
     }
 
-    let client = if head.names_flags { Client::Command } else { Client::Api };
     let outlasts_client = head.outlasts_client;
-    let mut accepted =
-        Wording::of_client(client).sync_scope(|| intake.rest_of_stored(head, &header, &steps))?;
+    let mut accepted = intake.rest_of_stored(head, &header, &steps)?;
 
     if outlasts_client {
         accepted.plan_mut().options.set_on_disconnect(v1::OnDisconnect::Continue);
@@ -218,8 +207,7 @@ impl Intake {
         options.revertible = false;
         match action {
             Action::Prune(_) if header.partial => {
-                let what =
-                    format!("that run deployed only some {COMPONENT}s, so nothing can be pruned");
+                let what = "that run deployed only some objects, so nothing can be pruned";
                 return invalid("follow_up", what);
             }
             Action::Prune(prune) => {
@@ -335,10 +323,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         return invalid(FIELD, "that run was an undeploy or a test; name a run that deployed");
     }
     if header.partial && stored.prune() == v1::Prune::Delete {
-        let what = format!(
-            "that run deployed only some {COMPONENT}s, so nothing can be pruned; leave prune out, \
-             or name a run of the whole {DESIGN}"
-        );
+        let what = "that run deployed only some objects, so nothing can be pruned; leave prune out, \
+             or name a run of the whole deployment";
         return invalid("stored.prune", what);
     }
     // Any name permits adopting objects, and an empty one usually comes from an unset variable.
@@ -480,17 +466,6 @@ mod tests {
     }
 
     #[test]
-    fn successor_goes_on_in_the_words_of_the_client() {
-        let parts = keep(plan(|_| {}));
-
-        for client in [Client::Api, Client::Command] {
-            let stored =
-                Parts { head: with_client(parts.head.clone(), client, false), ..parts.clone() };
-            assert_eq!(restored(&stored).unwrap().plan.wording.client, client);
-        }
-    }
-
-    #[test]
     fn run_with_a_request_id_outlasts_its_client_and_its_executor() {
         for request_id in ["", "repeatable"] {
             let start =
@@ -500,8 +475,7 @@ mod tests {
             assert_eq!(outlasts, !request_id.is_empty());
 
             let parts = first.parts.unwrap();
-            let stored =
-                Parts { head: with_client(parts.head.clone(), Client::Api, outlasts), ..parts };
+            let stored = Parts { head: with_client(parts.head.clone(), outlasts), ..parts };
             assert_eq!(restored(&stored).unwrap().plan.continues_without_client(), outlasts);
         }
     }

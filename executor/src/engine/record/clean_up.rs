@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use switchyard_proto::v1::DeploymentState;
+use switchyard_service::{message, message::UserMessage};
 use tokio::time::Instant;
 
 use crate::{
@@ -25,7 +26,7 @@ pub(super) async fn delete_unnamed(
     after: Option<&Deployment>,
     end: &DeploymentResult,
     deadline: Instant,
-) -> Vec<String> {
+) -> Vec<UserMessage> {
     // A first run that has changed nothing leaves no record, but has stored its revision.
     let of_run = Deployment { revisions: end.written_revisions(), ..Deployment::default() };
     let former = match &record.former {
@@ -52,12 +53,13 @@ pub(super) async fn delete_unnamed(
     if let Some(RevisionLocation { namespace, .. }) = out_of_reach.first()
         && end.undeploys
     {
-        warnings.push(capped(&format!(
+        let warning = format!(
             "revisions with the values of the deployment's Secrets stay in namespace {namespace} \
              of cluster {}, where the credentials may not delete them; an administrator finds \
              them with `kubectl get secrets -n {namespace} -l {REVISION_OF}={}`",
             cluster.name, run.design
-        )));
+        );
+        warnings.push(capped(&warning).into());
     }
     // Once the design is gone from the cluster, all its revision Secrets are deleted by their
     // label, also those that no record names. That would destroy the revisions of a copy of the
@@ -71,10 +73,11 @@ pub(super) async fn delete_unnamed(
     }
     if let Err(Failure { message, .. }) = delete(revisions, record, former, &unnamed, &named).await
     {
-        warnings.push(capped(&format!(
+        let warning = message!(
             "a revision that is no longer needed stays on cluster {}: {message}",
-            cluster.name
-        )));
+            &cluster.name
+        );
+        warnings.push(warning.map(capped));
     }
     warnings
 }

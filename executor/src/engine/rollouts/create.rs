@@ -5,12 +5,7 @@ use std::{collections::BTreeSet, time::SystemTime};
 use bytes::Bytes;
 use prost::Message as _;
 use switchyard_proto::v1;
-use switchyard_service::{
-    auth::Identity,
-    checks::Address,
-    telemetry,
-    wording::{Client, Wording},
-};
+use switchyard_service::{auth::Identity, checks::Address, telemetry};
 use tracing::Span;
 
 use super::{
@@ -100,7 +95,6 @@ impl Rollouts {
             ],
             traceparent,
             is_of_command: history.role == ProgramKind::Command,
-            names_flags: Wording::current().client == Client::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine, &prometheus),
             prometheus,

@@ -11,6 +11,7 @@ use std::{
 
 use backon::Retryable as _;
 use futures::TryFutureExt as _;
+use switchyard_service::status;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
@@ -19,7 +20,7 @@ use super::{Rollouts, log::Rollout, run, soak, task::RolloutWork};
 use crate::{
     engine::{claims::term, error::Error, tail::POLL},
     pauses,
-    rollout::outcome::TaskOutcome,
+    rollout::{TaskReport, outcome::TaskOutcome},
     store::{
         self,
         rollouts::By,
@@ -189,7 +190,10 @@ async fn attempt(
         };
         let report = match ended {
             Ok(report) => report,
-            Err(error) => work.report_of("", work.judge(error)?),
+            Err(error) => {
+                let named_options = status::named_options(&error.refusal().into());
+                TaskReport { named_options, ..work.report_of("", work.judge(error)?) }
+            }
         };
         if matches!(report.outcome, TaskOutcome::Waits(_)) {
             // The texts of errors may differ at each attempt, and must not fill the log.
@@ -208,6 +212,5 @@ async fn attempt(
             .await?;
         Ok(Attempted::Ended)
     };
-    let wording = rollout.setup().await?.wording();
-    wording.scope(working).instrument(work.span.clone()).await
+    working.instrument(work.span.clone()).await
 }

@@ -80,6 +80,9 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
         work.report(run_id, TaskOutcome::Warned(warning.to_string())).await?;
     }
     let mut report = TaskReport { checks, ..work.report_of(run_id, outcome) };
+    if let Some(Event::Summary(summary)) = events.last() {
+        report.named_options.clone_from(&summary.named_options);
+    }
     if work.purpose != Purpose::DryRun {
         let is_pruned_later = work.purpose != Purpose::Prune && work.cluster.removals > 0;
         report.notes = Some(Notes::of(&events, is_pruned_later));

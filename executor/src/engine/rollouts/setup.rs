@@ -12,7 +12,6 @@ use switchyard_service::{
     auth::{Permission, Verb},
     checks::Address,
     status::capped,
-    wording::{Client, Wording},
 };
 
 use crate::{
@@ -69,9 +68,7 @@ pub(super) struct Setup {
     /// call to an earlier release.
     #[prost(string, tag = "10")]
     pub(super) traceparent: String,
-    /// Whether the call that has started the rollout asked for the command's flags in messages.
-    #[prost(bool, tag = "11")]
-    pub(super) names_flags: bool,
+    // Tag 11 is reserved, because stored rollouts may contain it.
     /// The stages whose queries have secret values, as they were requested. The rollout's log has
     /// them masked, since every reader of the rollout sees that.
     #[prost(message, repeated, tag = "12")]
@@ -115,11 +112,6 @@ impl Setup {
         let stage = self.unmasked_stages.iter().find(|unmasked| unmasked.name == stage);
         let mut checks = stage.into_iter().flat_map(|stage| &stage.checks);
         &checks.find(|unmasked| unmasked.name == check.name).unwrap_or(check).query
-    }
-
-    pub(super) fn wording(&self) -> Wording {
-        let names_flags = self.names_flags || self.is_of_command;
-        Wording::of_client(if names_flags { Client::Command } else { Client::Api })
     }
 
     pub(super) fn origin(&self) -> Origin {
@@ -199,7 +191,7 @@ impl RolloutTarget {
         source: &AccessSource,
     ) -> Result<String, Error> {
         let url = engine.access.url(&self.name, source).await;
-        let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why)]);
+        let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why.into())]);
         let server = without_credentials(
             &url.map_err(|error| unusable(for_caller(engine, error).to_string()))?,
         );

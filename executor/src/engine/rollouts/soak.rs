@@ -68,8 +68,9 @@ pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
 pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult>, Error> {
     let watched = SoakContext::new(work).await?;
     let cluster = watched.connect().await;
-    let cluster = cluster
-        .map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
+    let cluster = cluster.map_err(|error| {
+        Error::Unusable(vec![(work.target.name.clone(), error.to_string().into())])
+    })?;
     Ok(watched.queries.try_all(&cluster).await)
 }
 

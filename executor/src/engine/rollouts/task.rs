@@ -119,6 +119,7 @@ impl<'a> RolloutWork<'a> {
             run_id: run_id.into(),
             outcome,
             notes: None,
+            named_options: Vec::new(),
             checks: Vec::new(),
         }
     }
@@ -319,7 +320,7 @@ impl<'a> RolloutWork<'a> {
             // this one.
             Error::Conflict(_) => after(TIMES.term * 2, error.to_string()),
             Error::Unusable(clusters) => {
-                after(self.retry_timeout(), clusters.into_iter().map(|(_, why)| why).collect())
+                after(self.retry_timeout(), clusters.into_iter().map(|(_, why)| why.text).collect())
             }
             Error::ExpectationUnchecked(_) => after(self.retry_timeout(), error.to_string()),
             Error::AdaptersNotAllowed(_) | Error::Rollout(_) | Error::Internal => {

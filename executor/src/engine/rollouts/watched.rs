@@ -218,7 +218,7 @@ impl<'a> SoakContext<'a> {
             match self.work.child(Vec::new()).check_lookup(&cluster.name, lookup) {
                 Ok(_) => {}
                 Err(Error::Unusable(clusters)) => {
-                    let why = clusters.into_iter().map(|(_, why)| why).collect();
+                    let why = clusters.into_iter().map(|(_, why)| why.text).collect();
                     return Ok(Err(LookError::Unusable(why)));
                 }
                 Err(superseded) => return Err(superseded),

@@ -10,7 +10,6 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, OptionFuture, Shared, join_all};
-use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -255,9 +254,9 @@ impl Acquired {
 /// their objects would never be found again.
 fn not_noted(error: Error) -> Error {
     match error {
-        Error::Forbidden => Error::Failed(format!(
-            "the credentials do not permit recording the {DESIGN}'s kinds in it"
-        )),
+        Error::Forbidden => Error::Failed(
+            "the credentials do not permit recording the deployment's kinds in it".to_string(),
+        ),
         error => error,
     }
 }

@@ -201,7 +201,7 @@ impl ClusterDeploymentRecord {
             tracing::warn!(
                 cluster = self.cluster.name,
                 ?error,
-                "cannot move the Lease beside the design's objects"
+                "cannot move the Lease beside the deployment's objects"
             );
         }
     }

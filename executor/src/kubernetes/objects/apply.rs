@@ -9,6 +9,7 @@ use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use switchyard_service::message::UserMessage;
 use tokio::time::Instant;
 
 pub(crate) use self::around::{autoscalers, validate_as_new};
@@ -93,7 +94,7 @@ pub(crate) enum OwnershipDiff {
 /// Result of a PATCH, and the server's warnings.
 pub(crate) struct PatchOutcome<T> {
     pub(crate) result: Result<T, Verdict>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
 }
 
 impl<T> PatchOutcome<T> {
@@ -330,14 +331,14 @@ async fn send(
 }
 
 /// Returns the warnings of the response without secrets of the object.
-fn masked_warnings(cluster: &Cluster, reply: &Reply, what: &Patch<'_>) -> Vec<String> {
+fn masked_warnings(cluster: &Cluster, reply: &Reply, what: &Patch<'_>) -> Vec<UserMessage> {
     let warnings = warnings(&reply.headers);
     if warnings.is_empty() {
         return Vec::new();
     }
 
     let secrets = cluster.secrets_around(&what.manifest);
-    warnings.iter().map(|warning| secrets.render(warning)).collect()
+    warnings.iter().map(|warning| secrets.render(warning).into()).collect()
 }
 
 fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Error> {

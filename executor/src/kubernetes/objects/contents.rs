@@ -11,7 +11,6 @@ pub(crate) use self::default_objects::DefaultObjects;
 pub(crate) use self::default_objects::Place;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use switchyard_service::wording::phrases::DESIGN;
 use tokio::time::{Duration, Instant, sleep};
 
 use self::weigh::{ContainedObject, ContentOwnership, Holder};
@@ -125,7 +124,7 @@ impl Foreign {
     pub(crate) fn contents(&self) -> Contents {
         let count = self.count_text();
         let names = self.names.join(", ");
-        let foreign = format!("{count} outside the {DESIGN}, which would go with it: {names}");
+        let foreign = format!("{count} outside the deployment, which would go with it: {names}");
 
         Contents {
             kept: self

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
 use switchyard_proto::v1::ObjectRef;
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::{message, message::UserMessage};
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +82,7 @@ pub(crate) struct Removal<'a> {
 /// Result of a removal.
 pub(crate) struct RemovalOutcome {
     pub(crate) result: Result<Removed, Verdict>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
     /// Number of write requests that were sent.
     pub(crate) sent: u32,
 }
@@ -233,14 +233,14 @@ async fn try_dry_run(
     match deleted? {
         Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
         _ if finalizers.is_empty() => {}
-        _ => log.warnings.push(format!("it has finalizers: {finalizers}")),
+        _ => log.warnings.push(message!("it has finalizers: {finalizers}")),
     }
     Ok(Removed::new(Change::Removed, &log.judged.uid))
 }
 
 #[derive(Default)]
 struct RemovalProgress {
-    warnings: Vec<String>,
+    warnings: Vec<UserMessage>,
     sent: u32,
     /// The object as it was last judged.
     judged: Metadata,
@@ -275,7 +275,7 @@ impl RemovalProgress {
                 }
                 self.warnings.extend(
                     left_overs
-                        .map(|names| format!("left-overs of the {DESIGN} go with it: {names}")),
+                        .map(|names| message!("left-overs of the deployment go with it: {names}")),
                 );
             }
         }
@@ -453,8 +453,8 @@ async fn read_metadata(
 }
 
 /// Returns the warning about a new object, with this UID, that has the name of the deleted one.
-fn recreated(uid: &str) -> String {
-    format!("it has been created again, with uid {uid}; the new object is left in place")
+fn recreated(uid: &str) -> UserMessage {
+    message!("it has been created again, with uid {uid}; the new object is left in place")
 }
 
 /// Returns the `Accept` header for reads of an object that is being deleted. The status of a
@@ -545,7 +545,7 @@ async fn delete(
     }
 
     let secrets = secrets(cluster, what, deadline).await;
-    log.warnings.extend(warnings.iter().map(|warning| secrets.render(warning)));
+    log.warnings.extend(warnings.iter().map(|warning| secrets.render(warning).into()));
     if done.is_some() {
         return Ok(done);
     }
@@ -634,7 +634,7 @@ async fn until_gone(
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
                     Ok(Absence::Proven) => return Ok(None),
-                    Ok(Absence::Elsewhere(..)) => Err(failure.message),
+                    Ok(Absence::Elsewhere(..)) => Err(failure.message.text),
                     Err(why) => Err(format!("{}; {why}", failure.message)),
                 }
             }
@@ -642,7 +642,7 @@ async fn until_gone(
                 Verdict::Again { failure, .. }
                 | Verdict::Refused(failure)
                 | Verdict::Unknown(failure),
-            ) => Err(failure.message),
+            ) => Err(failure.message.text),
         };
 
         // While a watch is open, waiting for it replaces the pause.

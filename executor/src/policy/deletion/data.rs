@@ -4,7 +4,13 @@ use std::ops::Range;
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, KeepReason};
-use switchyard_service::wording::{by_client, phrases::DELETE_DATA};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{DELETE_DATA, DELETE_DATA_OF},
+    },
+};
 
 use super::{DeletionJudge, KeepDecision, Live};
 use crate::{
@@ -60,14 +66,14 @@ impl DeletionJudge<'_> {
     }
 
     /// Returns the end of a message about a refused loss, which names the option that permits it.
-    pub(crate) fn data_advice(&self) -> String {
+    pub(crate) fn data_advice(&self) -> UserMessage {
         if self.state.is_rolling_back() {
-            format!(
-                "a rollback never deletes data, only a deployment or an undeploy with \
-                 {DELETE_DATA} does"
+            message!(
+                "a rollback never deletes data, only a deployment or an undeploy with {} does",
+                DELETE_DATA
             )
         } else {
-            format!("data is deleted only with {DELETE_DATA}")
+            message!("data is deleted only with {}", DELETE_DATA)
         }
     }
 
@@ -78,16 +84,16 @@ impl DeletionJudge<'_> {
         }
 
         let message = if self.state.is_rolling_back() {
-            "it holds data, which a rollback never deletes".to_owned()
+            "it holds data, which a rollback never deletes".into()
         } else {
-            format!("it holds data, and stays without {DELETE_DATA}")
+            message!("it holds data, and stays without {}", DELETE_DATA)
         };
         Some(KeepDecision::new(KeepReason::HoldsData, message))
     }
 
     /// Returns the decision to keep the owner of these volumes.
     pub(super) fn owner_stays(&self, volumes: &[Live<'_>]) -> KeepDecision {
-        let message = format!(
+        let message = message!(
             "it owns volumes with data, which would be deleted with it: {}; {}",
             listed(volumes),
             self.data_advice()
@@ -101,7 +107,7 @@ impl DeletionJudge<'_> {
 
 pub(super) fn namespace_stays(volumes: &str) -> KeepDecision {
     let message =
-        format!("it holds volumes with data, which stay without {DELETE_DATA}: {volumes}");
+        message!("it holds volumes with data, which stay without {}: {volumes}", DELETE_DATA);
     KeepDecision::new(KeepReason::HoldsData, message)
 }
 
@@ -126,11 +132,8 @@ pub(crate) fn missing_right(namespace: &str) -> String {
 }
 
 /// Returns the words that permit the change of a CRD with this name.
-pub(crate) fn permission_for_crd(name: &str) -> String {
-    by_client(
-        format!("add `crd/{name}` to `delete_data_of`"),
-        format!("add --delete-data=crd/{name}"),
-    )
+pub(crate) fn permission_for_crd(name: &str) -> UserMessage {
+    message!("add {}", DELETE_DATA_OF.with_value(format!("crd/{name}")))
 }
 
 /// Names the first of these objects, and counts the rest.

@@ -7,7 +7,10 @@ use switchyard_proto::{
     references,
     v1::{Existing, KeepReason},
 };
-use switchyard_service::wording::phrases::{DESIGN, SET_PRUNE_DELETE};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::PRUNE},
+};
 
 use super::{
     DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live, PlanRelation,
@@ -185,7 +188,7 @@ impl DeletionJudge<'_> {
 
         if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
             return Some(DependentObject {
-                by: format!("{}, which would not be removed", steps[by].component.name),
+                by: format!("{}, which would not be removed", steps[by].component.name).into(),
                 stay: Stay::Withheld,
             });
         }
@@ -316,7 +319,7 @@ impl DeletionJudge<'_> {
                 self.stays(object, Stay::InUse, "which is in use")
             }
             DeletionDecision::Leave(Exit::PassTo(_), _) => {
-                self.stays(object, Stay::Passed, &format!("which another {DESIGN} uses"))
+                self.stays(object, Stay::Passed, "which another deployment uses")
             }
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
@@ -365,19 +368,25 @@ impl DeletionJudge<'_> {
     /// left-over's CRD (`has_its_crd`), the plan may have its operator too. Keeping all workloads
     /// for that operator is far from what was asked, so it counts as a failure.
     pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
-        let why = &format!("which an earlier version left; {SET_PRUNE_DELETE} to remove both");
+        let why = &message!("which an earlier version left; add {} to remove both", PRUNE);
         if has_its_crd && !object.metadata.finalizers.is_empty() {
             self.need_for(object, vec![DeletionKey::Operators], Stay::Failed, why);
         }
         self.stays(object, Stay::Kept, why);
     }
 
-    fn stays(&self, object: Live<'_>, stay: Stay, why: &str) {
+    fn stays(&self, object: Live<'_>, stay: Stay, why: impl Into<UserMessage>) {
         self.need_for(object, Vec::new(), stay, why);
     }
 
     /// Records that an object needs these `keys`, and all that it uses.
-    fn need_for(&self, object: Live<'_>, mut keys: Vec<DeletionKey>, stay: Stay, why: &str) {
+    fn need_for(
+        &self,
+        object: Live<'_>,
+        mut keys: Vec<DeletionKey>,
+        stay: Stay,
+        why: impl Into<UserMessage>,
+    ) {
         let uid = &object.metadata.uid;
         keys.extend(object.owners().chain(object.containers()));
         keys.extend(
@@ -396,7 +405,10 @@ impl DeletionJudge<'_> {
             None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
 
-        self.record_need(keys, DependentObject { by: format!("{}, {why}", object.label()), stay });
+        self.record_need(
+            keys,
+            DependentObject { by: message!("{}, {}", object.label(), why), stay },
+        );
     }
 
     /// Records the little that data needs: the Namespace and the PV of a PVC, and the credentials
@@ -408,7 +420,7 @@ impl DeletionJudge<'_> {
 
         let why = if object.holds_data() { "which holds data" } else { "which a volume needs" };
         let by = format!("{}, {why}", object.label());
-        self.record_need(keys.collect(), DependentObject { by, stay: Stay::Data });
+        self.record_need(keys.collect(), DependentObject { by: by.into(), stay: Stay::Data });
     }
 
     fn record_need(&self, keys: Vec<DeletionKey>, need: DependentObject) {

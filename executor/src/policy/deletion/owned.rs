@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use switchyard_service::wording::phrases::DESIGN;
+use switchyard_service::message;
 
 use super::{
     DeletionJudge, DependentObject, Live, Purpose, Stay, state::DeletionKey, users::Usage,
@@ -97,21 +97,22 @@ impl DeletionJudge<'_> {
         } else if self.is_asked_to_keep(dependent) {
             "has a keep annotation".to_owned()
         } else if self.is_of_another_deployment(dependent) {
-            format!("belongs to another {DESIGN}")
+            "belongs to another deployment".to_string()
         } else if purpose == Purpose::Remove && self.predates_rollback(dependent, owner) {
             "existed earlier".to_owned()
         } else {
             let (name, usage) = users?;
             let DependentObject { by, stay } = self.need_of_name(&name, usage)?;
-            let by = format!(
-                "{}, which would be deleted with its owner and is needed by {by}",
-                dependent.label()
+            let by = message!(
+                "{}, which would be deleted with its owner and is needed by {}",
+                dependent.label(),
+                by
             );
             return Some(DependentObject { by, stay });
         };
 
         let by = format!("{}, which {why} and would be deleted with its owner", dependent.label());
-        Some(DependentObject { by, stay: Stay::Kept })
+        Some(DependentObject { by: by.into(), stay: Stay::Kept })
     }
 
     /// Returns who needs a dependent: an object of the plan that stays, or a user in the cluster.
@@ -165,7 +166,7 @@ impl DeletionJudge<'_> {
             "{}, which {what}, and whose owners could not be checked: {why}",
             owned.live().label()
         );
-        Some(DependentObject { by, stay: Stay::Failed })
+        Some(DependentObject { by: by.into(), stay: Stay::Failed })
     }
 
     /// Returns one of the `staying` custom resources that is kept, and that is or owns one of those

@@ -7,6 +7,7 @@ use switchyard_proto::{
     references::Kind,
     v1::{KeepReason, ObjectRef, SparedObject},
 };
+use switchyard_service::message::UserMessage;
 
 use super::{
     DependentObject, KeepDecision, Stay,
@@ -57,14 +58,15 @@ impl DeletionState {
             let state = &mut self.lock()[*at];
             state.gone.extend(fact.gone.iter().filter_map(DeletionKey::restored));
             state.losses.add(&fact.deleted_data, fact.confirmed_by.as_deref());
+            let why = &UserMessage::recorded(&fact.why, &fact.named_options);
             let stay = STAYS.get(fact.stay as usize).copied().unwrap_or(Stay::Kept);
             state.need(
                 fact.needed.iter().filter_map(DeletionKey::restored),
-                &DependentObject { by: fact.why.clone(), stay },
+                &DependentObject { by: why.clone(), stay },
             );
             if let Some(reason) = fact.hold {
                 let reason = KeepReason::try_from(reason).unwrap_or(KeepReason::RunIncomplete);
-                state.hold.get_or_insert(KeepDecision::not_attempted(reason, &fact.why));
+                state.hold.get_or_insert(KeepDecision::not_attempted(reason, why));
             }
         }
 
@@ -102,7 +104,8 @@ impl DeletionState {
         self.note(at, || Fact {
             needed: keys.iter().map(DeletionKey::stored).collect(),
             stay,
-            why: by.clone(),
+            why: by.text.clone(),
+            named_options: by.options.clone(),
             ..Fact::default()
         });
     }
@@ -123,7 +126,8 @@ impl DeletionState {
     pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {
         self.note(at, || Fact {
             hold: Some(why.reason.into()),
-            why: why.message.clone(),
+            why: why.message.text.clone(),
+            named_options: why.message.options.clone(),
             ..Fact::default()
         });
     }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use switchyard_proto::v1::{DeletedData, KeepReason, ObjectRef};
+use switchyard_service::message;
 
 use super::{
     DependentObject, KeepDecision, Live, Stay,
@@ -213,7 +214,7 @@ impl DeletionState {
             let pods = may_have_pods(object.api_version, object.kind)
                 .then(|| DeletionKey::PodsOf(object.metadata.uid.clone()));
             let need = DependentObject {
-                by: format!("{label}, which stays as it is"),
+                by: message!("{label}, which stays as it is"),
                 stay: Stay::Planned,
             };
             state.need(uses.into_iter().map(DeletionKey::Named).chain(pods), &need);
@@ -236,7 +237,7 @@ impl DeletionState {
         let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
-        let need = DependentObject { by, stay: Stay::Failed };
+        let need = DependentObject { by: by.into(), stay: Stay::Failed };
 
         self.note_needed(at, &keys, &need);
         self.lock()[at].need(keys, &need);
@@ -245,7 +246,7 @@ impl DeletionState {
     /// Records that an object still needs its operator, so that whatever may be that operator
     /// stays. `by` names the object, and says what to do.
     pub(crate) fn needs_operator(&self, at: ClusterIx, by: String) {
-        let need = DependentObject { by, stay: Stay::Failed };
+        let need = DependentObject { by: by.into(), stay: Stay::Failed };
         let keys = [DeletionKey::Operators, DeletionKey::OwnRights];
 
         self.note_needed(at, &keys, &need);
@@ -278,14 +279,14 @@ impl DeletionState {
         );
         let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(uses);
-        self.lock()[at].need(keys, &DependentObject { by, stay: Stay::Planned });
+        self.lock()[at].need(keys, &DependentObject { by: by.into(), stay: Stay::Planned });
     }
 
     /// Records the owners of an object that the plan deploys. The garbage collector would delete
     /// the object with its owners.
     pub(crate) fn deploys_owned(&self, at: ClusterIx, object: Live<'_>) {
         let need = DependentObject {
-            by: format!("{}, which it owns and the plan deploys", object.label()),
+            by: format!("{}, which it owns and the plan deploys", object.label()).into(),
             stay: Stay::Planned,
         };
         self.lock()[at].need(object.owners(), &need);

@@ -4,7 +4,6 @@
 use std::ops::ControlFlow;
 
 use switchyard_proto::v1::KeepReason;
-use switchyard_service::wording::phrases::DESIGN;
 
 use super::{
     DeletionDecision, DeletionJudge, DependentObject, Live, Stay,
@@ -75,7 +74,7 @@ impl User {
     }
 
     fn need(&self) -> DependentObject {
-        let outside = format!("which is not part of the {DESIGN}");
+        let outside = "which is not part of the deployment".to_string();
         let (why, stay) = match self.staying {
             Staying::Foreign if self.is_in_same_namespace => (&*outside, Stay::InUse),
             Staying::Foreign => (&*outside, Stay::Kept),
@@ -85,7 +84,7 @@ impl User {
             }
             Staying::Planned(_) | Staying::Kept => ("which stays", Stay::Kept),
         };
-        DependentObject { by: format!("{}, {why}", self.label), stay }
+        DependentObject { by: format!("{}, {why}", self.label).into(), stay }
     }
 }
 
@@ -151,7 +150,7 @@ impl DeletionJudge<'_> {
     ) -> Option<DependentObject> {
         if let Some(why) = &usage.failure {
             let by = format!("any object that uses it, and these could not be checked: {why}");
-            return Some(DependentObject { by, stay: Stay::Failed });
+            return Some(DependentObject { by: by.into(), stay: Stay::Failed });
         }
 
         // A dry run assumes that the rollouts end for which the run would wait.
@@ -180,7 +179,7 @@ impl DeletionJudge<'_> {
             "the former pods of {}, which the credentials may not list; the next prune deletes it",
             self.state.lock()[self.at].used_before.get(name)?
         );
-        Some(DependentObject { by, stay: Stay::Kept })
+        Some(DependentObject { by: by.into(), stay: Stay::Kept })
     }
 }
 

@@ -8,7 +8,13 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use switchyard_proto::v1::RunOptions;
-use switchyard_service::wording::phrases::{INPUT, SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{FORCE_CONFLICTS, TAKE_OVER_MANAGERS},
+    },
+};
 
 use super::filled;
 use crate::policy::{
@@ -213,7 +219,7 @@ impl ForeignField {
 }
 
 /// Returns one warning for each manager of these fields.
-pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Vec<String> {
+pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Vec<UserMessage> {
     let mut by_manager = BTreeMap::<&str, Vec<&ForeignField>>::new();
     for field in fields {
         by_manager.entry(&field.manager).or_default().push(field);
@@ -230,22 +236,24 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
         if fields.len() > NAMED {
             names.push_str(&format!(" and {} more", fields.len() - NAMED));
         }
-        let what = format!("fields that the {INPUT} does not have");
+        let what = "fields that the input does not have";
         let or_force = if manager == CLIENT_SIDE {
-            format!(" or {SET_FORCE_CONFLICTS}")
+            message!(" or add {}", FORCE_CONFLICTS)
         } else {
-            String::new()
+            UserMessage::default()
         };
         match fate {
-            ForeignFieldOutcome::Stay => format!(
+            ForeignFieldOutcome::Stay => message!(
                 "{manager} owns {what}, and they stay: {names}; to have them removed, name \
-                 {manager} in {TAKE_OVER_MANAGERS}{or_force}"
+                 {manager} in {}{}",
+                TAKE_OVER_MANAGERS,
+                or_force
             ),
             ForeignFieldOutcome::Removed => {
-                format!("{manager} owned {what}; they were taken over and removed: {names}")
+                message!("{manager} owned {what}; they were taken over and removed: {names}")
             }
             ForeignFieldOutcome::WouldBeRemoved => {
-                format!("{manager} owns {what}; they would be taken over and removed: {names}")
+                message!("{manager} owns {what}; they would be taken over and removed: {names}")
             }
         }
     };

@@ -20,13 +20,6 @@ pub(crate) use self::fields::UNKNOWN as UNKNOWN_FIELD;
 use std::time::Duration;
 
 use http::StatusCode;
-use switchyard_service::wording::{
-    by_input,
-    phrases::{
-        DESIGN, INPUT, SET_CREATE_NAMESPACES, SET_EXISTING_ADOPT, SET_EXISTING_TAKE_OVER,
-        SET_FORCE_CONFLICTS, TAKE_OVER_MANAGERS,
-    },
-};
 
 pub(crate) use self::{
     adapter::{adapter_did_not_finish, adapter_did_nothing},
@@ -42,6 +35,13 @@ pub(crate) use self::{
 use crate::{
     plan::outcome::RetryPolicy,
     policy::responses::failure::{Failure, Reason, capped},
+};
+use switchyard_service::{
+    message,
+    message::{
+        UserMessage,
+        options::{ADOPT, CREATE_NAMESPACES, FORCE_CONFLICTS, TAKE_OVER, TAKE_OVER_MANAGERS},
+    },
 };
 
 /// Verdict on an attempt that did not prove success.
@@ -67,10 +67,10 @@ impl Verdict {
     }
 
     /// Replaces the message.
-    pub(crate) fn with_message(mut self, message: String) -> Self {
+    pub(crate) fn with_message(mut self, message: impl Into<UserMessage>) -> Self {
         let (Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure)) =
             &mut self;
-        failure.message = message;
+        failure.message = message.into();
         self
     }
 }
@@ -113,11 +113,12 @@ impl<'a> Subject<'a> {
 }
 
 /// Returns the advice at the end of the message about a conflict with another field manager.
-pub(crate) fn resolve_conflict() -> String {
-    format!(
-        "{SET_FORCE_CONFLICTS} to take the fields over, or name the manager in \
-         {TAKE_OVER_MANAGERS}; to leave a field to the other manager, such as an autoscaler, list \
-         it in the annotation switchyard.dev/ignore-fields"
+pub(crate) fn resolve_conflict() -> UserMessage {
+    message!(
+        "add {} to take the fields over, or name the manager in {}; to leave a field to the other \
+         manager, such as an autoscaler, list it in the annotation switchyard.dev/ignore-fields",
+        FORCE_CONFLICTS,
+        TAKE_OVER_MANAGERS
     )
 }
 
@@ -165,7 +166,7 @@ pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
 /// Returns the verdict on a refusal that follows an attempt whose response was lost and whose
 /// result cannot be checked. The refusal says nothing about that attempt.
 pub(crate) fn indeterminate(refused: Failure) -> Verdict {
-    let message = format!(
+    let message = message!(
         "an earlier attempt may have succeeded, but its answer was lost; then {}",
         refused.message
     );
@@ -190,7 +191,7 @@ pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict 
 /// since objects of others could be deleted with it.
 pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
     let text = format!(
-        "{} is kept: cannot check what it holds outside the {DESIGN}: {}",
+        "{} is kept: cannot check what it holds outside the deployment: {}",
         name(subject),
         capped(why)
     );
@@ -280,17 +281,14 @@ pub(crate) fn owned_by_design(
         fields => format!(" and differs from the manifest in {}", fields.join(", ")),
     };
     // The CRDs of a chart outlive its undeploy.
-    let undeploy = if subject.kind == "CustomResourceDefinition" {
-        ""
-    } else {
-        by_input(" undeploy that design,", " undeploy the other one,")
-    };
-    let object = by_input("the component", "it");
+    let undeploy =
+        if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy the other one," };
 
-    let text = format!(
-        "{} belongs to {design}{difference}; remove {object} from one of the two \
-         {DESIGN}s,{undeploy} or {SET_EXISTING_TAKE_OVER}",
-        name(subject)
+    let text = message!(
+        "{} belongs to {design}{difference}; remove it from one of the two deployments,{undeploy} \
+         or add {}",
+        name(subject),
+        TAKE_OVER
     );
     Verdict::Refused(Failure {
         causes: conflict.causes,
@@ -301,10 +299,11 @@ pub(crate) fn owned_by_design(
 /// Returns the verdict on an existing object without an ownership label, if such objects are to be
 /// left alone.
 pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
-    let text = format!(
-        "{} already exists and belongs to no {DESIGN}; give your object another name, or \
-         {SET_EXISTING_ADOPT} to adopt the existing one, which an undeploy then deletes",
-        name(subject)
+    let text = message!(
+        "{} already exists and belongs to no deployment; give your object another name, or add {} \
+         to adopt the existing one, which an undeploy then deletes",
+        name(subject),
+        ADOPT
     );
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
 }
@@ -353,10 +352,11 @@ pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
     Verdict::Refused(Failure::new(Reason::NamespaceNotFound, no_namespace(subject)))
 }
 
-fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
-    format!(
-        "namespace {namespace} not found on cluster {cluster}; create it, add it to the {INPUT}, \
-         or {SET_CREATE_NAMESPACES}"
+fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> UserMessage {
+    message!(
+        "namespace {namespace} not found on cluster {cluster}; create it, add it to the input, or \
+         add {}",
+        CREATE_NAMESPACES
     )
 }
 

@@ -1,5 +1,7 @@
 //! Failures of steps, and the closed list of their reasons.
 
+use switchyard_service::message::UserMessage;
+
 /// Maximum length of a message, in bytes.
 const MAX_TEXT: usize = 4096;
 /// Maximum number of causes of one failure, and the total size
@@ -141,7 +143,7 @@ impl Reason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) reason: Reason,
-    pub(crate) message: String,
+    pub(crate) message: UserMessage,
     pub(crate) retryable: bool,
     pub(crate) causes: Vec<FailureCause>,
     /// Whether an admission plugin has forbidden the object, as a quota or pod security does.
@@ -157,7 +159,7 @@ pub(crate) struct FailureCause {
 }
 
 impl Failure {
-    pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: Reason, message: impl Into<UserMessage>) -> Self {
         Self {
             reason,
             message: message.into(),
@@ -170,7 +172,8 @@ impl Failure {
     /// Returns a failure that was reported earlier, without its causes.
     pub(crate) fn recorded(failure: &switchyard_proto::v1::Failure) -> Self {
         let reason = Reason::named(&failure.reason).unwrap_or(Reason::Internal);
-        Self { retryable: failure.retryable, ..Self::new(reason, &failure.message) }
+        let message = UserMessage::recorded(&failure.message, &failure.named_options);
+        Self { retryable: failure.retryable, ..Self::new(reason, message) }
     }
 }
 

@@ -250,6 +250,8 @@ pub(crate) struct Fact {
     /// The message for `needed` or `hold`.
     #[prost(string, tag = "6")]
     pub(crate) why: String,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) named_options: Vec<v1::NamedOption>,
     /// The objects whose data was deleted.
     #[prost(message, repeated, tag = "7")]
     pub(crate) deleted_data: Vec<v1::ObjectRef>,
@@ -298,6 +300,8 @@ pub(crate) struct Searched {
     pub(crate) is_done: bool,
     #[prost(string, repeated, tag = "2")]
     pub(crate) warnings: Vec<String>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) named_options: Vec<v1::NamedOption>,
 }
 
 #[derive(Clone, PartialEq, Message)]

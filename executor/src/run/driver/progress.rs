@@ -118,7 +118,7 @@ fn waiting_for(
                 .last
                 .as_ref()
                 .and_then(|last| last.as_ref().err())
-                .map(|failure| failure.message.as_str());
+                .map(|failure| failure.message.text.as_str());
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
         UnitActivity::Waiting(Ready { readiness, note, .. }) => {

@@ -145,7 +145,6 @@ fn plan(text: &str) -> Arc<Plan> {
         has_outer_id: false,
         sources: Default::default(),
         names_charts: false,
-        wording: Default::default(),
         options: v1::RunOptions {
             step_timeout: Duration::from_secs(60).try_into().ok(),
             default_namespace: "default".into(),

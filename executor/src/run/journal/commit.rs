@@ -7,7 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use prost::Message;
-use switchyard_proto::{Kept, v1::ExecuteResponse};
+use switchyard_proto::{
+    Kept,
+    named_options::HasMessages as _,
+    v1::{ExecuteResponse, NamedOption},
+};
 use switchyard_service::budget::Share;
 
 use super::{Journal, OVERHEAD};
@@ -57,6 +61,11 @@ impl Journal {
         });
         let mut own = journal.events();
         own.share.take_anyway(events.iter().map(|event| event.encoded_len() + OVERHEAD).sum());
+        for mut event in events.iter().filter_map(|event| event.message().ok()) {
+            event.visit_messages(&mut |_, options| {
+                NamedOption::add_new(&mut own.named_options, options)
+            });
+        }
         own.kept = events;
         own.pending = Some(Pending { published: length, noted: checkpoints, ..Pending::default() });
         drop(own);

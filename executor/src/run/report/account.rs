@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message;
 use switchyard_proto::v1::{self, execute_response::Event, step_progress};
-use switchyard_service::wording::phrases::COMPONENT;
+use switchyard_service::{message, message::UserMessage};
 use tokio::time::Instant;
 use tracing::Span;
 
@@ -371,15 +371,14 @@ impl RunReport {
                     .map_or(step, |object| self.first_writer(step, target, &object.uid));
                 if first != step {
                     let other = &self.plan.steps[first].component.name;
-                    unit.warnings.push(format!(
-                        "this is the same object as that of {COMPONENT} {other}; both write it"
-                    ));
+                    unit.warnings
+                        .push(message!("this is the same object as {other}; both write it"));
                 }
             }
             Some(Err(why)) => {
                 self.causes.set_retryable(why);
                 if unit.sent > 1 {
-                    why.message.push_str(&format!(
+                    why.message.push(format!(
                         "; given up after {} attempts in {:.1?}",
                         unit.sent, unit.elapsed
                     ));
@@ -462,10 +461,10 @@ impl RunReport {
             StepOutcome::Failed | StepOutcome::Indeterminate | StepOutcome::NotReady => self
                 .causes
                 .failure_of(ix)
-                .map(|failure| failure.message.clone())
+                .map(|failure| failure.message.text.clone())
                 .unwrap_or_default(),
             StepOutcome::Cancelled => {
-                self.causes.not_attempted().map(|why| why.message).unwrap_or_default()
+                self.causes.not_attempted().map(|why| why.message.text).unwrap_or_default()
             }
             StepOutcome::Withheld(hold) => {
                 let (withheld, because) = self.causes.withheld(hold);
@@ -640,8 +639,10 @@ impl RunReport {
     pub(crate) fn search_ended(&mut self) {
         self.pruned_earlier(self.left_overs.is_complete());
         let LeftOverSummary { is_searched, warnings, .. } = &self.left_overs;
-        let searched =
-            || checkpoint::Searched { is_done: *is_searched, warnings: warnings.clone() };
+        let searched = || {
+            let (warnings, named_options) = message::split(warnings.clone());
+            checkpoint::Searched { is_done: *is_searched, warnings, named_options }
+        };
         self.recorder.note(|| Checkpoint::Searched(searched()));
     }
 
@@ -717,7 +718,7 @@ impl RunReport {
         mut self,
         mut verdict: v1::Verdict,
         is_first_run: bool,
-        more_warnings: Vec<String>,
+        more_warnings: Vec<UserMessage>,
         mut deleted_data: Vec<v1::DeletedData>,
     ) -> Finished {
         let VerdictFacts { steps: counts, mut stopped_by, .. } = self.facts();
@@ -743,7 +744,7 @@ impl RunReport {
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOverSummary { total, kept, is_searched, warnings: mut search_gaps, digest, .. } =
             left_overs;
-        let not_ready_after_rollback = not_ready.first().cloned().unwrap_or_default();
+        let not_ready_after_rollback = not_ready.first().cloned().unwrap_or_default().text;
         let mut warnings = not_ready;
         warnings.extend(hooks.into_warnings(run.is_rolled_back));
         warnings.extend_from_slice(&search_gaps);
@@ -770,10 +771,12 @@ impl RunReport {
         };
         let deleted_data_count = deleted_data.len() as u32;
         deleted_data.truncate(summary::MAX_DELETED_DATA);
+        let (warnings, named_options) = message::split(warnings);
         let of_run = v1::RunSummary {
             deleted_data,
             deleted_data_count,
-            search_gaps,
+            search_gaps: search_gaps.into_iter().map(|gap| gap.text).collect(),
+            named_options,
             not_ready_after_rollback,
             left_overs: total,
             kept,

@@ -109,6 +109,7 @@ impl Causes {
         let root_error = self.failures.get(&root).map(|why| v1::Failure {
             reason: why.reason.as_str().into(),
             message: repeated(&why.message),
+            named_options: why.message.options.clone(),
             retryable: why.retryable,
             causes: Vec::new(),
         });

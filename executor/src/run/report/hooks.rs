@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_service::{message, message::UserMessage};
 
 use super::{failure, named, unit::UnitEnd};
 use crate::{
@@ -34,7 +35,7 @@ pub(crate) struct HookSummary {
     running: BTreeMap<ClusterIx, v1::TargetResult>,
     /// Names of the steps that have run as hooks.
     ran: BTreeSet<String>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
 }
 
 impl HookSummary {
@@ -127,14 +128,13 @@ impl HookSummary {
     }
 
     /// Returns the warnings for the summary.
-    pub(super) fn into_warnings(mut self, is_rolled_back: bool) -> Vec<String> {
+    pub(super) fn into_warnings(mut self, is_rolled_back: bool) -> Vec<UserMessage> {
         if is_rolled_back && !self.ran.is_empty() {
             let names = Vec::from_iter(self.ran).join(", ");
             self.warnings.insert(
                 0,
-                capped(&format!(
-                    "a rollback does not undo what hooks have done; these have run: {names}"
-                )),
+                message!("a rollback does not undo what hooks have done; these have run: {names}")
+                    .map(capped),
             );
         }
         self.warnings

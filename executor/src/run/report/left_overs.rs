@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_service::message::UserMessage;
 
 use super::{failure, keep_reason_name, kept_object, object};
 use crate::{
@@ -43,7 +44,7 @@ pub(crate) struct LeftOverSummary {
     pub(super) digest: Option<String>,
     pub(super) is_searched: bool,
     /// What the search may have missed.
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<UserMessage>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
     /// What remains of the prune, by the names of the clusters.
@@ -88,7 +89,7 @@ impl LeftOverSummary {
                 component_id: component,
                 kept: kept.as_ref().map(kept_object),
                 cluster: plan.clusters[cluster].clone(),
-                warnings,
+                warnings: warnings.into_iter().map(|warning| warning.text).collect(),
                 ..Default::default()
             };
             let is_meant_to_stay = kept.as_ref().is_some_and(|kept| kept.failure.is_none());

@@ -7,7 +7,7 @@ use std::{
 };
 
 use switchyard_proto::v1;
-use switchyard_service::wording::phrases::COMPONENT;
+use switchyard_service::{message, message::UserMessage};
 
 use super::{
     duration, failure, is_not_ready, kept_object, object,
@@ -43,7 +43,7 @@ pub(crate) struct Rollback {
     /// The clusters on which the former version is not ready again.
     pub(super) not_ready: BTreeSet<ClusterIx>,
     /// One for each object that is not ready after the rollback, and has no result that says so.
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<UserMessage>,
     /// The first result of each step.
     first: HashMap<StepIx, v1::StepResult>,
     /// Results of reverting the steps that are not settled yet.
@@ -122,10 +122,7 @@ impl Rollback {
         if self.earlier.tolerates_kept_objects()
             && first_results.any(|first| first.change() == v1::Change::Created)
         {
-            let message = format!(
-                "it is needed by the {COMPONENT} {}, which stays",
-                repeated(&by.component.name)
-            );
+            let message = format!("it is needed by {}, which stays", repeated(&by.component.name));
             result.kept =
                 Some(kept_object(&KeepDecision::new(v1::KeepReason::StillNeeded, message)));
         }
@@ -149,7 +146,7 @@ impl Rollback {
         let mut result = target_result(&self.plan, step, target, outcome.into());
         result.attempts = sent;
         result.elapsed = duration(elapsed);
-        result.warnings = warnings;
+        (result.warnings, result.named_options) = message::split(warnings);
         result.kept = kept.as_deref().map(kept_object);
         match last {
             // There was nothing to revert.
@@ -191,7 +188,7 @@ impl Rollback {
             Some(Ok(done)) => set_readiness(result, done.readiness),
             Some(Err(why)) => {
                 result.set_readiness(v1::Readiness::Unknown);
-                result.warnings.push(why.message);
+                result.warnings.push(why.message.text);
             }
             None => {}
         }

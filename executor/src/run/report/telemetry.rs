@@ -56,7 +56,7 @@ impl Problem {
 
     pub(super) fn on_cluster(cluster: &str, failure: &Failure) -> Self {
         let reason = failure.reason.as_str().into();
-        let message = failure.message.clone();
+        let message = failure.message.text.clone();
         Self { reason, message, target: Some(Target::Cluster(cluster.into())) }
     }
 

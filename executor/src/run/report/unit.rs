@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use switchyard_proto::v1;
+use switchyard_service::{message, message::UserMessage};
 use tracing::Span;
 
 use super::{cause, duration, failure, kept_object, object, target_result};
@@ -26,7 +27,7 @@ pub(crate) struct UnitEnd {
     /// Number of write requests sent.
     pub(crate) sent: u32,
     pub(crate) elapsed: Duration,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<UserMessage>,
     /// Objects found on each cluster after the last attempt.
     pub(crate) checked: Vec<ClusterCheckResult>,
     /// Result of the last attempt.
@@ -64,7 +65,7 @@ impl UnitEnd {
         own.hook = hook.map(|hook| *hook).or(own.hook.take());
         own.attempts = sent;
         own.elapsed = duration(elapsed);
-        own.warnings = warnings;
+        (own.warnings, own.named_options) = message::split(warnings);
         own.kept = kept.as_deref().map(kept_object);
         match last {
             Some(Ok(done)) => set_done(own, done),

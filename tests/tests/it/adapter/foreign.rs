@@ -89,7 +89,7 @@ async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() 
         Verdict::Succeeded
     );
     let design = routes_and_front(&namespace);
-    let named = format!("the deployment Test (design {})", other.id());
+    let named = format!("the deployment Test (id {})", other.id());
     for (knobs, words) in [(&["--ok-nothing"][..], "has an object of"), (&[], "it belonged to")] {
         let adapter = adapter(knobs).await;
         let options =
@@ -115,7 +115,7 @@ async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_ca
         let (reason, message) = failure(&outcome, "routes");
         assert_eq!(reason, "NOT_OURS");
         assert!(
-            message.contains("no design's mark") && message.contains("cluster west"),
+            message.contains("no deployment's mark") && message.contains("cluster west"),
             "{message}"
         );
         let seen = seen(outcome.result("routes").unwrap());
@@ -146,7 +146,7 @@ async fn object_without_an_ownership_label_is_adopted_only_on_request() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let target = by_adapter(&outcome, "routes");
     assert_eq!(target.change(), Change::Configured);
-    let warning = "the object existed on cluster west without any design's mark";
+    let warning = "the object existed on cluster west without any deployment's mark";
     assert!(target.warnings.iter().any(|reported| reported.contains(warning)), "{target:#?}");
     let seen = seen(outcome.result("routes").unwrap());
     assert_eq!(

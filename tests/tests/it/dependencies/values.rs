@@ -71,7 +71,8 @@ async fn only_other_values_cause_an_upgrade(tool: Tool) {
 
     let (change, note) = result(&stand, valued(&request, &["size: 2"])).await;
     assert!(
-        change == Change::Unchanged && note.contains("other values; set upgrade_dependencies"),
+        change == Change::Unchanged
+            && note.contains("other values; add `upgrade_dependencies: true`"),
         "{note}"
     );
     assert_eq!(

@@ -83,7 +83,7 @@ async fn two_components_that_met_one_object_are_reported() {
     let outcome = stage.run(&draft).await;
     let warned = |step: &str| {
         let warnings = &outcome.target(step, "east").unwrap().warnings;
-        warnings.iter().any(|warning| warning.contains("the same object as that of component one"))
+        warnings.iter().any(|warning| warning.contains("the same object as one;"))
     };
     assert!(!warned("one") && warned("two"), "{:#?}", outcome.results);
 }

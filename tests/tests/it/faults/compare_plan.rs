@@ -147,7 +147,9 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);
     target(&compared, "b", Standing::Absent);
-    assert!(message(target(&compared, "c", Standing::OfAnotherDesign)).contains("design other"));
+    assert!(
+        message(target(&compared, "c", Standing::OfAnotherDesign)).contains("deployment other")
+    );
     assert!(message(target(&compared, "d", Standing::BeingDeleted)).contains("is being deleted"));
     let released = own("d", json!({"finalizers": []}));
     stage.seize_as("other", &stage.path("v1/configmaps", "d"), &released).await;

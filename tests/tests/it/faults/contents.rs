@@ -113,7 +113,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
         stage.deployed(&list, &object).await;
     }
     create_config_map(&stage, &name, &config_map(&name, "zz-other")).await;
-    let texts = ["it holds 1 object outside the design", "configmaps", "/zz-other"];
+    let texts = ["it holds 1 object outside the deployment", "configmaps", "/zz-other"];
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
 
     let pages = || stage.east.count(|seen| seen.path == list);

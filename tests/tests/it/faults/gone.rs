@@ -167,7 +167,7 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
             outcome.results
         );
     }
-    assert_failed(&outcome, "taken", "NOT_OURS", &["design another"]);
+    assert_failed(&outcome, "taken", "NOT_OURS", &["has the id another"]);
     let warnings = &outcome.target("anew", "east").unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.contains("created again")), "{warnings:?}");
     assert!(

@@ -131,7 +131,7 @@ async fn an_object_is_taken_over_only_when_that_is_asked_for() {
         target
             .warnings
             .iter()
-            .any(|warning| warning.contains(&format!("design {a} and was taken over"))),
+            .any(|warning| warning.contains(&format!("deployment {a} and was taken over"))),
         "{target:?}"
     );
     assert_eq!(two.map_is_of().await, (b.clone(), "second".to_owned()));
@@ -215,7 +215,7 @@ async fn an_unowned_object_is_refused_or_adopted_with_a_warning() {
         target
             .warnings
             .iter()
-            .any(|warning| warning.contains("existed before and carried no design's mark"))
+            .any(|warning| warning.contains("existed before and carried no deployment's mark"))
     };
     let adopting = with(plan("new"), Existing::Adopt);
     assert!(warned(&stage.run(&adopting.clone().dry_run()).await));

@@ -424,9 +424,8 @@ async fn binding_waits_for_the_role_beside_it() {
     assert_eq!(dry.outcomes()["readers"], Outcome::Indeterminate, "{:?}", dry.result("readers"));
     let reported = &failure(&dry, "readers", "east").message;
     assert!(
-        reported.contains(
-            "cannot be determined in a dry run: Role reader is created by component reader"
-        ),
+        reported
+            .contains("cannot be determined in a dry run: Role reader is created by object reader"),
         "{reported}"
     );
 

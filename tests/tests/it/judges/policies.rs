@@ -308,7 +308,7 @@ async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
     for name in ["by-account", "by-priority"] {
         assert_eq!(dry.outcomes()[name], Outcome::Indeterminate, "{:#?}", dry.result(name));
         let message = failure(&dry, name).message;
-        assert!(message.contains("is created by component"), "{message}");
+        assert!(message.contains("is created by object"), "{message}");
     }
     let outcome = run(cluster, deploy(&design)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);

@@ -168,7 +168,7 @@ async fn owner_of_data_stays_and_fails_the_run() {
         let run = preview_and_run(&stage, removal.clone()).await;
 
         assert_ne!(run.verdict(), Verdict::Succeeded);
-        let wanted = "shop/data; data is deleted only with `delete_data`";
+        let wanted = "shop/data; data is deleted only with `delete_data: true`";
         assert!(kept(&run).contains(wanted), "{}", kept(&run));
         assert!(exists(&stage, &widget));
 

@@ -112,7 +112,7 @@ fn second_plan(run_id: &str, clusters: &str) -> Status {
         "a stream carries one plan, and this one had a second. Only the first was carried out, on \
          {clusters}, as run {run_id}. Send each plan in a call of its own"
     );
-    refuse::intake(&intake::Error::Invalid { field: "part".into(), what })
+    refuse::intake(&intake::Error::Invalid { field: "part".into(), what: what.into() })
 }
 
 fn begins_a_plan(part: &Part) -> bool {
@@ -187,7 +187,8 @@ async fn listen(
                         "only cancel may follow {after}; a stream carries one plan. Run {} \
                          continues: use WatchRun to read it, CancelRun to stop it",
                         permit.run_id()
-                    ),
+                    )
+                    .into(),
                 });
             }
         }

@@ -287,7 +287,7 @@ impl<'a> ReadinessWaiter<'a> {
             }
             Some(Ok(ReadResult::NotThere)) => ReadOutcome::Gone(self.deleted().await),
             Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
-                ReadOutcome::Forbidden(failure.message)
+                ReadOutcome::Forbidden(failure.message.text)
             }
             Some(Err(verdict)) => {
                 ReadOutcome::Failed(format!("it cannot be read: {}", verdict.failure().message))

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use switchyard_proto::v1::KeepReason;
+use switchyard_service::message;
 use tokio::time::Instant;
 
 use super::{Removal, related::dependents_and_users};
@@ -46,7 +47,8 @@ pub(super) async fn judge_contents(
         if let Some(kept) = objection
             && !(is_namespace && kept.reason == KeepReason::InUse)
         {
-            let message = capped(&format!("{} would go with it: {}", object.label(), kept.message));
+            let message =
+                message!("{} would go with it: {}", object.label(), kept.message).map(capped);
             contents.indirect = Some(KeepDecision { message, ..kept });
             break;
         }

@@ -1,6 +1,6 @@
 //! Verdicts on kinds that cannot be found.
 
-use switchyard_service::{removed_apis, wording::phrases::INPUT};
+use switchyard_service::removed_apis;
 
 use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
 use crate::{
@@ -22,11 +22,13 @@ pub(crate) fn kind_unknown(
     let hint = match (subject.kind_in_design, near) {
         _ if let Some(version) = elsewhere => format!("; it serves it as {version}"),
         _ if let Some(advice) = &removal => format!(": {advice}"),
-        (true, _) => format!("; its definition is part of the {INPUT} but is not served yet"),
+        (true, _) => "; its definition is part of the input but is not served yet".to_string(),
         (false, Some(near)) => format!("; did you mean {near}?"),
         // The group of a CRD has a dot.
         (false, None) if !api_version.contains('.') => "; check its apiVersion".into(),
-        (false, None) => format!("; install what defines it, or add its definition to the {INPUT}"),
+        (false, None) => {
+            "; install what defines it, or add its definition to the input".to_string()
+        }
     };
     let failure = Failure::new(
         Reason::KindUnknown,

@@ -84,7 +84,7 @@ mod tests {
             judge(500, &serde_json::json!({"kind": "Status", "message": message}).to_string())
                 .failure()
                 .clone();
-        (failure.message, failure.causes.into_iter().map(|cause| cause.field).collect())
+        (failure.message.text, failure.causes.into_iter().map(|cause| cause.field).collect())
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Adjusts verdicts to what the design itself provides.
 
-use switchyard_service::wording::phrases::COMPONENT;
+use switchyard_service::{message, message::UserMessage};
 
 use super::{Subject, Verdict};
 use crate::policy::responses::failure::{Failure, Reason};
@@ -86,8 +86,7 @@ pub(crate) fn in_light_of(
         ProviderState::Failed => "failed",
         ProviderState::Missing => "did not succeed",
     };
-    let message =
-        format!("{what} {COMPONENT} {component}, which {how} on cluster {}", subject.cluster);
+    let message = format!("{what} object {component}, which {how} on cluster {}", subject.cluster);
     refused(verdict.failure().clone(), message)
 }
 
@@ -108,31 +107,31 @@ pub(crate) fn in_light_of_dry_run(
     match by {
         Some(Provider { component, state: ProviderState::Failed }) => {
             let message = format!(
-                "{what} {COMPONENT} {component}, which would fail itself on cluster {}",
+                "{what} object {component}, which would fail itself on cluster {}",
                 subject.cluster
             );
             refused(failure, message)
         }
         Some(Provider { component, .. }) => {
-            undetermined(&failure, &format!("{what} {COMPONENT} {component}"))
+            undetermined(&failure, format!("{what} object {component}"))
         }
         None if failure.reason == Reason::NamespaceNotFound && provided.creates_namespaces => {
             undetermined(
                 &failure,
-                &format!("namespace {} would be created first", subject.namespace),
+                format!("namespace {} would be created first", subject.namespace),
             )
         }
         None if provided.chart => undetermined(
             &failure,
-            &format!("{}; the chart that it needs would be installed first", failure.message),
+            message!("{}; the chart that it needs would be installed first", &failure.message),
         ),
         None if provided.operator => undetermined(
             &failure,
-            &format!("{}; an operator that it depends on may define the kind", failure.message),
+            message!("{}; an operator that it depends on may define the kind", &failure.message),
         ),
         None if provided.adapter && failure.reason != Reason::NotFound => undetermined(
             &failure,
-            &format!("{}; its adapter may take care of that", failure.message),
+            message!("{}; its adapter may take care of that", &failure.message),
         ),
         None => Verdict::Refused(failure),
     }
@@ -177,16 +176,16 @@ fn missed<'a>(
 /// Returns the verdict of a dry run on a write that a webhook has refused, if the real run would
 /// change or wait for that webhook first.
 pub(crate) fn webhook_undetermined(failure: &Failure) -> Verdict {
-    undetermined(failure, &format!("the webhook may be repaired first; {}", failure.message))
+    undetermined(failure, message!("the webhook may be repaired first; {}", &failure.message))
 }
 
 fn refused(failure: Failure, message: String) -> Verdict {
-    Verdict::Refused(Failure { message, ..failure })
+    Verdict::Refused(Failure { message: message.into(), ..failure })
 }
 
-fn undetermined(failure: &Failure, because: &str) -> Verdict {
+fn undetermined(failure: &Failure, because: impl Into<UserMessage>) -> Verdict {
     Verdict::Unknown(Failure {
-        message: format!("cannot be determined in a dry run: {because}"),
+        message: message!("cannot be determined in a dry run: {}", because),
         ..failure.clone()
     })
 }
@@ -220,7 +219,7 @@ mod tests {
             assert_refused(&verdict, Reason::KindUnknown);
             assert!(matches!(
                 verdict,
-                Verdict::Refused(failure) if failure.message.contains("component definition"),
+                Verdict::Refused(failure) if failure.message.contains("object definition"),
             ));
         }
         assert!(matches!(judged(ProviderState::Sound, true), Verdict::Unknown(_)));
@@ -249,12 +248,12 @@ mod tests {
             ("Role", "roles robot not found"),
         ] {
             let wanted =
-                format!("{kind} robot is created by component other, which failed on cluster east");
-            assert_eq!(judged(kind, said).message, wanted);
-            assert_eq!(judged(kind, "nobody not found").message, "nobody not found");
+                format!("{kind} robot is created by object other, which failed on cluster east");
+            assert_eq!(judged(kind, said).message.text, wanted);
+            assert_eq!(judged(kind, "nobody not found").message.text, "nobody not found");
         }
         for kind in ["ServiceAccount", "RuntimeClass", "PriorityClass"] {
-            assert_eq!(judged(kind, "roles robot not found").message, "roles robot not found");
+            assert_eq!(judged(kind, "roles robot not found").message.text, "roles robot not found");
         }
     }
 
@@ -280,7 +279,7 @@ mod tests {
             (adapter, Reason::NamespaceNotFound, "missing; its adapter may take care of that"),
         ] {
             let Verdict::Unknown(failure) = judged(provided, reason) else { panic!("{because}") };
-            assert_eq!(failure.message, format!("cannot be determined in a dry run: {because}"));
+            assert_eq!(failure.message, message!("cannot be determined in a dry run: {}", because));
         }
         for (provided, reason) in [
             (creates, Reason::KindUnknown),

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use switchyard_service::wording::phrases::{INPUT, RECREATE_IMMUTABLE};
 
 use super::{
     CONTROLLER, LOST, MISSING_REFERENCE, NEVER, OVERLOAD, Subject, UNKNOWN_DURATION, Verdict,
@@ -14,6 +13,10 @@ use crate::{
     plan::outcome::RetryPolicy,
     policy::responses::failure::{Failure, FailureCause, Reason, first_causes},
     wire::{ApiStatus, Details},
+};
+use switchyard_service::{
+    message,
+    message::{UserMessage, options::RECREATE_IMMUTABLE},
 };
 
 /// A response other than the object that was sent.
@@ -56,7 +59,7 @@ pub(crate) fn classify_response(
         });
         (class.sentence(subject, response.status, &text), first_causes(causes))
     } else {
-        (fields::sentence(&name(subject), &fields), first_causes(fields.into_iter()))
+        (fields::sentence(&name(subject), &fields).into(), first_causes(fields.into_iter()))
     };
 
     let failure = Failure {
@@ -79,7 +82,8 @@ pub(crate) fn classify_response(
                     failure.message,
                     asked.as_secs(),
                     retry_policy.budget.as_secs()
-                ),
+                )
+                .into(),
                 ..failure
             }),
             _ => Verdict::Again { failure, after, retry_policy, lost: class.lost },
@@ -182,15 +186,15 @@ impl Class {
         }
     }
 
-    fn sentence(&self, subject: &Subject<'_>, code: StatusCode, text: &str) -> String {
+    fn sentence(&self, subject: &Subject<'_>, code: StatusCode, text: &str) -> UserMessage {
         let Subject { cluster, namespace, kind, .. } = subject;
         let what = name(subject);
-        match self.reason {
+        let sentence = match self.reason {
             Reason::CredentialsRejected => {
                 format!("the credentials are no longer accepted by cluster {cluster}")
             }
             Reason::Forbidden => format!("{what} is forbidden: {text}"),
-            Reason::NamespaceNotFound => no_namespace(subject),
+            Reason::NamespaceNotFound => return no_namespace(subject),
             Reason::NamespaceTerminating => {
                 format!(
                     "namespace {namespace} on cluster {cluster} is being terminated; wait until \
@@ -207,10 +211,10 @@ impl Class {
                 format!("{what} was not written because of a concurrent write: {text}")
             }
             Reason::Conflict => {
-                format!(
+                return message!(
                     "{what} conflicts with another field manager: {text}; {}",
                     super::resolve_conflict()
-                )
+                );
             }
             Reason::Invalid
                 if names_a_version_that_is_gone(|words| text.contains(words))
@@ -239,16 +243,19 @@ impl Class {
                 )
             }
             Reason::Invalid if text.contains("Duplicate value") => format!(
-                "{what} was refused ({}): {text}; if the {INPUT} has the value once, another \
+                "{what} was refused ({}): {text}; if the input has the value once, another \
                  manager, such as kubectl, has set the other one in the cluster: see \
                  metadata.managedFields",
                 code.as_u16()
             ),
-            Reason::Immutable => format!(
-                "{what} changes an immutable field; restore the former value, or have the object \
-                 recreated with {RECREATE_IMMUTABLE} or the annotation \
-                 `switchyard.dev/on-immutable: recreate`: {text}"
-            ),
+            Reason::Immutable => {
+                return message!(
+                    "{what} changes an immutable field; restore the former value, or have the \
+                     object recreated with {} or the annotation `switchyard.dev/on-immutable: \
+                     recreate`: {text}",
+                    RECREATE_IMMUTABLE
+                );
+            }
             Reason::TooLarge => format!("{what} is too large for the API server: {text}"),
             Reason::Throttled => format!("cluster {cluster} is throttling: {text}"),
             Reason::ApplyUnsupported => {
@@ -262,7 +269,8 @@ impl Class {
                 format!("{what}: the API server timed out and may have applied it: {text}")
             }
             _ => format!("{what} was refused ({}): {text}", code.as_u16()),
-        }
+        };
+        sentence.into()
     }
 }
 
@@ -577,7 +585,7 @@ mod tests {
                 "was denied by a policy of the cluster",
             ),
             (409, "uid mismatch", "{}", "was recreated in the meantime"),
-            (409, "no", &owned, "set force_conflicts to take the fields over"),
+            (409, "no", &owned, "add `force_conflicts: true` to take the fields over"),
             (409, "no", "{}", "because of a concurrent write"),
             (
                 500,

@@ -47,7 +47,7 @@ impl RunReport {
             "{component} is not ready on cluster {} after the rollback: {why}",
             self.plan.clusters[cluster]
         );
-        self.rollback.warnings.push(capped(&warning));
+        self.rollback.warnings.push(capped(&warning).into());
         self.rollback.not_ready.insert(cluster);
     }
 
@@ -69,8 +69,11 @@ impl RunReport {
             Target::Cluster(cluster),
             &vec![(Some(cluster), result.clone())],
         );
-        row.because =
-            self.causes.failure_of(step).map(|failure| failure.message.clone()).unwrap_or_default();
+        row.because = self
+            .causes
+            .failure_of(step)
+            .map(|failure| failure.message.text.clone())
+            .unwrap_or_default();
         // After a cancel, the object did not get its time to recover.
         if self.causes.stop.is_none() {
             self.first_no_longer_ready.get_or_insert(step);

@@ -4,6 +4,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_service::message::UserMessage;
 use tokio::time::Instant;
 
 use super::{Finished, RunIds, RunReport, RunningStep};
@@ -101,7 +102,7 @@ impl RunReport {
         // The time until somebody noticed the loss is no part of the run.
         self.began.1 = earlier.times.map(|(_, last)| earlier.age(last)).unwrap_or_default();
         self.causes.lost = Some(reason.to_owned());
-        left_overs.warnings.push(reason.to_owned());
+        left_overs.warnings.push(reason.into());
         let names: Vec<_> = earlier
             .with_indeterminate_charts(plan)
             .map(|step| plan.steps[step].component.name.clone())
@@ -112,11 +113,12 @@ impl RunReport {
                 "helm may have been working on the charts of {names}; check them with `helm list \
                  --all`"
             );
-            left_overs.warnings.push(warning);
+            left_overs.warnings.push(warning.into());
         }
         if let Some(searched) = &earlier.searched {
             left_overs.is_searched = searched.is_done;
-            left_overs.warnings.extend_from_slice(&searched.warnings);
+            let recorded = |text: &String| UserMessage::recorded(text, &searched.named_options);
+            left_overs.warnings.extend(searched.warnings.iter().map(recorded));
         }
     }
 

@@ -1,7 +1,9 @@
-//! Messages have the nouns of the input, and name options as their reader sets them.
+//! Messages use the same terms for every caller, and list their options as data. The command prints
+//! those options as flags.
 
 use serde_json::json;
-use switchyard_proto::v1::{Operation, PlanRequest, execute_response::Event};
+use switchyard_proto::v1::{Failure, NamedOption, Operation, PlanRequest, execute_response::Event};
+use switchyard_service::status::named_options;
 use switchyard_tests::{client, programs::Program};
 
 use crate::{
@@ -29,35 +31,56 @@ fn design(name: &str) -> PlanRequest {
     client::deploy(design.to_string(), &["east"])
 }
 
-async fn failure(stage: &Stage, request: PlanRequest, namespace: &str) -> String {
+fn option(name: &str, value: &str) -> NamedOption {
+    NamedOption { name: name.into(), value: value.into() }
+}
+
+/// Returns the first error of a run, and the options that its summary lists.
+async fn failure(
+    stage: &Stage,
+    request: PlanRequest,
+    namespace: &str,
+) -> (Option<Failure>, Vec<NamedOption>) {
     let request = with_options(request, |options| options.default_namespace = namespace.into());
     let outcome = stage.run_design(request).await;
 
-    let mut errors = outcome.events.iter().filter_map(|response| match &response.event {
-        Some(Event::TargetResult(result)) => {
-            let kept = result.kept.as_ref().map(|kept| &kept.message);
-            result.error.as_ref().map(|error| &error.message).or(kept)
-        }
+    let error = outcome.events.iter().find_map(|response| match &response.event {
+        Some(Event::TargetResult(result)) => result.error.clone(),
         _ => None,
     });
-    errors.next().cloned().unwrap_or_default()
+    let Some(Event::Summary(summary)) = &outcome.events.last().unwrap().event else { panic!() };
+    (error, summary.named_options.clone())
 }
 
 #[tokio::test(start_paused = true)]
-async fn caller_of_the_api_reads_options_and_the_nouns_of_the_input() {
+async fn caller_of_the_api_gets_the_same_words_for_any_input_and_the_option_as_data() {
     let stage = Stage::in_memory().await;
-    assert_eq!(failure(&stage, manifests("first"), &stage.namespace).await, "");
+    assert_eq!(failure(&stage, manifests("first"), &stage.namespace).await, (None, Vec::new()));
 
-    let undeploy = |request| PlanRequest { operation: Operation::Undeploy.into(), ..request };
-    let of_design = failure(&stage, undeploy(design("second")), &stage.namespace).await;
-    let of_manifests = failure(&stage, undeploy(manifests("second")), &stage.namespace).await;
-    assert!(of_design.contains("the mark of design "), "{of_design}");
-    assert!(of_manifests.contains("the mark of deployment "), "{of_manifests}");
+    for input in [design, manifests] {
+        let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..input("second") };
+        let undeploy = with_options(undeploy, |options| {
+            options.default_namespace = stage.namespace.clone();
+        });
+        let events = format!("{:?}", stage.run_design(undeploy).await.events);
+        assert!(events.contains("it belongs to another deployment"), "{events}");
 
-    let of_design = failure(&stage, design("third"), "absent").await;
-    let of_manifests = failure(&stage, manifests("third"), "absent").await;
-    assert!(of_design.ends_with("add it to the design, or set create_namespaces"), "{of_design}");
-    assert!(of_manifests.ends_with("the input, or set create_namespaces"), "{of_manifests}");
+        let (error, of_summary) = failure(&stage, input("third"), "absent").await;
+        let Failure { message, named_options, .. } = error.unwrap();
+        assert!(message.ends_with("the input, or add `create_namespaces: true`"), "{message}");
+        assert_eq!(named_options, [option("create_namespaces", "true")]);
+        assert_eq!(of_summary, named_options);
+    }
+}
+
+#[tokio::test]
+async fn refusal_lists_its_option_in_the_metadata() {
+    let nameless = client::deploy(config_map("one", "a"), &["east"]);
+
+    let refusal = client::plan_in_process(nameless).await.unwrap_err();
+
+    assert!(refusal.message().contains("add `name`"), "{refusal}");
+    assert_eq!(named_options(&refusal), [option("name", "")]);
 }
 
 #[tokio::test]
@@ -100,7 +123,9 @@ async fn text_of_the_user_stays_although_it_is_the_name_of_an_option() {
     let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
 
-    let ran = user.run("switchyard deploy shop -f a.yaml -y --only 'a step_timeout b'").await;
+    for name in ["a step_timeout b", "add `instance`"] {
+        let ran = user.run(&format!("switchyard deploy shop -f a.yaml -y --only '{name}'")).await;
 
-    ran.ends(2, &[]).notes(&["\"a step_timeout b\" is not the id or name of an object"]);
+        ran.ends(2, &[]).notes(&[&format!("\"{name}\" is not the id or name of an object")]);
+    }
 }
