@@ -323,8 +323,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         return invalid(FIELD, "that run was an undeploy or a test; name a run that deployed");
     }
     if header.partial && stored.prune() == v1::Prune::Delete {
-        let what = "that run deployed only some objects, so nothing can be pruned; leave prune out, \
-             or name a run of the whole deployment";
+        let what = "that run deployed only some objects, so nothing can be pruned; leave prune \
+                    out, or name a run of the whole deployment";
         return invalid("stored.prune", what);
     }
     // Any name permits adopting objects, and an empty one usually comes from an unset variable.
