@@ -137,7 +137,7 @@ pub fn read_as_kubectl(
 fn not_json(text: Text<'_>, Problem { at, field, message, .. }: Problem) -> Doubt {
     let place = text.places().find(at);
     let message =
-        format!("starts like JSON but was read as YAML, because it is {message} ({place})");
+        format!("starts like JSON but was read as YAML, because it is {} ({place})", message.text);
     Doubt { at, field, message }
 }
 

@@ -5,7 +5,7 @@
 
 pub mod options;
 
-use std::{fmt, ops::Deref};
+use std::ops::Deref;
 
 use switchyard_proto::v1::NamedOption;
 
@@ -20,7 +20,8 @@ macro_rules! message {
     }};
 }
 
-/// The text of an error or a warning, and the options that it names.
+/// The text of an error or a warning, and the options that it names. It does not implement
+/// `Display`, because `format!` would lose the options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UserMessage {
     /// The text, in which each option is spelled as by [`NamedOption::spelling`].
@@ -97,12 +98,6 @@ impl Deref for UserMessage {
 
     fn deref(&self) -> &str {
         &self.text
-    }
-}
-
-impl fmt::Display for UserMessage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.text.fmt(f)
     }
 }
 

@@ -398,12 +398,12 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
             Ok(by_field(outcome.warnings))
         }
         Err(Verdict::Refused(failure)) => {
-            let warning = format!(
+            let warning = message!(
                 "compared field by field, because the API server refuses to apply it: {}",
                 failure.message
             );
-            outcome.warnings.push(warning.clone().into());
-            Ok(Differences { refusal: Some(warning), ..by_field(outcome.warnings) })
+            outcome.warnings.push(warning.clone());
+            Ok(Differences { refusal: Some(warning.text), ..by_field(outcome.warnings) })
         }
         Err(verdict) => Err(verdict),
     }

@@ -233,9 +233,9 @@ impl<'a> HookRunner<'a> {
                 false => "so later runs may use the hooks of an earlier version",
             };
             let cluster = self.cluster_name();
-            let why = &verdict.failure().message;
             warnings.push(message!(
-                "the record of the hooks on cluster {cluster} cannot be written, {effect}: {why}"
+                "the record of the hooks on cluster {cluster} cannot be written, {effect}: {}",
+                &verdict.failure().message
             ));
         }
         warnings

@@ -135,7 +135,8 @@ async fn denial(task: &ObjectTask<'_>) -> Option<String> {
     let dry_run = apply::try_out(task.cluster, &patch, Instant::now() + LONGEST_DRY_RUN);
     let verdict = task.order.stop.run_until_cancelled(dry_run).await?.err()?;
     let failure = verdict.failure();
-    (failure.reason == Reason::WebhookDenied).then(|| format!("in a dry run, {}", failure.message))
+    (failure.reason == Reason::WebhookDenied)
+        .then(|| format!("in a dry run, {}", failure.message.text))
 }
 
 async fn until_served(task: &ObjectTask<'_>, evidence: Evidence) -> Result<(), Verdict> {

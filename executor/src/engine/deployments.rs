@@ -203,7 +203,7 @@ impl Engine {
         );
         let (content, source) = tokio::join!(steps, source);
         let unread = |failure: Failure| {
-            unusable(format!("revision {number} cannot be read: {}", failure.message))
+            unusable(format!("revision {number} cannot be read: {}", failure.message.text))
         };
         let content = content.transpose().map_err(unread)?;
         let source = source.transpose().map_err(unread)?;

@@ -224,7 +224,7 @@ impl Error {
         // which the log does not have.
         if let Self::Unusable(clusters) = self {
             for (name, cause) in clusters.iter().take(NAMED) {
-                why += &format!("; cluster {name}: {cause}");
+                why += &format!("; cluster {name}: {}", cause.text);
             }
         }
         record_refusal(

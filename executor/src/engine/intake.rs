@@ -67,7 +67,7 @@ pub(super) const REVERTS: &str = "switchyard.dev/reverts";
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// A message out of order, or a part that contradicts another.
-    #[error("{field}: {what}")]
+    #[error("{field}: {}", what.text)]
     Invalid { field: String, what: UserMessage },
     #[error("the plan is incomplete: {0}")]
     Incomplete(String),

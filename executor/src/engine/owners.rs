@@ -110,7 +110,7 @@ async fn check(
         }
         Err(Unseen::Unreadable(verdict)) => format!(
             "the cluster deletes the dependent if that owner is missing, which cannot be checked: {}",
-            verdict.failure().message
+            verdict.failure().message.text
         ),
     };
     Some(capped(&format!(

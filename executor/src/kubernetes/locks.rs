@@ -298,7 +298,7 @@ impl Locking {
                 let why = match self.refusal(&deployment, vec![(name.clone(), error)]) {
                     Error::Unusable(whys) => whys
                         .iter()
-                        .map(|(name, why)| format!("cluster {name} cannot be locked: {why}"))
+                        .map(|(name, why)| format!("cluster {name} cannot be locked: {}", why.text))
                         .collect(),
                     conflict @ Error::Conflict(_) => conflict.to_string(),
                 };

@@ -32,7 +32,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use switchyard_proto::v1;
-use switchyard_service::message::UserMessage;
+use switchyard_service::{message, message::UserMessage};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
@@ -305,7 +305,7 @@ impl RunningUnit {
                 self.silent_webhook = Some(failure.message.text.clone());
             }
             (Reason::Timeout, Some(earlier)) => {
-                failure.message = capped(&format!("{earlier}; then {}", failure.message)).into();
+                failure.message = message!("{earlier}; then {}", &failure.message).map(capped);
             }
             _ => self.silent_webhook = None,
         }

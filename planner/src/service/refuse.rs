@@ -30,7 +30,9 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
         Unfit::Design(problem) => design(&[*problem], 0, &[], &Origins::default()),
         Unfit::Mistakes(mistakes) => {
             let text = match mistakes.as_slice() {
-                [Mistake { field, message }] => format!("invalid request: {field}: {message}"),
+                [Mistake { field, message }] => {
+                    format!("invalid request: {field}: {}", message.text)
+                }
                 several => format!("invalid request: {} fields are wrong", several.len()),
             };
             mistakes.into_iter().fold(

@@ -267,7 +267,11 @@ fn a_model_of_nearly_the_same_name_is_pointed_out() {
     else {
         panic!("refused")
     };
-    assert!(problems[0].message.contains("did you mean \"istio\"?"), "{}", problems[0].message);
+    assert!(
+        problems[0].message.contains("did you mean \"istio\"?"),
+        "{}",
+        problems[0].message.text
+    );
 }
 
 #[test]
@@ -452,7 +456,7 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     assert!(
         found[0].2.contains("in namespace \"y\", but \"a\" needs it in namespace \"x\""),
         "{}",
-        found[0].2
+        found[0].2.text
     );
     assert_eq!(warnings(chart("z"), true), []);
     assert_eq!(warnings(chart(""), false), []);
@@ -955,7 +959,11 @@ fn json_with_a_mistake_that_is_yaml_gets_a_warning_with_the_place() {
         design([configured(component("a"), json!({"spec": {"replicas": 3, "paused": true}}))]);
     let plan = plan(&text.replace("3,", "3 "));
     assert_eq!(warned(&plan), ["VALUE_SUSPICIOUS components[0].configuration.spec"]);
-    assert!(plan.warnings[0].message.contains("line 1, column"), "{}", plan.warnings[0].message);
+    assert!(
+        plan.warnings[0].message.contains("line 1, column"),
+        "{}",
+        plan.warnings[0].message.text
+    );
 }
 
 #[test]
@@ -1059,7 +1067,7 @@ fn versions_that_never_were_are_pointed_out() {
     assert!(
         planned.warnings[0].message.contains("v1, v1beta2, v1beta1"),
         "{}",
-        planned.warnings[0].message
+        planned.warnings[0].message.text
     );
     // No warning for versions that may exist on some cluster.
     for version in ["extensions/v1beta1", "apps/v1alpha1", "apps.ex.io/v9", "v1"] {

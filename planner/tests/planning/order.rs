@@ -82,8 +82,8 @@ fn long_lists_are_cut_and_say_by_how_much() {
             .find(|message| message.contains("have that name"))
             .unwrap()
     };
-    assert!(ambiguous(5).contains("id-4; give"), "{}", ambiguous(5));
-    assert!(ambiguous(7).contains("id-4 and 2 more; give"), "{}", ambiguous(7));
+    assert!(ambiguous(5).contains("id-4; give"), "{}", ambiguous(5).text);
+    assert!(ambiguous(7).contains("id-4 and 2 more; give"), "{}", ambiguous(7).text);
     let cycle = |number: usize| {
         let all = (0..number)
             .map(|ix| dependent(&format!("c{ix}"), &[&format!("c{}", (ix + 1) % number)]));
@@ -111,7 +111,7 @@ fn a_name_of_several_is_refused_only_when_somebody_depends_on_it() {
     let problems = problems(&design([dependent("api", &["cache"]), a, b]));
     assert_eq!(problems.len(), 1);
     for part in ["\"cache\"", "2 components", "id-cache", "id-other"] {
-        assert!(problems[0].message.contains(part), "{}", problems[0].message);
+        assert!(problems[0].message.contains(part), "{}", problems[0].message.text);
     }
 }
 

@@ -85,7 +85,11 @@ fn what_is_left_out_is_remembered_and_warned_of() {
     assert_eq!(api.left_out, ["id-db"]);
     let undeploy = plan_of(&shop(), Operation::Undeploy, only(&["db"])).unwrap();
     assert_eq!(warned(&undeploy), ["DEPENDENCY_LEFT_OUT components[1].displayName"]);
-    assert!(undeploy.warnings[0].message.contains("\"api\""), "{}", undeploy.warnings[0].message);
+    assert!(
+        undeploy.warnings[0].message.contains("\"api\""),
+        "{}",
+        undeploy.warnings[0].message.text
+    );
 }
 
 #[test]
@@ -112,8 +116,8 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
     let wanted =
         ["only[0]", "except[0]", "placements[0].components[1]", "placements[1].components[0]"];
     assert_eq!(found, wanted.map(|field| format!("SELECTION_INVALID {field}")));
-    assert!(problems[0].message.ends_with("did you mean \"db\"?"), "{}", problems[0].message);
-    assert!(problems[1].message.contains("id-twin, other"), "{}", problems[1].message);
+    assert!(problems[0].message.ends_with("did you mean \"db\"?"), "{}", problems[0].message.text);
+    assert!(problems[1].message.contains("id-twin, other"), "{}", problems[1].message.text);
     let broken = design([dependent("db", &["missing"])]);
     let refused = plan_of(&broken, Operation::Deploy, only(&["dbb"])).unwrap_err();
     let Refusal::Design { problems, .. } = refused else { panic!("{refused}") };

@@ -125,7 +125,7 @@ fn wrong(met: &mut Met, document: &str, way: &str, go: &Judgement) -> Option<Str
         }
         (Err(problem), Some(_)) if met.refused(document, &problem, go) => None,
         (Err(problem), Some(_)) => {
-            Some(format!("refused by us alone: {} {}", problem.code.as_str(), problem.message))
+            Some(format!("refused by us alone: {} {}", problem.code.as_str(), problem.message.text))
         }
     }
 }

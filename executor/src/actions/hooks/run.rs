@@ -548,8 +548,7 @@ impl HookRunner<'_> {
                 Err(Unseen::Unreadable(verdict)) => Err(verdict),
             };
             warnings.extend(deleted.err().map(|verdict| {
-                format!("a hook was not deleted after it had run: {}", verdict.failure().message)
-                    .into()
+                message!("a hook was not deleted after it had run: {}", &verdict.failure().message)
             }));
         }
         warnings

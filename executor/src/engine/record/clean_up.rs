@@ -74,8 +74,9 @@ pub(super) async fn delete_unnamed(
     if let Err(Failure { message, .. }) = delete(revisions, record, former, &unnamed, &named).await
     {
         let warning = message!(
-            "a revision that is no longer needed stays on cluster {}: {message}",
-            &cluster.name
+            "a revision that is no longer needed stays on cluster {}: {}",
+            &cluster.name,
+            message
         );
         warnings.push(warning.map(capped));
     }

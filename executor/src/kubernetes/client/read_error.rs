@@ -19,7 +19,7 @@ pub(crate) enum ReadError {
     #[error("{0}")]
     Server(String),
     /// Reading a single object failed.
-    #[error("{}", .0.message)]
+    #[error("{}", .0.message.text)]
     Object(Box<Failure>),
     #[error("{kind} {name} has just been deleted")]
     JustDeleted { kind: String, name: String },
@@ -44,7 +44,7 @@ pub(crate) enum ReadError {
     GroupNotServed,
     #[error("definition {0} serves no version, so its objects cannot be listed")]
     CrdNotServed(String),
-    #[error("definition {name} cannot be read: {}", failure.message)]
+    #[error("definition {name} cannot be read: {}", failure.message.text)]
     Crd { name: String, failure: Box<Failure> },
 
     #[error("listing {plural} failed: {cause}")]

@@ -635,7 +635,7 @@ async fn until_gone(
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
                     Ok(Absence::Proven) => return Ok(None),
                     Ok(Absence::Elsewhere(..)) => Err(failure.message.text),
-                    Err(why) => Err(format!("{}; {why}", failure.message)),
+                    Err(why) => Err(format!("{}; {why}", failure.message.text)),
                 }
             }
             Err(

@@ -101,7 +101,7 @@ fn ok_counts_only_with_the_object_as_it_was_declared() {
     };
     let text = "cluster west has the object, but not as declared: spec.a is 1, declared as 2, \
                 spec.b is absent, declared as 3";
-    assert!(failure.message.contains(text), "{}", failure.message);
+    assert!(failure.message.contains(text), "{}", failure.message.text);
     assert!(matches!(on_write(lost(), vec![other_than_declared()]), Err(Verdict::Unknown(_))));
     assert!(matches!(on_write(failed(), vec![other_than_declared()]), Err(Verdict::Refused(_))));
 }
@@ -128,7 +128,7 @@ fn failed_write_stays_a_failure_and_says_what_each_cluster_holds() {
         panic!("refused")
     };
     let text = "cluster east has the object; cluster west does not have the object";
-    assert!(failure.message.contains(text), "{}", failure.message);
+    assert!(failure.message.contains(text), "{}", failure.message.text);
 }
 
 #[test]

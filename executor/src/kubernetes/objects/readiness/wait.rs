@@ -289,9 +289,10 @@ impl<'a> ReadinessWaiter<'a> {
             Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
                 ReadOutcome::Forbidden(failure.message.text)
             }
-            Some(Err(verdict)) => {
-                ReadOutcome::Failed(format!("it cannot be read: {}", verdict.failure().message))
-            }
+            Some(Err(verdict)) => ReadOutcome::Failed(format!(
+                "it cannot be read: {}",
+                verdict.failure().message.text
+            )),
             None => ReadOutcome::Failed("the wait was cancelled".into()),
         }
     }

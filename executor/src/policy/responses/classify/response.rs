@@ -77,13 +77,14 @@ pub(crate) fn classify_response(
         None => Verdict::Refused(failure),
         Some(retry_policy) => match after {
             Some(asked) if asked > retry_policy.budget => Verdict::Refused(Failure {
-                message: format!(
-                    "{}; the server asked for a wait of {} s, which exceeds the limit of {} s",
-                    failure.message,
-                    asked.as_secs(),
-                    retry_policy.budget.as_secs()
-                )
-                .into(),
+                message: failure.message.map(|text| {
+                    format!(
+                        "{text}; the server asked for a wait of {} s, which exceeds the limit of \
+                         {} s",
+                        asked.as_secs(),
+                        retry_policy.budget.as_secs()
+                    )
+                }),
                 ..failure
             }),
             _ => Verdict::Again { failure, after, retry_policy, lost: class.lost },
