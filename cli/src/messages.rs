@@ -94,7 +94,7 @@ fn rewrite_status(headers: &mut HeaderMap) {
 
 #[cfg(test)]
 mod tests {
-    use switchyard_proto::v1::{Failure, TargetResult};
+    use switchyard_proto::v1::{Failure, RunResumed, TargetResult, execute_response::Event};
     use switchyard_service::{
         message,
         message::options::{FORCE_CONFLICTS, TAKE_OVER},
@@ -123,6 +123,17 @@ mod tests {
         let error = result.error.unwrap();
         assert_eq!(error.message, "the webhook says `prune_at_most`; add --force-conflicts");
         assert_eq!([&result.content, &result.warnings[0]], [&advice.text; 2]);
+    }
+
+    #[test]
+    fn warning_of_a_resumed_run_names_the_flag() {
+        let advice = message!("add {}", FORCE_CONFLICTS);
+        let (warnings, named_options) = message::split([advice]);
+        let resumed = RunResumed { warnings, named_options, ..RunResumed::default() };
+
+        let Event::RunResumed(resumed) = with_flags(Event::RunResumed(resumed)) else { panic!() };
+
+        assert_eq!(resumed.warnings, ["add --force-conflicts"]);
     }
 
     #[test]

@@ -54,6 +54,7 @@ has_messages! {
     Failure { texts: [message], lists: [], parts: [] }
     KeptObject { texts: [message], lists: [], parts: [] }
     RunStarted { texts: [], lists: [warnings], parts: [plan_warnings] }
+    RunResumed { texts: [], lists: [warnings], parts: [] }
     TargetResult { texts: [], lists: [warnings], parts: [error, kept, would_fail] }
     PrerequisiteResult { texts: [note], lists: [], parts: [error] }
     Withheld { parts: [root_error] }
@@ -90,16 +91,14 @@ impl HasMessages for Event {
     fn visit_messages(&mut self, visit: &mut MessageVisitor<'_>) {
         match self {
             Self::RunStarted(started) => started.visit_messages(visit),
+            Self::RunResumed(resumed) => resumed.visit_messages(visit),
             Self::TargetResult(result)
             | Self::RecordedHook(result)
             | Self::NoLongerReady(result) => result.visit_messages(visit),
             Self::StepResult(result) => result.visit_messages(visit),
             Self::LeftOver(left_over) => left_over.visit_messages(visit),
             Self::Summary(summary) => summary.visit_messages(visit),
-            Self::RunResumed(_)
-            | Self::StepStarted(_)
-            | Self::StepProgress(_)
-            | Self::ContainerOutput(_) => {}
+            Self::StepStarted(_) | Self::StepProgress(_) | Self::ContainerOutput(_) => {}
         }
     }
 }

@@ -2869,7 +2869,9 @@ type RunResumed struct {
 	// Warnings about the rest of the run, as in RunStarted.
 	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Hex id of the trace that the rest of the run belongs to.
-	TraceId       string `protobuf:"bytes,3,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	TraceId string `protobuf:"bytes,3,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
+	// The options that `warnings` name.
+	NamedOptions  []*NamedOption `protobuf:"bytes,4,rep,name=named_options,json=namedOptions,proto3" json:"named_options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2923,6 +2925,13 @@ func (x *RunResumed) GetTraceId() string {
 		return x.TraceId
 	}
 	return ""
+}
+
+func (x *RunResumed) GetNamedOptions() []*NamedOption {
+	if x != nil {
+		return x.NamedOptions
+	}
+	return nil
 }
 
 // Object of the design that is no longer in the plan, and what the run did with it (`RunOptions.prune`).
@@ -6306,12 +6315,13 @@ const file_switchyard_v1_executor_service_proto_rawDesc = "" +
 	"\x03pod\x18\x04 \x01(\tR\x03pod\x12\x1c\n" +
 	"\tcontainer\x18\x05 \x01(\tR\tcontainer\x12\x14\n" +
 	"\x05lines\x18\x06 \x03(\tR\x05lines\x12\x1b\n" +
-	"\tnot_shown\x18\a \x01(\tR\bnotShown\"Y\n" +
+	"\tnot_shown\x18\a \x01(\tR\bnotShown\"\x9a\x01\n" +
 	"\n" +
 	"RunResumed\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x19\n" +
-	"\btrace_id\x18\x03 \x01(\tR\atraceId\"\xd3\x02\n" +
+	"\btrace_id\x18\x03 \x01(\tR\atraceId\x12?\n" +
+	"\rnamed_options\x18\x04 \x03(\v2\x1a.switchyard.v1.NamedOptionR\fnamedOptions\"\xd3\x02\n" +
 	"\bLeftOver\x120\n" +
 	"\x06object\x18\x01 \x01(\v2\x18.switchyard.v1.ObjectRefR\x06object\x12!\n" +
 	"\fcomponent_id\x18\x02 \x01(\tR\vcomponentId\x12\x18\n" +
@@ -6837,108 +6847,109 @@ var file_switchyard_v1_executor_service_proto_depIdxs = []int32{
 	37,  // 46: switchyard.v1.ExecuteResponse.recorded_hook:type_name -> switchyard.v1.TargetResult
 	37,  // 47: switchyard.v1.ExecuteResponse.no_longer_ready:type_name -> switchyard.v1.TargetResult
 	29,  // 48: switchyard.v1.ExecuteResponse.container_output:type_name -> switchyard.v1.ContainerOutput
-	39,  // 49: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
-	0,   // 50: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
-	2,   // 51: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
-	44,  // 52: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
-	32,  // 53: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
-	83,  // 54: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
-	34,  // 55: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
-	84,  // 56: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
-	85,  // 57: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
-	86,  // 58: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
-	64,  // 59: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
-	71,  // 60: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
-	83,  // 61: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
-	5,   // 62: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
-	0,   // 63: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
-	2,   // 64: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
-	44,  // 65: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
-	81,  // 66: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
-	39,  // 67: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
-	5,   // 68: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
-	40,  // 69: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
-	40,  // 70: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
-	3,   // 71: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
-	4,   // 72: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
-	32,  // 73: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
-	38,  // 74: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
-	44,  // 75: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
-	45,  // 76: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
-	83,  // 77: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
-	61,  // 78: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
-	87,  // 79: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
-	1,   // 80: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
-	0,   // 81: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
-	37,  // 82: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
-	42,  // 83: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
-	43,  // 84: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	81,  // 85: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
-	44,  // 86: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
-	42,  // 87: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
-	37,  // 88: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
-	44,  // 89: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
-	88,  // 90: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
-	0,   // 91: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
-	44,  // 92: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
-	2,   // 93: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
-	83,  // 94: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
-	45,  // 95: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
-	83,  // 96: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
-	7,   // 97: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
-	65,  // 98: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
-	49,  // 99: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
-	81,  // 100: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
-	8,   // 101: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
-	66,  // 102: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
-	6,   // 103: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
-	48,  // 104: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
-	47,  // 105: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
-	83,  // 106: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
-	39,  // 107: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
-	6,   // 108: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
-	1,   // 109: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
-	0,   // 110: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
-	43,  // 111: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
-	5,   // 112: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
-	28,  // 113: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
-	67,  // 114: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
-	7,   // 115: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
-	60,  // 116: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
-	60,  // 117: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
-	72,  // 118: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
-	46,  // 119: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
-	73,  // 120: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
-	60,  // 121: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
-	85,  // 122: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
-	84,  // 123: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
-	76,  // 124: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
-	76,  // 125: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
-	7,   // 126: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
-	68,  // 127: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
-	6,   // 128: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
-	76,  // 129: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
-	9,   // 130: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
-	12,  // 131: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
-	12,  // 132: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
-	50,  // 133: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
-	52,  // 134: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
-	54,  // 135: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
-	56,  // 136: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
-	58,  // 137: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
-	10,  // 138: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
-	28,  // 139: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
-	28,  // 140: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
-	51,  // 141: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
-	53,  // 142: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
-	55,  // 143: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
-	57,  // 144: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
-	59,  // 145: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
-	138, // [138:146] is the sub-list for method output_type
-	130, // [130:138] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	83,  // 49: switchyard.v1.RunResumed.named_options:type_name -> switchyard.v1.NamedOption
+	39,  // 50: switchyard.v1.LeftOver.object:type_name -> switchyard.v1.ObjectRef
+	0,   // 51: switchyard.v1.LeftOver.outcome:type_name -> switchyard.v1.Outcome
+	2,   // 52: switchyard.v1.LeftOver.change:type_name -> switchyard.v1.Change
+	44,  // 53: switchyard.v1.LeftOver.error:type_name -> switchyard.v1.Failure
+	32,  // 54: switchyard.v1.LeftOver.kept:type_name -> switchyard.v1.KeptObject
+	83,  // 55: switchyard.v1.KeptObject.named_options:type_name -> switchyard.v1.NamedOption
+	34,  // 56: switchyard.v1.RunStarted.clusters:type_name -> switchyard.v1.ClusterInfo
+	84,  // 57: switchyard.v1.RunStarted.operation:type_name -> switchyard.v1.Operation
+	85,  // 58: switchyard.v1.RunStarted.design:type_name -> switchyard.v1.DesignRef
+	86,  // 59: switchyard.v1.RunStarted.options:type_name -> switchyard.v1.RunOptions
+	64,  // 60: switchyard.v1.RunStarted.labels:type_name -> switchyard.v1.RunStarted.LabelsEntry
+	71,  // 61: switchyard.v1.RunStarted.plan_warnings:type_name -> switchyard.v1.Warning
+	83,  // 62: switchyard.v1.RunStarted.named_options:type_name -> switchyard.v1.NamedOption
+	5,   // 63: switchyard.v1.StepProgress.readiness:type_name -> switchyard.v1.Readiness
+	0,   // 64: switchyard.v1.TargetResult.outcome:type_name -> switchyard.v1.Outcome
+	2,   // 65: switchyard.v1.TargetResult.change:type_name -> switchyard.v1.Change
+	44,  // 66: switchyard.v1.TargetResult.error:type_name -> switchyard.v1.Failure
+	81,  // 67: switchyard.v1.TargetResult.elapsed:type_name -> google.protobuf.Duration
+	39,  // 68: switchyard.v1.TargetResult.object:type_name -> switchyard.v1.ObjectRef
+	5,   // 69: switchyard.v1.TargetResult.readiness:type_name -> switchyard.v1.Readiness
+	40,  // 70: switchyard.v1.TargetResult.diff:type_name -> switchyard.v1.FieldDiff
+	40,  // 71: switchyard.v1.TargetResult.altered:type_name -> switchyard.v1.FieldDiff
+	3,   // 72: switchyard.v1.TargetResult.evidence:type_name -> switchyard.v1.Evidence
+	4,   // 73: switchyard.v1.TargetResult.standing:type_name -> switchyard.v1.Standing
+	32,  // 74: switchyard.v1.TargetResult.kept:type_name -> switchyard.v1.KeptObject
+	38,  // 75: switchyard.v1.TargetResult.hook:type_name -> switchyard.v1.HookResult
+	44,  // 76: switchyard.v1.TargetResult.would_fail:type_name -> switchyard.v1.Failure
+	45,  // 77: switchyard.v1.TargetResult.container_log:type_name -> switchyard.v1.Cause
+	83,  // 78: switchyard.v1.TargetResult.named_options:type_name -> switchyard.v1.NamedOption
+	61,  // 79: switchyard.v1.FieldDiff.changed_by:type_name -> switchyard.v1.FieldOwner
+	87,  // 80: switchyard.v1.StepResult.component:type_name -> switchyard.v1.Component
+	1,   // 81: switchyard.v1.StepResult.route:type_name -> switchyard.v1.Route
+	0,   // 82: switchyard.v1.StepResult.outcome:type_name -> switchyard.v1.Outcome
+	37,  // 83: switchyard.v1.StepResult.targets:type_name -> switchyard.v1.TargetResult
+	42,  // 84: switchyard.v1.StepResult.withheld:type_name -> switchyard.v1.Withheld
+	43,  // 85: switchyard.v1.StepResult.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	81,  // 86: switchyard.v1.StepResult.elapsed:type_name -> google.protobuf.Duration
+	44,  // 87: switchyard.v1.StepResult.error:type_name -> switchyard.v1.Failure
+	42,  // 88: switchyard.v1.StepResult.would_be_withheld:type_name -> switchyard.v1.Withheld
+	37,  // 89: switchyard.v1.StepResult.rolled_back:type_name -> switchyard.v1.TargetResult
+	44,  // 90: switchyard.v1.Withheld.root_error:type_name -> switchyard.v1.Failure
+	88,  // 91: switchyard.v1.PrerequisiteResult.chart:type_name -> switchyard.v1.Chart
+	0,   // 92: switchyard.v1.PrerequisiteResult.outcome:type_name -> switchyard.v1.Outcome
+	44,  // 93: switchyard.v1.PrerequisiteResult.error:type_name -> switchyard.v1.Failure
+	2,   // 94: switchyard.v1.PrerequisiteResult.change:type_name -> switchyard.v1.Change
+	83,  // 95: switchyard.v1.PrerequisiteResult.named_options:type_name -> switchyard.v1.NamedOption
+	45,  // 96: switchyard.v1.Failure.causes:type_name -> switchyard.v1.Cause
+	83,  // 97: switchyard.v1.Failure.named_options:type_name -> switchyard.v1.NamedOption
+	7,   // 98: switchyard.v1.RunSummary.verdict:type_name -> switchyard.v1.Verdict
+	65,  // 99: switchyard.v1.RunSummary.counts:type_name -> switchyard.v1.RunSummary.CountsEntry
+	49,  // 100: switchyard.v1.RunSummary.rows:type_name -> switchyard.v1.SummaryRow
+	81,  // 101: switchyard.v1.RunSummary.elapsed:type_name -> google.protobuf.Duration
+	8,   // 102: switchyard.v1.RunSummary.cancelled_by:type_name -> switchyard.v1.CancelledBy
+	66,  // 103: switchyard.v1.RunSummary.standings:type_name -> switchyard.v1.RunSummary.StandingsEntry
+	6,   // 104: switchyard.v1.RunSummary.state:type_name -> switchyard.v1.DeploymentState
+	48,  // 105: switchyard.v1.RunSummary.clusters:type_name -> switchyard.v1.ClusterState
+	47,  // 106: switchyard.v1.RunSummary.deleted_data:type_name -> switchyard.v1.DeletedData
+	83,  // 107: switchyard.v1.RunSummary.named_options:type_name -> switchyard.v1.NamedOption
+	39,  // 108: switchyard.v1.DeletedData.object:type_name -> switchyard.v1.ObjectRef
+	6,   // 109: switchyard.v1.ClusterState.state:type_name -> switchyard.v1.DeploymentState
+	1,   // 110: switchyard.v1.SummaryRow.route:type_name -> switchyard.v1.Route
+	0,   // 111: switchyard.v1.SummaryRow.outcome:type_name -> switchyard.v1.Outcome
+	43,  // 112: switchyard.v1.SummaryRow.prerequisites:type_name -> switchyard.v1.PrerequisiteResult
+	5,   // 113: switchyard.v1.SummaryRow.readiness:type_name -> switchyard.v1.Readiness
+	28,  // 114: switchyard.v1.WatchRunResponse.event:type_name -> switchyard.v1.ExecuteResponse
+	67,  // 115: switchyard.v1.ListRunsRequest.labels:type_name -> switchyard.v1.ListRunsRequest.LabelsEntry
+	7,   // 116: switchyard.v1.ListRunsRequest.verdict:type_name -> switchyard.v1.Verdict
+	60,  // 117: switchyard.v1.ListRunsResponse.runs:type_name -> switchyard.v1.RunInfo
+	60,  // 118: switchyard.v1.GetRunResponse.run:type_name -> switchyard.v1.RunInfo
+	72,  // 119: switchyard.v1.GetRunResponse.header:type_name -> switchyard.v1.PlanHeader
+	46,  // 120: switchyard.v1.GetRunResponse.summary:type_name -> switchyard.v1.RunSummary
+	73,  // 121: switchyard.v1.GetRunResponse.outline:type_name -> switchyard.v1.PlanStep
+	60,  // 122: switchyard.v1.CancelRunResponse.run:type_name -> switchyard.v1.RunInfo
+	85,  // 123: switchyard.v1.RunInfo.design:type_name -> switchyard.v1.DesignRef
+	84,  // 124: switchyard.v1.RunInfo.operation:type_name -> switchyard.v1.Operation
+	76,  // 125: switchyard.v1.RunInfo.started:type_name -> google.protobuf.Timestamp
+	76,  // 126: switchyard.v1.RunInfo.finished:type_name -> google.protobuf.Timestamp
+	7,   // 127: switchyard.v1.RunInfo.verdict:type_name -> switchyard.v1.Verdict
+	68,  // 128: switchyard.v1.RunInfo.labels:type_name -> switchyard.v1.RunInfo.LabelsEntry
+	6,   // 129: switchyard.v1.RunInfo.state:type_name -> switchyard.v1.DeploymentState
+	76,  // 130: switchyard.v1.FieldOwner.time:type_name -> google.protobuf.Timestamp
+	9,   // 131: switchyard.v1.ExecutorService.Deploy:input_type -> switchyard.v1.DeployRequest
+	12,  // 132: switchyard.v1.ExecutorService.Execute:input_type -> switchyard.v1.ExecuteRequest
+	12,  // 133: switchyard.v1.ExecutorService.Compare:input_type -> switchyard.v1.ExecuteRequest
+	50,  // 134: switchyard.v1.ExecutorService.WatchRun:input_type -> switchyard.v1.WatchRunRequest
+	52,  // 135: switchyard.v1.ExecutorService.ListRuns:input_type -> switchyard.v1.ListRunsRequest
+	54,  // 136: switchyard.v1.ExecutorService.GetRun:input_type -> switchyard.v1.GetRunRequest
+	56,  // 137: switchyard.v1.ExecutorService.CancelRun:input_type -> switchyard.v1.CancelRunRequest
+	58,  // 138: switchyard.v1.ExecutorService.GetCapabilities:input_type -> switchyard.v1.ExecutorServiceGetCapabilitiesRequest
+	10,  // 139: switchyard.v1.ExecutorService.Deploy:output_type -> switchyard.v1.DeployResponse
+	28,  // 140: switchyard.v1.ExecutorService.Execute:output_type -> switchyard.v1.ExecuteResponse
+	28,  // 141: switchyard.v1.ExecutorService.Compare:output_type -> switchyard.v1.ExecuteResponse
+	51,  // 142: switchyard.v1.ExecutorService.WatchRun:output_type -> switchyard.v1.WatchRunResponse
+	53,  // 143: switchyard.v1.ExecutorService.ListRuns:output_type -> switchyard.v1.ListRunsResponse
+	55,  // 144: switchyard.v1.ExecutorService.GetRun:output_type -> switchyard.v1.GetRunResponse
+	57,  // 145: switchyard.v1.ExecutorService.CancelRun:output_type -> switchyard.v1.CancelRunResponse
+	59,  // 146: switchyard.v1.ExecutorService.GetCapabilities:output_type -> switchyard.v1.ExecutorServiceGetCapabilitiesResponse
+	139, // [139:147] is the sub-list for method output_type
+	131, // [131:139] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_switchyard_v1_executor_service_proto_init() }

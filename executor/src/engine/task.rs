@@ -179,7 +179,7 @@ impl RunTask {
         let (warnings, named_options) = message::split(self.locks.warnings.clone());
         if has_begun {
             let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
-            return Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id });
+            return Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id, named_options });
         }
 
         let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();

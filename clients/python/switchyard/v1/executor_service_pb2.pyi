@@ -487,14 +487,16 @@ class ContainerOutput(_message.Message):
     def __init__(self, step_id: _Optional[str] = ..., cluster: _Optional[str] = ..., namespace: _Optional[str] = ..., pod: _Optional[str] = ..., container: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., not_shown: _Optional[str] = ...) -> None: ...
 
 class RunResumed(_message.Message):
-    __slots__ = ("epoch", "warnings", "trace_id")
+    __slots__ = ("epoch", "warnings", "trace_id", "named_options")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     TRACE_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMED_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     warnings: _containers.RepeatedScalarFieldContainer[str]
     trace_id: str
-    def __init__(self, epoch: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., trace_id: _Optional[str] = ...) -> None: ...
+    named_options: _containers.RepeatedCompositeFieldContainer[_plan_pb2.NamedOption]
+    def __init__(self, epoch: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., trace_id: _Optional[str] = ..., named_options: _Optional[_Iterable[_Union[_plan_pb2.NamedOption, _Mapping]]] = ...) -> None: ...
 
 class LeftOver(_message.Message):
     __slots__ = ("object", "component_id", "cluster", "outcome", "change", "error", "kept", "warnings")
