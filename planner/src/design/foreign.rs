@@ -90,9 +90,7 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<UserMessage> 
         Some("this is a kubeconfig, not an object; leave it out, or give it to --kubeconfig".into())
     } else if is_project(node) {
         Some(
-            "this is a project file of the switchyard command, not an object; give it to --project \
-             instead"
-                .into(),
+            "this is a Switchyard project file, not an object; give it to --project instead".into(),
         )
     } else if !has("kind") && has("clusters") && !is_design(node) {
         Some(message!("this is a fleet file, not an object; give it to {} instead", FLEET))

@@ -52,8 +52,8 @@ impl Fleet {
         let documents = reader.documents_of_file();
         match reader.only_document(documents, At::FLEET, 0) {
             Some(root) if foreign::is_project(&root) => {
-                let message = "this is a project file of the switchyard command, not a fleet; give \
-                               it to --project instead";
+                let message =
+                    "this is a Switchyard project file, not a fleet; give it to --project instead";
                 reader.problems.push(problem("", root.at, message));
             }
             Some(root) => _ = reader.root(&root),
