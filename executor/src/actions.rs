@@ -28,6 +28,7 @@ mod live_state;
 mod manifests;
 mod namespaces;
 mod new_volume;
+mod object_dry_run;
 mod output;
 mod pods;
 mod ports;

@@ -16,7 +16,6 @@ pub(crate) mod target;
 mod waiting;
 pub(crate) mod webhooks;
 
-use crate::mask::OfDesign;
 use std::{
     collections::{BTreeMap, HashSet},
     ops::Add,
@@ -29,16 +28,16 @@ use serde_json::Value;
 use switchyard_proto::{DEFAULT_STEP_TIMEOUT, references, v1};
 
 pub(crate) use self::{
-    hook::Hook,
     of_cluster::DeployedVersion,
     order::Node,
     source::Sources,
-    step::{Step, Variants, Work},
+    step::{Hook, Step, Variants, Work},
 };
 use self::{
     relations::{Name, Relations},
     target::{AdapterIx, ClusterIx, Clusters, PerAdapter, StepIx, Steps, Target},
 };
+use crate::mask::OfDesign;
 
 /// A verified plan.
 #[derive(Debug)]

@@ -25,8 +25,8 @@ use super::{
     context::Context,
     diff::{self, describe_owner},
     direct::DirectActions,
-    dry_run::{request, schema::CrdSchemas, try_object},
     inventory::{InventoryObject, Signs},
+    object_dry_run::{request, schema::CrdSchemas, try_object},
     prune::Pruner,
     task::{
         ObjectTask,

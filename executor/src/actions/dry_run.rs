@@ -1,9 +1,5 @@
 //! The actions of a dry run: they ask the clusters what each step would do, and change nothing.
 
-mod object;
-pub(super) mod request;
-pub(super) mod schema;
-
 use std::sync::Arc;
 
 use switchyard_proto::v1;
@@ -11,15 +7,19 @@ use switchyard_service::message;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use self::schema::CrdSchemas;
 use super::{
     Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
-    ProgressReporter, chart::ChartInstaller, contents::NewObjectContents, delete,
-    direct::DirectActions, handover::NotAllowed, ports, prune::Pruner, task::ObjectTask,
+    ProgressReporter,
+    chart::ChartInstaller,
+    contents::NewObjectContents,
+    direct::DirectActions,
+    handover::NotAllowed,
+    object_dry_run::{schema::CrdSchemas, try_object},
+    prune::Pruner,
 };
 use crate::{
     plan::{
-        self, AdapterWork, Work,
+        AdapterWork, Work,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
@@ -72,43 +72,6 @@ impl DryRun {
         attempt.warnings.push(NOT_CALLED.into());
         attempt
     }
-}
-
-/// Finds out what the run would do to an object on a cluster.
-pub(super) async fn try_object(
-    direct: &DirectActions,
-    schemas: &CrdSchemas,
-    what: (&plan::DirectObject, ClusterIx),
-    order: &AttemptRequest,
-) -> AttemptResult {
-    let act = async |task: ObjectTask<'_>| {
-        if !direct.cx.plan.undeploys() {
-            return object::deploy(task, schemas).await;
-        }
-        direct.search_before(task.at, order).await;
-        Ok(delete::dry_run(&task).await)
-    };
-    let attempt = Box::pin(direct.attempt(what, order, act)).await;
-    let attempt = match attempt.result {
-        Err(missing @ Verdict::Unknown(_))
-            if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
-        {
-            Box::pin(schemas.check(&direct.cx, missing, what, order)).await
-        }
-        Err(_) if !direct.cx.plan.undeploys() && !direct.cx.is_of_an_adapter(order) => {
-            Box::pin(ports::free(direct, what, order, attempt)).await
-        }
-        _ => attempt,
-    };
-    if attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Configured) {
-        schemas.note_change((order.step, what.1));
-    }
-    // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
-    direct.predict(
-        (order.step, what.1),
-        matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })),
-    );
-    attempt
 }
 
 impl Actions for DryRun {

@@ -5,33 +5,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use switchyard_proto::{
-    hooks::{self, Event, Phase},
+    hooks::{self, Phase},
     references,
 };
 
 use super::{
     DirectObject, ManifestHead, Plan, Work, kind,
+    step::Hook,
     target::{ClusterIx, StepIx},
 };
-
-/// A hook, as a step of the plan or from the record of an earlier run.
-#[derive(Clone, Debug)]
-pub(crate) struct Hook {
-    pub(crate) object: DirectObject,
-    /// The events at which this step runs the hook. The hook may have further events.
-    pub(crate) events: Vec<Event>,
-    pub(crate) spec: hooks::Hook,
-}
-
-impl Work {
-    /// Returns the work of a direct step with this id.
-    pub(crate) fn direct(id: &str, object: DirectObject) -> Self {
-        match hooks::of_step(id, &object.manifest) {
-            Some((events, spec)) => Self::Hook(Hook { object, events, spec }),
-            None => Self::Direct(object),
-        }
-    }
-}
 
 impl Hook {
     /// Reports whether the hook's object gets another name in each run.

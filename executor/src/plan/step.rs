@@ -1,9 +1,12 @@
 //! A step of a plan, and what it does on each of its clusters.
 
-use switchyard_proto::v1;
+use switchyard_proto::{
+    hooks::{self, Event},
+    v1,
+};
 
 use super::{
-    AdapterWork, DirectObject, Hook,
+    AdapterWork, DirectObject,
     target::{ClusterIx, StepIx},
 };
 
@@ -28,6 +31,15 @@ pub(crate) enum Work {
     Direct(DirectObject),
     Adapter(AdapterWork),
     Hook(Hook),
+}
+
+/// A hook, as a step of the plan or from the record of an earlier run.
+#[derive(Clone, Debug)]
+pub(crate) struct Hook {
+    pub(crate) object: DirectObject,
+    /// The events at which this step runs the hook. The hook may have further events.
+    pub(crate) events: Vec<Event>,
+    pub(crate) spec: hooks::Hook,
 }
 
 /// The work of a step for each group of its clusters. Most steps have one group. The works of a
@@ -67,6 +79,14 @@ impl Variants {
 }
 
 impl Work {
+    /// Returns the work of a direct step with this id.
+    pub(crate) fn direct(id: &str, object: DirectObject) -> Self {
+        match hooks::of_step(id, &object.manifest) {
+            Some((events, spec)) => Self::Hook(Hook { object, events, spec }),
+            None => Self::Direct(object),
+        }
+    }
+
     /// Returns the clusters that the work acts on.
     pub(crate) fn clusters(&self) -> &[ClusterIx] {
         match self {

@@ -2,7 +2,6 @@
 //! former field managers, and the take-over of others.
 
 use serde_json::Value;
-
 use switchyard_service::message::UserMessage;
 
 use crate::{
