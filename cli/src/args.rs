@@ -508,6 +508,24 @@ fn given_flags(matches: &clap::ArgMatches) -> (&str, Vec<clap::Arg>) {
 }
 
 impl Command {
+    pub(crate) fn is_for_a_project(&self) -> bool {
+        let (project, has_no_input) = match self {
+            Self::Validate { input, project, .. }
+            | Self::Plan { input, project, .. }
+            | Self::Render(Render { input, project, .. }) => (project, input.names_nothing()),
+            Self::Diff { run, project, drift, .. } => {
+                (project, run.input.names_nothing() && !drift.all)
+            }
+            Self::Deploy { run, project, .. } | Self::Undeploy { run, project, .. } => {
+                (project, run.input.names_nothing())
+            }
+            Self::Status { named, project, .. } => (project, named.name().is_empty()),
+            _ => return false,
+        };
+
+        project.is_given() || (has_no_input && project.file().exists())
+    }
+
     /// Reports whether standard output is JSON.
     pub(crate) fn is_json(&self) -> bool {
         match self {

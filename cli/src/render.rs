@@ -45,7 +45,8 @@ use crate::{
     args::Format,
     error::{Error, Exit},
     model::{
-        changes::MergedChanges, contents::ContentRoom, data::DataLoss, project::Outcome, run::Run,
+        changes::MergedChanges, contents::ContentRoom, data::DataLoss, project::Outcome,
+        reversal::Reversal, rollout::View, run::Run,
     },
 };
 
@@ -93,6 +94,31 @@ pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcom
     });
 }
 
+/// Prints the state of a rollout, after the `diffs` that somebody has to decide on.
+pub(crate) fn conclude_rollout(screen: &Screen, format: Format, view: &View, diffs: &str) {
+    screen.result(&match format {
+        Format::Json => json::line("status", &view.message()),
+        Format::Markdown => markdown::of_rollout(view, &rollout::status(view), diffs),
+        Format::Text => format!("{diffs}{}", rollout::status(view)),
+    });
+}
+
+/// Prints what an abort would do, for each group of clusters.
+pub(crate) fn conclude_abort(
+    screen: &Screen,
+    format: Format,
+    view: &View,
+    groups: &[(Reversal, Vec<String>)],
+) {
+    screen.result(&match format {
+        Format::Json => json::reversals(groups),
+        Format::Markdown => {
+            markdown::of_rollout(view, "an abort would do this", &rollout::reversals(groups))
+        }
+        Format::Text => rollout::reversals(groups),
+    });
+}
+
 /// Prints what a run has done, or what a dry run or a comparison has found. With JSON output it
 /// prints nothing, since the events have been printed already.
 pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
@@ -106,7 +132,7 @@ pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
             {
                 text += &format!("\n{}", digest_line(digest));
             }
-            screen.result(&(text + &changes::data_line(&DataLoss::of(run))));
+            screen.result(&(text + &findings::data_line(&DataLoss::of(run))));
         }
         Format::Text => screen.result(&summary_of(run)),
     }

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::FlagError;
-use super::{Command, Input, Render, given_flags, help, pair};
+use super::{FlagError, Input, given_flags, help, pair};
 use crate::sources::project::{EnvironmentChoice, order::Selection};
 
 /// The project that a command without other input takes.
@@ -107,28 +106,8 @@ impl Input {
         }
     }
 
-    fn names_nothing(&self) -> bool {
+    pub(super) fn names_nothing(&self) -> bool {
         self.is_empty() && !self.has_name()
-    }
-}
-
-impl Command {
-    pub(crate) fn is_for_a_project(&self) -> bool {
-        let (project, has_no_input) = match self {
-            Self::Validate { input, project, .. }
-            | Self::Plan { input, project, .. }
-            | Self::Render(Render { input, project, .. }) => (project, input.names_nothing()),
-            Self::Diff { run, project, drift, .. } => {
-                (project, run.input.names_nothing() && !drift.all)
-            }
-            Self::Deploy { run, project, .. } | Self::Undeploy { run, project, .. } => {
-                (project, run.input.names_nothing())
-            }
-            Self::Status { named, project, .. } => (project, named.name().is_empty()),
-            _ => return false,
-        };
-
-        project.is_given() || (has_no_input && project.file().exists())
     }
 }
 

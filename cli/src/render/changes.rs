@@ -6,8 +6,11 @@ use anstyle::Style;
 use switchyard_proto::v1::{ExecuteResponse, FieldDiff, Operation, PlanHeader, PlanStep};
 
 use super::{
+    findings::data_line,
     summary::warnings,
-    text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of},
+    text::{
+        ALARM, BAD, CLUSTERS, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of,
+    },
 };
 use crate::model::{
     changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
@@ -18,9 +21,6 @@ use crate::model::{
     run::Run,
 };
 
-/// Number of clusters that are named in a line.
-pub(super) const CLUSTERS: usize = 8;
-
 /// Returns what a dry run or a comparison has found. What is equal on several clusters is shown
 /// once.
 pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
@@ -29,13 +29,6 @@ pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 
 pub(crate) fn changes_of(run: &Run<'_>) -> String {
     changes_within(run, ContentRoom::TEXT) + &data_line(&DataLoss::of(run))
-}
-
-/// Returns the last line of an output, with the line break before it. It is empty unless data is
-/// deleted.
-pub(super) fn data_line(loss: &DataLoss) -> String {
-    let Some(list) = loss.list() else { return String::new() };
-    format!("\n{}: {}", paint(ALARM, loss.heading()), escape(&list))
 }
 
 /// Does the same for one of several runs in an output.

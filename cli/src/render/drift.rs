@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::{
     Screen,
-    changes::{CLUSTERS, changes_of},
+    changes::changes_of,
     deployments, json, markdown,
     summary::warnings,
-    text::{BAD, GOOD, STRONG, WARY, paint, paragraph, some_of},
+    text::{BAD, CLUSTERS, GOOD, STRONG, WARY, paint, paragraph, some_of},
 };
 use crate::{
     args::Format,

@@ -9,13 +9,14 @@ use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use super::{
-    changes::CLUSTERS,
     excerpts::Excerpts,
-    text::{ALARM, GOOD, WARY, escape, is_code_shown, paint, paragraph, pluralize, some_of},
+    text::{
+        ALARM, CLUSTERS, GOOD, WARY, escape, is_code_shown, paint, paragraph, pluralize, some_of,
+    },
 };
 use crate::{
     error::{Error, Violation, ViolationKind, violations},
-    model::{flags::flag_of_field, names::noun_for},
+    model::{data::DataLoss, flags::flag_of_field, names::noun_for},
 };
 
 /// Codes whose hint adds nothing to a message that has advice of its own.
@@ -200,6 +201,13 @@ fn finding(
     }
 
     Renderer::styled().render(&[group]) + "\n\n"
+}
+
+/// Returns the last line of an output, with the line break before it. It is empty unless data is
+/// deleted.
+pub(super) fn data_line(loss: &DataLoss) -> String {
+    let Some(list) = loss.list() else { return String::new() };
+    format!("\n{}: {}", paint(ALARM, loss.heading()), escape(&list))
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use switchyard_proto::{FILE_DESCRIPTOR_SET, v1};
 use tonic_types::StatusExt as _;
 
 use super::text::is_unsafe;
-use crate::error::{Error, violations};
+use crate::{
+    error::{Error, violations},
+    model::reversal::Reversal,
+};
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has checked the descriptors")
@@ -74,6 +77,14 @@ pub(crate) fn error(error: &Error) -> String {
         }
     }
     safe(&json!({"error": fields}).to_string())
+}
+
+/// Returns what an abort does, for each group of clusters.
+pub(super) fn reversals(groups: &[(Reversal, Vec<String>)]) -> String {
+    let groups = groups.iter().map(|(Reversal { reverted, deleted, kept }, clusters)| {
+        json!({"clusters": clusters, "revert": reverted, "delete": deleted, "keepIfBound": kept})
+    });
+    safe(&json!({"abort": Vec::from_iter(groups)}).to_string())
 }
 
 pub(crate) fn safe(json: &str) -> String {

@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use switchyard_proto::v1::{Operation, RolloutClusterState};
 
 use super::{
-    changes::{CLUSTERS, counts, look, written_by},
+    changes::{counts, look, written_by},
     models::components,
     project, summary,
-    text::{escape, some_of},
+    text::{CLUSTERS, escape, some_of},
 };
 use crate::model::{
     changes::{Action, ChangeEntry, ContentLines, MergedChanges, Shown},
@@ -20,6 +20,7 @@ use crate::model::{
     lines::{self, Sign},
     names::design_name,
     project::{DeploymentRow, Outcome},
+    rollout::{View, subject},
     run::Run,
     states::Tone,
 };
@@ -231,8 +232,8 @@ fn line((sign, text): (Sign, String)) -> String {
 }
 
 /// Returns a page with the status and the diffs of a rollout.
-pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
-    of_texts(&format!("Rollout of {}", code(subject)), status, diffs)
+pub(super) fn of_rollout(view: &View, status: &str, diffs: &str) -> String {
+    of_texts(&format!("Rollout of {}", code(&subject(&view.info))), status, diffs)
 }
 
 /// Returns a page with a status and diffs that are text already. `title` is Markdown.

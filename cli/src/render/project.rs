@@ -7,22 +7,24 @@ use serde_json::json;
 use switchyard_proto::v1::{DeploymentState, GetStatusResponse, Health};
 
 use super::{
-    changes::{CLUSTERS, changes_within, counts_by_action},
+    changes::{changes_within, counts_by_action},
     findings::{caution, error_of_part},
     json::safe,
     summary, tables,
     text::{
-        ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, pluralize,
-        some_of,
+        ALARM, BAD, CLUSTERS, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph,
+        pluralize, some_of,
     },
 };
-use crate::error::Exit;
-use crate::model::{
-    changes::MergedChanges,
-    contents::ContentRoom,
-    project::{DeploymentRow, Ending, Outcome, ProjectVerb},
-    rollout,
-    states::{StateLabel, Tone},
+use crate::{
+    error::Exit,
+    model::{
+        changes::MergedChanges,
+        contents::ContentRoom,
+        project::{DeploymentRow, Ending, Outcome, ProjectVerb},
+        rollout,
+        states::{StateLabel, Tone},
+    },
 };
 
 /// In a project with more deployments than this, the table leaves out the unchanged deployments.
@@ -88,7 +90,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
 
     parts.extend(Some(table(outcome)).filter(|table| !table.is_empty()));
     parts.push(verdict(outcome));
-    format!("\n{}{}", parts.join("\n\n"), super::changes::data_line(&outcome.data_loss()))
+    format!("\n{}{}", parts.join("\n\n"), super::findings::data_line(&outcome.data_loss()))
 }
 
 /// Divides the room for new objects among the deployments that have some.

@@ -11,23 +11,20 @@ use switchyard_proto::v1::{self, RolloutCluster, RolloutClusterState, RolloutSta
 use switchyard_service::rollout::{Pause, command};
 
 use super::{
-    caution, json, markdown,
+    caution,
     tables::table,
     text::{BAD, FAINT, GOOD, STRONG, WARY, escape, paint, paragraph, some_of},
 };
-use crate::{
-    args::Format,
-    model::{
-        changes::without_cluster,
-        checks::Summary,
-        names::time,
-        reversal::Reversal,
-        rollout::{
-            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds,
-            stage_name, subject, warnings,
-        },
-        states::Tone,
+use crate::model::{
+    changes::without_cluster,
+    checks::Summary,
+    names::time,
+    reversal::Reversal,
+    rollout::{
+        Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name,
+        subject, warnings,
     },
+    states::Tone,
 };
 
 /// Number of clusters that a line names, and of different causes and warnings that are shown.
@@ -262,21 +259,8 @@ fn advice(text: &str, commands: &[String]) -> Vec<String> {
     lines
 }
 
-pub(crate) fn conclusion(view: &View, diffs: &str, format: Format) -> String {
-    match format {
-        Format::Json => json::line("status", &view.message()),
-        Format::Markdown => markdown::of_rollout(&subject(&view.info), &status(view), diffs),
-        Format::Text => format!("{diffs}{}", status(view)),
-    }
-}
-
 /// Returns what an abort does, for each group of clusters.
-pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format: Format) -> String {
-    if format == Format::Json {
-        let groups = groups.iter().map(|(reversal, clusters)| encode_reversal(reversal, clusters));
-        return json::safe(&serde_json::json!({"abort": Vec::from_iter(groups)}).to_string());
-    }
-
+pub(crate) fn reversals(groups: &[(Reversal, Vec<String>)]) -> String {
     let mut lines = Vec::new();
     for (Reversal { reverted, deleted, kept }, clusters) in groups {
         lines.push(paint(STRONG, &format!("On {}:", some_of(clusters, NAMED))));
@@ -295,22 +279,7 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
         );
     }
 
-    let text = lines.join("\n");
-    if format == Format::Markdown {
-        markdown::of_rollout(&subject(&view.info), "an abort would do this", &text)
-    } else {
-        text
-    }
-}
-
-fn encode_reversal(reversal: &Reversal, clusters: &[String]) -> serde_json::Value {
-    let Reversal { reverted, deleted, kept } = reversal;
-    serde_json::json!({
-        "clusters": clusters,
-        "revert": reverted,
-        "delete": deleted,
-        "keepIfBound": kept,
-    })
+    lines.join("\n")
 }
 
 /// Says that `deploy` starts no new rollout.

@@ -39,7 +39,7 @@ pub(super) fn summary_of(run: &Run<'_>) -> String {
         lines.push(paint(FAINT, &format!("run {}", run.started.run_id)));
     }
     lines.push(verdict(run));
-    format!("\n{}{}", lines.join("\n"), super::changes::data_line(&DataLoss::of(run)))
+    format!("\n{}{}", lines.join("\n"), super::findings::data_line(&DataLoss::of(run)))
 }
 
 /// Returns what the summary says before the verdict. Causes come first, since many warnings only

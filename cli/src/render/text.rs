@@ -7,6 +7,9 @@ pub(super) use switchyard_service::text::is_unsafe;
 
 pub(super) use crate::model::names::some_of;
 
+/// Number of clusters that are named in a line.
+pub(super) const CLUSTERS: usize = 8;
+
 pub(super) const PLAIN: Style = Style::new();
 pub(super) const STRONG: Style = Style::new().bold();
 pub(super) const FAINT: Style = Style::new().dimmed();

@@ -6,6 +6,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod declarations;
+mod declared;
 mod deployments;
 mod describe;
 mod environment;
@@ -39,7 +40,7 @@ use std::{
 use switchyard_planner::document::{Entry, Map, Node, to_json};
 use switchyard_proto::v1::{Problem, Warning};
 
-pub(crate) use self::{deployments::Declared, describe::Described, files::ProjectFiles};
+pub(crate) use self::{declared::Declared, describe::Described, files::ProjectFiles};
 use self::{
     environment::Environment,
     inputs::ProjectInput,
@@ -50,10 +51,8 @@ use self::{
     variables::{ClusterVariables, Variables},
     vars::{MapRule, VarsReader},
 };
-use crate::{
-    digest,
-    sources::{error::ReadError, fleet::Fleet, listener::Notice},
-};
+use super::{error::ReadError, fleet::Fleet, listener::Notice};
+use crate::digest;
 
 const KEYS: &[&str] = &[
     "name",

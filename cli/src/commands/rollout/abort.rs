@@ -31,11 +31,7 @@ pub(super) async fn run(
             return Err(Error::Usage("the rollout has ended, so there is nothing to abort".into()));
         }
         let reversals = interruptible(follower.stop, reversals(flags, follower)).await?;
-        follower.screen.result(&render::rollout::reversals(
-            &follower.view,
-            &reversals,
-            follower.format,
-        ));
+        render::conclude_abort(follower.screen, follower.format, &follower.view, &reversals);
         return Ok(Exit::Done);
     }
     if !flags.keep && !follower.view.has_ended() {
@@ -54,8 +50,7 @@ async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<
     let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
         Ok(reversals) if reversals.is_empty() => return Ok(()),
-        Ok(reversals) => screen
-            .note(&format!("{}\n\n", render::rollout::reversals(view, &reversals, Format::Text))),
+        Ok(reversals) => screen.note(&format!("{}\n\n", render::rollout::reversals(&reversals))),
         Err(Error::Interrupted) => return Err(Error::Interrupted),
         // A run that cannot be read must not keep anybody from stopping a bad version.
         Err(error) => screen

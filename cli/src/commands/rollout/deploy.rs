@@ -151,7 +151,7 @@ impl Staged {
             .follow(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers })
             .await?;
         if format == Format::Json {
-            screen.result(&render::rollout::conclusion(&follower.view, "", format));
+            render::conclude_rollout(screen, format, &follower.view, "");
         }
         follower.say_what_to_keep();
         let diffs = follower.diffs_to_decide_on().await;

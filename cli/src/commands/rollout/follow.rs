@@ -258,7 +258,7 @@ impl RolloutFollower<'_> {
     pub(super) async fn conclude(&self) {
         let diffs = self.diffs_to_decide_on().await;
         self.screen.note("");
-        self.screen.result(&render::rollout::conclusion(&self.view, &diffs, self.format));
+        render::conclude_rollout(self.screen, self.format, &self.view, &diffs);
     }
 
     pub(super) async fn diffs_to_decide_on(&self) -> String {

@@ -5,12 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use switchyard_planner::document::{At, Entry, Map, Node, Value, form::NEEDS_QUOTES, to_json};
+use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
 
 use super::{
     Declared, Extent, ProjectFiles, is_word,
     options::is_on,
-    reader::{MappingField, ProjectReader, field, is_extension},
+    reader::{MappingField, ProjectReader, check_quotes, field, is_extension},
     suggestion,
     variables::{ClusterVariables, Trace, Variables},
 };
@@ -244,21 +244,4 @@ fn override_with(select: &Node<'static>) -> Node<'static> {
         select.at,
         Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])),
     )
-}
-
-/// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its
-/// opposite.
-pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
-    for item in node.as_list().unwrap_or_default() {
-        check_quotes(reader, item);
-    }
-    for Entry { key, node } in node.as_map().into_iter().flat_map(Map::iter) {
-        if key == "patches" {
-            check_quotes(reader, node);
-        }
-        if matches!(&**key, "select" | "labelSelector") && reader.map.is_unquoted_selector(node.at)
-        {
-            reader.refuse::<()>(node.at, NEEDS_QUOTES);
-        }
-    }
 }

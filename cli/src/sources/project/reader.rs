@@ -3,8 +3,8 @@
 use std::{fmt::Display, time::Duration};
 
 use switchyard_planner::document::{
-    At, Map, Node, Value,
-    form::{self, Setting},
+    At, Entry, Map, Node, Value,
+    form::{self, NEEDS_QUOTES, Setting},
 };
 use switchyard_proto::v1::Problem;
 
@@ -228,6 +228,23 @@ impl<'a> ProjectReader<'a> {
         match read {
             Some(read) if self.problems.is_empty() => Ok(read),
             _ => Err(self.problems),
+        }
+    }
+}
+
+/// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its
+/// opposite.
+pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
+    for item in node.as_list().unwrap_or_default() {
+        check_quotes(reader, item);
+    }
+    for Entry { key, node } in node.as_map().into_iter().flat_map(Map::iter) {
+        if key == "patches" {
+            check_quotes(reader, node);
+        }
+        if matches!(&**key, "select" | "labelSelector") && reader.map.is_unquoted_selector(node.at)
+        {
+            reader.refuse::<()>(node.at, NEEDS_QUOTES);
         }
     }
 }
