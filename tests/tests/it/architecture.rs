@@ -8,6 +8,7 @@ use std::{
     sync::Mutex,
 };
 
+use proc_macro2::{TokenStream, TokenTree};
 use syn::{
     punctuated::Punctuated,
     visit::{self, Visit},
@@ -18,7 +19,7 @@ use syn::{
 type Uses = BTreeMap<String, BTreeSet<String>>;
 
 /// For each module, the [`Paths`] in its own file.
-type PathsByModule = BTreeMap<String, BTreeSet<String>>;
+type PathsByModule = BTreeMap<String, Paths>;
 
 fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
@@ -28,10 +29,43 @@ fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
 }
 
 /// The paths that a file imports or spells out, such as `tonic::Status`, outside of tests.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Paths {
     prefix: String,
     found: BTreeSet<String>,
+    /// The path that each imported name stands for.
+    imports: BTreeMap<String, String>,
+}
+
+impl Paths {
+    fn of(file: &syn::File) -> Self {
+        let mut paths = Self::default();
+        paths.visit_file(file);
+        paths
+    }
+
+    fn import(&mut self, item: &syn::Ident, name: &syn::Ident) {
+        let path = format!("{}{item}", self.prefix).trim_end_matches("::self").to_owned();
+        let name = if name == "self" { last_segment(&path).to_owned() } else { name.to_string() };
+
+        self.found.insert(path.clone());
+        self.imports.insert(name, path);
+    }
+
+    /// Adds the paths in the arguments of a macro, which syn does not parse.
+    fn scan(&mut self, tokens: TokenStream) {
+        let mut path = String::new();
+        for token in tokens {
+            match token {
+                TokenTree::Ident(name) if path.ends_with("::") => path += &name.to_string(),
+                TokenTree::Ident(name) => path = name.to_string(),
+                TokenTree::Punct(sign) if sign.as_char() == ':' => path.push(':'),
+                TokenTree::Group(group) => self.scan(group.stream()),
+                TokenTree::Punct(_) | TokenTree::Literal(_) => path.clear(),
+            }
+            self.found.insert(path.clone());
+        }
+    }
 }
 
 impl<'ast> Visit<'ast> for Paths {
@@ -72,8 +106,17 @@ impl<'ast> Visit<'ast> for Paths {
         self.prefix.truncate(length);
     }
 
-    fn visit_ident(&mut self, name: &'ast syn::Ident) {
-        self.found.insert(format!("{}{name}", self.prefix));
+    fn visit_use_name(&mut self, name: &'ast syn::UseName) {
+        self.import(&name.ident, &name.ident);
+    }
+
+    fn visit_use_rename(&mut self, rename: &'ast syn::UseRename) {
+        self.import(&rename.ident, &rename.rename);
+    }
+
+    fn visit_macro(&mut self, call: &'ast syn::Macro) {
+        self.visit_path(&call.path);
+        self.scan(call.tokens.clone());
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
@@ -88,8 +131,8 @@ impl<'ast> Visit<'ast> for Paths {
     }
 }
 
-/// Returns the paths in each module of a crate, except in modules that only tests have. The root is
-/// left out: it connects them.
+/// Returns the paths in each module of a crate, except in modules that only tests have. The root has
+/// the empty name.
 fn modules(krate: &str) -> PathsByModule {
     // Parsing takes seconds, and several tests need the same crates.
     static PARSED: Mutex<BTreeMap<String, PathsByModule>> = Mutex::new(BTreeMap::new());
@@ -119,11 +162,8 @@ fn parse_modules(krate: &str) -> PathsByModule {
                 ));
             }
         }
-        let mut paths = Paths::default();
-        paths.visit_file(&file);
-        modules.insert(module, paths.found);
+        modules.insert(module, Paths::of(&file));
     }
-    modules.remove("");
     modules
 }
 
@@ -131,37 +171,50 @@ fn parent(module: &str) -> &str {
     module.rsplit_once("::").map_or("", |(parent, _)| parent)
 }
 
+fn last_segment(path: &str) -> &str {
+    path.rsplit_once("::").map_or(path, |(_, last)| last)
+}
+
 fn is_within(module: &str, outer: &str) -> bool {
     outer.is_empty()
         || module.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// Returns the modules that each module uses. A path belongs to the innermost module that it names.
-fn uses(modules: &BTreeMap<String, BTreeSet<String>>) -> Uses {
-    let resolve = |from: &str, path: &str| {
-        let mut module = from.to_owned();
-        for segment in path.split("::") {
-            let next = match segment {
-                "crate" => String::new(),
-                "self" => continue,
-                "super" => parent(&module).to_owned(),
-                name => format!("{module}::{name}").trim_start_matches("::").to_owned(),
-            };
-            if !next.is_empty() && !modules.contains_key(&next) {
-                break;
-            }
-            module = next;
-        }
-        Some(module).filter(|module| !module.is_empty() && module != from)
+/// Returns the modules that a path leads to. The first is the innermost module that it names. If
+/// that module has only imported the rest of the path, the modules behind that import follow.
+fn resolve(modules: &PathsByModule, from: &str, path: &str) -> Vec<String> {
+    let (segment, rest) = path.split_once("::").unwrap_or((path, ""));
+    let next = match segment {
+        "" => return vec![from.to_owned()],
+        "crate" => String::new(),
+        "self" => from.to_owned(),
+        "super" => parent(from).to_owned(),
+        name => format!("{from}::{name}").trim_start_matches("::").to_owned(),
     };
-    let of = |from: &str, paths: &BTreeSet<String>| {
-        paths
-            .iter()
-            .filter(|path| path.contains("::"))
-            .filter_map(|path| resolve(from, path))
-            .collect()
-    };
-    modules.iter().map(|(module, paths)| (module.clone(), of(module, paths))).collect()
+    if modules.contains_key(&next) {
+        return resolve(modules, &next, rest);
+    }
+
+    let mut reached = vec![from.to_owned()];
+    // An import such as `use tokio::sync` or `use anyhow::anyhow` leads to another crate.
+    if let Some(import) = modules[from].imports.get(segment)
+        && import.split("::").next() != Some(segment)
+    {
+        reached.extend(resolve(modules, from, &format!("{import}::{rest}")));
+    }
+    reached
+}
+
+/// Returns the modules that each module uses. The root is left out, since it connects all others.
+fn uses(modules: &PathsByModule) -> Uses {
+    let mut uses = Uses::new();
+    for (module, paths) in modules.iter().filter(|(module, _)| !module.is_empty()) {
+        let qualified = paths.found.iter().filter(|path| path.contains("::"));
+        let used = qualified.flat_map(|path| resolve(modules, module, path));
+        let others = used.filter(|used| !used.is_empty() && used != module);
+        uses.insert(module.clone(), others.collect());
+    }
+    uses
 }
 
 /// Returns the modules that `outer` or a module within it uses, directly or through others. Using a
@@ -281,7 +334,10 @@ fn no_module_uses_what_it_must_not() {
 
 #[test]
 fn only_the_edge_of_the_executor_knows_calls_and_flags() {
-    let modules = modules("executor");
+    let mut modules = modules("executor");
+    // The root connects the flags to the server.
+    modules.remove("");
+
     for (item, allowed) in [
         // `config` has a type that a flag takes.
         ("clap::", &["api::config", "api::flags"][..]),
@@ -289,8 +345,9 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
         ("tonic::Status", &["api::grpc", "clients::adapter"]),
         ("tonic::Streaming", &["api::grpc"]),
     ] {
-        let users =
-            modules.iter().filter(|(_, paths)| paths.iter().any(|path| path.starts_with(item)));
+        let users = modules
+            .iter()
+            .filter(|(_, paths)| paths.found.iter().any(|path| path.starts_with(item)));
         let outer = |user: &'_ str| {
             allowed
                 .iter()
@@ -308,17 +365,21 @@ fn library_that_reads_input_knows_neither_flags_nor_the_terminal() {
     let of_library = modules.iter().filter(|(module, _)| is_within(module, "sources"));
     for (module, paths) in of_library {
         for banned in ["clap::", "anstream::", "indicatif::", "io::stdout", "io::stderr"] {
-            assert!(!paths.iter().any(|path| path.contains(banned)), "{module} uses {banned}");
+            assert!(
+                !paths.found.iter().any(|path| path.contains(banned)),
+                "{module} uses {banned}"
+            );
         }
     }
 }
 
 #[test]
 fn no_two_modules_know_each_other() {
-    for krate in ["planner", "executor", "service", "cli"] {
-        let cycles = cycles(&uses(&modules(krate)));
-        assert!(cycles.is_empty(), "these modules of {krate} are in a cycle: {cycles:#?}");
-    }
+    let crates = ["planner", "executor", "service", "cli"];
+    let mut found = BTreeMap::from(crates.map(|krate| (krate, cycles(&uses(&modules(krate))))));
+    found.retain(|_, cycles| !cycles.is_empty());
+
+    assert!(found.is_empty(), "these modules are in a cycle: {found:#?}");
 }
 
 /// Elsewhere a module may use the types that its parent defines. `Engine` holds everything, so a
@@ -331,20 +392,45 @@ fn phases_of_a_run_do_not_use_the_engine() {
     assert_eq!(users.map(|(module, _)| module).collect::<Vec<_>>(), [""; 0]);
 }
 
+/// Returns the modules that are in a cycle, in a crate with these modules and their code.
+fn cycles_in(sources: &[(&str, &str)]) -> Vec<String> {
+    let mut modules = PathsByModule::from([(String::new(), Paths::default())]);
+    for (module, code) in sources {
+        modules.insert(module.to_string(), Paths::of(&syn::parse_file(code).unwrap()));
+    }
+    cycles(&uses(&modules)).into_keys().collect()
+}
+
 #[test]
 fn cycle_between_nested_modules_is_found() {
-    let of = |paths: &[&str]| paths.iter().map(|path| path.to_string()).collect::<BTreeSet<_>>();
-    let modules = BTreeMap::from(
-        [
-            ("a", of(&["self::b::B"])),
-            ("a::b", of(&["super::A"])),
-            ("a::b::deep", of(&["super::super::c::C"])),
-            ("a::c", of(&["crate::a::b::B", "crate::d::D"])),
-            ("d", of(&["std::fmt"])),
-        ]
-        .map(|(module, paths)| (module.to_owned(), paths)),
-    );
-    let expected =
-        Uses::from([("a::b".to_owned(), of(&["a::c"])), ("a::c".to_owned(), of(&["a::b"]))]);
-    assert_eq!(cycles(&uses(&modules)), expected);
+    let found = cycles_in(&[
+        ("a", "use self::b::B;"),
+        ("a::b", "use super::A;"),
+        ("a::b::deep", "use super::super::c::C;"),
+        ("a::c", "use crate::{a::b::B, d::D};"),
+        ("d", "use std::fmt;"),
+    ]);
+
+    assert_eq!(found, ["a::b", "a::c"]);
+}
+
+#[test]
+fn cycle_through_the_arguments_of_a_macro_is_found() {
+    let found = cycles_in(&[
+        ("a", "use crate::b;"),
+        ("b", r#"fn f() { lines.push(format!("{}", Some(super::a::name()))) }"#),
+    ]);
+
+    assert_eq!(found, ["a", "b"]);
+}
+
+#[test]
+fn cycle_through_an_import_of_the_parent_is_found() {
+    let found = cycles_in(&[
+        ("a", "pub use self::b::{B as Renamed}; use c::C;"),
+        ("a::b", "fn f() -> super::C {}"),
+        ("a::c", "use super::Renamed;"),
+    ]);
+
+    assert_eq!(found, ["a::b", "a::c"]);
 }
