@@ -1,6 +1,7 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+pub(crate) mod connect;
 mod console;
 mod current;
 mod data;
@@ -17,6 +18,7 @@ mod project;
 mod registry;
 mod rollback;
 mod rollout;
+mod store;
 mod tips;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
@@ -40,13 +42,14 @@ pub(crate) use self::{
     named::NamedDeployment,
     objects::{ContentArg, Get, ObjectOutput, Render},
     options::{Apply, Remove, RunArgs, Test, for_current_revision},
-    output::{Format, LogFlags, Output, PlanFormat, RunOutput},
+    output::{LogFlags, Output, PlanFormat, RunOutput},
     project::{PROJECT_FILE, ProjectArgs, ProjectPlace},
     registry::{Import, Models, Registry},
     rollback::Rollback,
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
+    store::Need,
 };
-use crate::token::TokenFile;
+use crate::{model::names::DIRECT, token::TokenFile};
 
 /// Deploys manifests, Helm charts and more to one or many Kubernetes clusters.
 #[derive(Debug, clap::Parser)]
@@ -285,16 +288,16 @@ pub(crate) struct Input {
     pub(crate) chart: ChartArgs,
     /// Only these objects, by name, id or KIND/NAME; of a project, these deployments
     #[arg(long, value_name = "OBJECT", value_delimiter = ',')]
-    only: Vec<String>,
+    pub(crate) only: Vec<String>,
     /// Not these objects, by name, id or KIND/NAME; of a project, these deployments
     #[arg(long, value_name = "OBJECT", value_delimiter = ',')]
-    except: Vec<String>,
+    pub(crate) except: Vec<String>,
     /// Also what those of --only depend on
     #[arg(long, requires = "only")]
-    with_dependencies: bool,
+    pub(crate) with_dependencies: bool,
     /// Also what depends on those of --only
     #[arg(long, requires = "only")]
-    with_dependents: bool,
+    pub(crate) with_dependents: bool,
     /// Deploy objects to some of the clusters only, as in db,cache=east; can be repeated
     #[arg(long, value_name = "OBJECTS=CONTEXTS", value_parser = pair)]
     placement: Vec<(String, String)>,
@@ -641,10 +644,6 @@ impl Input {
 fn split_at_commas(text: &str) -> Vec<String> {
     text.split(',').map(str::to_owned).collect()
 }
-
-/// Model and registrant that the planner knows without a registry. The executor applies their
-/// components itself.
-pub(crate) const DIRECT: &str = "kubernetes";
 
 /// Returns what stands in for a registry if the user names none.
 pub(crate) fn all_direct() -> v1::Registry {

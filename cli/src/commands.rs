@@ -15,14 +15,14 @@ mod rollback;
 mod rollout;
 mod runs;
 mod session;
+mod subcommand;
 
 use tokio_util::sync::CancellationToken;
 
-use self::deploy::{DeployVerb, Subcommand};
+use self::subcommand::{DeployVerb, Subcommand};
 use crate::{
-    args::{self, Apply, Command, Remove},
+    args::{self, Apply, Command, Remove, connect},
     completion,
-    connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
     render::Screen,
@@ -86,22 +86,22 @@ pub(crate) async fn run(
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {
-            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
             let ended = interruptible(stop, runs::list(&executor, &filters, output, screen)).await;
             executor.finish(ended).await
         }
         Command::Report { run, output, history } => {
-            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
             let ended = runs::report(&executor, &run, output, screen, stop).await;
             executor.finish(ended).await
         }
         Command::Watch { run, history, report, output } => {
-            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
             let ended = runs::watch(&executor, &run, report.as_deref(), output, screen, stop).await;
             executor.finish(ended).await
         }
         Command::Cancel { run, reason, history, output } => {
-            let executor = interruptible(stop, Executor::history(&history, screen)).await?;
+            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
             let ended =
                 runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
             executor.finish(ended).await

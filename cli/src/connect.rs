@@ -17,31 +17,23 @@ use switchyard_proto::v1::{
     registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{
-    VERSION, dial, program,
+    VERSION, program,
     serve::InProcess,
     status::{ErrorReason, chain, reason_of},
-    telemetry,
 };
 use tokio::sync::OnceCell;
-use tonic::{
-    Status,
-    body::Body,
-    transport::{Certificate, ClientTlsConfig, Endpoint, Identity},
-};
-use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
+use tonic::{Status, body::Body};
+use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
 use crate::{
-    args,
+    dial::{Server, Transport, connect, dial, transport},
     error::Error,
     limits::{MAX_BYTES, MAX_PLAN_BYTES},
     model::names::some_of,
-    render::{self, Screen},
     sources::home::{IN_CLUSTER, find_kubeconfig},
-    store::{self, Need},
-    token::TokenFile,
+    store,
 };
 
-type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 pub(crate) type Client = ExecutorServiceClient<Transport>;
 
 /// Maximum number of contexts that GetCapabilities returns.
@@ -78,29 +70,33 @@ pub(crate) struct Executor {
     own: OnceCell<Box<Executor>>,
 }
 
-pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
-    if let Some(url) = &input.planner {
-        let client = PlannerServiceClient::new(dial_planner(url, &input.credentials).await?);
-        return Ok(Planner::Server(client.max_decoding_message_size(MAX_BYTES)));
+impl Planner {
+    pub(crate) async fn server(server: Server<'_>) -> Result<Self, Error> {
+        let client = PlannerServiceClient::new(dial_planner(server).await?);
+        Ok(Self::Server(client.max_decoding_message_size(MAX_BYTES)))
     }
-    let settings = switchyard_planner::embedded::Settings { registry: input.registry.clone() };
-    switchyard_planner::embedded::Embedded::new(settings)
-        .map(Planner::Embedded)
-        .map_err(not_started)
+
+    pub(crate) fn embed(registry: Option<PathBuf>) -> Result<Self, Error> {
+        let settings = switchyard_planner::embedded::Settings { registry };
+        let embedded = switchyard_planner::embedded::Embedded::new(settings);
+        embedded.map(Self::Embedded).map_err(not_started)
+    }
 }
 
+/// Returns the model registry of a server, or else that of a planner in this process.
 pub(crate) async fn registry(
-    flags: &args::Models,
+    server: Option<Server<'_>>,
+    registry: Option<PathBuf>,
 ) -> Result<RegistryServiceClient<Transport>, Error> {
-    let settings = switchyard_planner::embedded::Settings { registry: flags.registry.clone() };
-    Ok(RegistryServiceClient::new(match &flags.planner {
-        Some(url) if flags.registry.is_none() => dial_planner(url, &flags.credentials).await?,
-        _ => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
+    let settings = switchyard_planner::embedded::Settings { registry };
+    Ok(RegistryServiceClient::new(match server {
+        Some(server) => dial_planner(server).await?,
+        None => transport(switchyard_planner::embedded::routes(settings).map_err(not_started)?),
     }))
 }
 
-async fn dial_planner(url: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
-    let transport = dial(url, credentials).await?;
+async fn dial_planner(server: Server<'_>) -> Result<Transport, Error> {
+    let transport = dial(server).await?;
     let mut client = PlannerServiceClient::new(transport.clone());
     let response = client.get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
     let capabilities = response.map_err(Error::Refused)?.into_inner();
@@ -122,8 +118,8 @@ pub(crate) fn check_release(flag: &str, version: &str) -> Result<(), Status> {
 }
 
 impl Executor {
-    async fn server(url: &str, credentials: &args::Credentials) -> Result<Self, Error> {
-        let executor = Self::new(dial(url, credentials).await?, None);
+    pub(crate) async fn server(server: Server<'_>) -> Result<Self, Error> {
+        let executor = Self::new(dial(server).await?, None);
         let capabilities = executor.capabilities().await.map_err(Error::Refused)?;
 
         check_release("--executor", &capabilities.version).map_err(Error::Refused)?;
@@ -132,11 +128,8 @@ impl Executor {
 
     /// Returns a server that will get tokens through [`with_token`](Self::with_token). Asking for
     /// its release needs such a token, so the caller has to check the release.
-    pub(crate) async fn for_tokens_of_others(
-        address: &str,
-        credentials: &args::Credentials,
-    ) -> Result<Self, Error> {
-        Ok(Self::new(connect(address, credentials, Some("the users' tokens are")).await?, None))
+    pub(crate) async fn for_tokens_of_others(server: Server<'_>) -> Result<Self, Error> {
+        Ok(Self::new(connect(server, Some("the users' tokens are")).await?, None))
     }
 
     /// Returns the server that this process is.
@@ -156,107 +149,32 @@ impl Executor {
         Self::new(BoxCloneSyncService::new(self.transport.clone().map_request(with_header)), None)
     }
 
-    /// Returns an executor for reading and cancelling runs. It reads no kubeconfig.
-    pub(crate) async fn history(flags: &args::History, screen: &Screen) -> Result<Self, Error> {
-        Self::history_with_webhooks(flags, None, screen).await
-    }
-
-    /// The same, and it sends the events of rollouts to the webhooks of this file.
-    pub(crate) async fn history_with_webhooks(
-        flags: &args::History,
-        webhooks: Option<PathBuf>,
-        screen: &Screen,
-    ) -> Result<Self, Error> {
-        if let Some(url) = &flags.url {
-            return Self::server(url, &flags.credentials).await;
-        }
-        let mut settings = Settings::default();
-        settings.webhooks = webhooks;
-        store::configure(&mut settings, &flags.store, Need::History, screen)?;
-        Self::embed(settings).await
-    }
-
-    /// Returns an executor for reading what clusters record. It opens no store.
-    pub(crate) async fn reading(flags: &args::Clusters) -> Result<Self, Error> {
-        Self::reading_with(flags, None).await
-    }
-
-    /// Does the same with the health rules of a project, which count unless the flags have some.
-    pub(crate) async fn reading_with(
-        flags: &args::Clusters,
-        health_rules: Option<&Path>,
-    ) -> Result<Self, Error> {
-        if let Some(url) = &flags.url {
-            return Self::server(url, &flags.credentials).await;
-        }
-        let mut settings =
-            settings_for_reading(flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref())?;
-        settings.health_rules = flags.health_rules.as_deref().or(health_rules).map(Path::to_owned);
-        Self::embed(settings).await
-    }
-
-    /// Does the same for a command that reads revisions. `server` is the value of `--executor`.
-    pub(crate) async fn for_revisions(
-        server: Option<(&str, &args::Credentials)>,
+    /// Returns an executor for reading what clusters record: the server, if there is one, or else
+    /// an executor in this process that opens no store.
+    pub(crate) async fn reading(
+        server: Option<Server<'_>>,
         kubeconfig: Option<&Path>,
         lock_namespace: Option<&str>,
     ) -> Result<Self, Error> {
-        if let Some((url, credentials)) = server {
-            return Self::server(url, credentials).await;
+        match server {
+            Some(server) => Self::server(server).await,
+            None => Self::embed(settings(kubeconfig, lock_namespace)?).await,
         }
-        Self::embed(settings_for_reading(kubeconfig, lock_namespace)?).await
     }
 
     /// Returns an executor in this process, only for its connections to clusters.
     pub(crate) async fn connecting(kubeconfig: Option<&Path>) -> Result<Self, Error> {
-        Self::embed(settings_for_reading(kubeconfig, None)?).await
+        Self::embed(settings(kubeconfig, None)?).await
     }
 
     /// Does the same, and lets no login plugin ask a question.
     pub(crate) async fn without_terminal(kubeconfig: Option<PathBuf>) -> Result<Self, Error> {
-        let mut settings = settings_for_reading(kubeconfig.as_deref(), None)?;
+        let mut settings = settings(kubeconfig.as_deref(), None)?;
         settings.interactive = false;
         Self::embed(settings).await
     }
 
-    pub(crate) async fn start(
-        flags: &args::ExecutorArgs,
-        credentials: &args::Credentials,
-        need: Need,
-        webhooks: Option<PathBuf>,
-        screen: &Screen,
-    ) -> Result<Self, Error> {
-        let args::ExecutorArgs {
-            url,
-            kubeconfig,
-            lock_namespace,
-            run_lock,
-            helm,
-            health_rules,
-            prometheus_config,
-            adapter_allow,
-            adapter_ca,
-            store,
-        } = flags;
-        if let Some(url) = url {
-            return Self::server(url, credentials).await;
-        }
-        let mut settings = Settings::default();
-        settings.kubeconfig = find_kubeconfig(kubeconfig.as_deref())?;
-        settings.lock_namespace = lock_namespace.clone().unwrap_or(settings.lock_namespace);
-        settings.run_lock = run_lock.unwrap_or(settings.run_lock);
-        settings.helm.clone_from(helm);
-        settings.health_rules.clone_from(health_rules);
-        settings.prometheus_config.clone_from(prometheus_config);
-        settings.webhooks = webhooks;
-        settings.adapter_allow.clone_from(adapter_allow);
-        settings.adapter_ca.clone_from(adapter_ca);
-        settings.interactive = io::stdin().is_terminal();
-        store::configure(&mut settings, store, need, screen)?;
-        Self::embed(settings).await
-    }
-
-    async fn embed(mut settings: Settings) -> Result<Self, Error> {
+    pub(crate) async fn embed(mut settings: Settings) -> Result<Self, Error> {
         settings.max_plan_bytes = MAX_PLAN_BYTES;
         settings.max_held_bytes = 2 * MAX_PLAN_BYTES;
 
@@ -437,12 +355,12 @@ impl Executor {
         response.map(tonic::Response::into_inner).map_err(Error::Refused)
     }
 
-    /// Lets an executor in this process send what its webhooks have not had, and warns of what
-    /// remains.
-    pub(crate) async fn send_events(&self, screen: &Screen) {
-        let Some(embedded) = &self.embedded else { return };
-        for warning in embedded.send_events().await {
-            screen.note(&render::caution(&warning));
+    /// Lets an executor in this process send what its webhooks have not had, and returns a
+    /// warning for what remains.
+    pub(crate) async fn send_events(&self) -> Vec<String> {
+        match &self.embedded {
+            Some(embedded) => embedded.send_events().await,
+            None => Vec::new(),
         }
     }
 
@@ -466,7 +384,8 @@ impl Executor {
     }
 }
 
-fn settings_for_reading(
+/// Returns the settings with which an executor in this process reaches clusters.
+pub(crate) fn settings(
     kubeconfig: Option<&Path>,
     lock_namespace: Option<&str>,
 ) -> Result<Settings, Error> {
@@ -479,103 +398,6 @@ fn settings_for_reading(
 
 fn not_started(error: program::Error) -> Error {
     Error::Usage(chain(&error))
-}
-
-fn transport<S>(service: S) -> Transport
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>>
-        + Clone
-        + Send
-        + Sync
-        + 'static,
-    S::Error: Into<BoxError>,
-    S::Future: Send,
-{
-    let service = service.map_response(crate::messages::response_with_flags);
-    BoxCloneSyncService::new(service.map_err(|error: S::Error| Status::from_error(error.into())))
-}
-
-async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
-    let tokens = credentials.token_file.as_ref().map(|_| "the token of --token-file is");
-    connect(address, credentials, tokens).await
-}
-
-/// `tokens` names the tokens that will be sent, if any, as the subject of a sentence.
-async fn connect(
-    address: &str,
-    credentials: &args::Credentials,
-    tokens: Option<&str>,
-) -> Result<Transport, Error> {
-    let url = url(address, credentials.ca.is_some() || credentials.cert.is_some())?;
-    let token_file = credentials.token_file.clone();
-    let (target, fallback) = match tokens {
-        Some(tokens) => targets_for_token(&url, tokens)?,
-        None => (url.clone(), None),
-    };
-    if let Some(file) = token_file.clone() {
-        // A pipe blocks until its writer is done, and an interrupt must still work.
-        tokio::task::spawn_blocking(move || file.header())
-            .await
-            .map_err(|error| Error::System(error.into()))??;
-    }
-    let mut connected = endpoint(target, credentials)?.connect().await;
-    if connected.is_err()
-        && let Some(fallback) = fallback
-    {
-        connected = endpoint(fallback, credentials)?.connect().await.or(connected);
-    }
-    let channel = connected
-        .map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
-    Ok(transport(tower::service_fn(move |mut request: http::Request<Body>| {
-        telemetry::inject_current(request.headers_mut());
-        let channel = channel.clone();
-        let token = token_file.as_ref().map(TokenFile::header).transpose();
-        async move {
-            if let Some(token) =
-                token.map_err(|error| Status::unauthenticated(error.to_string()))?
-            {
-                request.headers_mut().insert(http::header::AUTHORIZATION, token);
-            }
-            channel.oneshot(request).await.map_err(BoxError::from)
-        }
-    })))
-}
-
-fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint, Error> {
-    let endpoint = dial::endpoint(url);
-    if endpoint.uri().scheme_str() != Some("https") {
-        return Ok(endpoint);
-    }
-    let read = |path: &PathBuf| {
-        switchyard_service::file::lossy_text(path)
-            .map_err(|source| Error::Unreadable { path: path.clone(), source })
-    };
-    let mut config = match &credentials.ca {
-        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca)?)),
-        None => ClientTlsConfig::new().with_native_roots(),
-    };
-    if let Some((cert, key)) = credentials.cert.as_ref().zip(credentials.key.as_ref()) {
-        config = config.identity(Identity::from_pem(read(cert)?, read(key)?));
-    }
-    let unusable =
-        |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
-    endpoint.tls_config(config).map_err(unusable)
-}
-
-fn targets_for_token(
-    url: &http::Uri,
-    tokens: &str,
-) -> Result<(http::Uri, Option<http::Uri>), Error> {
-    dial::targets_for_token(url).ok_or_else(|| {
-        Error::Usage(format!(
-            "{url} is plaintext and not loopback, so {tokens} not sent; use https://, or a \
-             tunnel to localhost such as `kubectl port-forward`"
-        ))
-    })
-}
-
-fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
-    dial::url(address, has_tls_flags).map_err(Error::usage)
 }
 
 #[cfg(test)]
@@ -591,61 +413,5 @@ mod tests {
         assert!(matches!(Executor::embed(settings.clone()).await, Err(Error::Store(_))));
         settings.retention = Duration::ZERO;
         assert!(matches!(Executor::embed(settings).await, Err(Error::Usage(_))));
-    }
-
-    #[test]
-    fn token_travels_over_tls_or_to_a_loopback_address() {
-        let targets = |address: &str| {
-            let (target, fallback) = targets_for_token(&url(address, false).unwrap(), "it is")?;
-            Ok::<_, Error>(
-                [target]
-                    .iter()
-                    .chain(&fallback)
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join(" "),
-            )
-        };
-        for (address, expected) in [
-            ("executor.example:7002", "https://executor.example:7002/"),
-            ("localhost.example:7002", "https://localhost.example:7002/"),
-            ("127.8.9.1:7002", "http://127.8.9.1:7002/"),
-            ("http://[::1]:7002", "http://[::1]:7002/"),
-            ("localhost:7002", "http://127.0.0.1:7002/ http://[::1]:7002/"),
-            ("http://LOCALHOST", "http://127.0.0.1:80/ http://[::1]:80/"),
-        ] {
-            assert_eq!(targets(address).unwrap(), expected);
-        }
-        for host in [
-            "executor.example",
-            "localhost.example",
-            "a.localhost",
-            "127.0.0.1.example",
-            "0.0.0.0",
-            "[::]",
-        ] {
-            let refused = targets(&format!("http://{host}:7002")).unwrap_err();
-            assert!(refused.to_string().contains("is not sent"), "{refused}");
-        }
-    }
-
-    #[test]
-    fn address_without_a_scheme_is_plaintext_only_on_loopback() {
-        for (address, has_tls_flags, expected) in [
-            ("localhost:7002", false, Some("http://localhost:7002/")),
-            ("[::1]:7002", false, Some("http://[::1]:7002/")),
-            ("localhost:7002", true, Some("https://localhost:7002/")),
-            ("executor.example:7002", false, Some("https://executor.example:7002/")),
-            ("http://executor.example:7002", false, Some("http://executor.example:7002/")),
-            ("http://executor.example:7002", true, None),
-            ("https://me:password@executor.example", false, None),
-            ("ftp://executor.example", false, None),
-        ] {
-            assert_eq!(
-                url(address, has_tls_flags).ok().map(|uri| uri.to_string()).as_deref(),
-                expected,
-                "{address}"
-            );
-        }
     }
 }

@@ -1,23 +1,9 @@
-//! Warns of masks in output, and finds them in the values of a chart. The planner refuses them in
-//! objects.
+//! Finds masks in the values of a chart. The planner refuses them in objects.
 
 use serde_json::Value;
 use switchyard_proto::mask::{self, ALLOW_MASK, MASK};
 
-use crate::{
-    error::Error,
-    render::{self, Screen},
-};
-
-/// Says that some output has masks, if it has. It looks like input, and may well go into a file.
-pub(crate) fn warn_if_in(outputs: &[String], screen: &Screen) {
-    if outputs.iter().any(|output| output.contains(MASK)) {
-        screen.note_once(render::caution(&format!(
-            "secret values are printed as {MASK}, so this output cannot be deployed; \
-             --show-secrets prints them"
-        )));
-    }
-}
+use crate::error::Error;
 
 /// Reports whether an object, given as JSON, is meant to have the mask.
 pub(crate) fn is_allowed_by(json: &str) -> bool {

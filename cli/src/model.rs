@@ -14,6 +14,7 @@ pub(crate) mod names;
 pub(crate) mod overview;
 pub(crate) mod phases;
 pub(crate) mod project;
+pub(crate) mod project_status;
 pub(crate) mod reversal;
 pub(crate) mod rollout;
 pub(crate) mod run;

@@ -10,6 +10,11 @@ use tonic_types::StatusExt as _;
 const LIMIT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// Is told once in each outage that the stream is opened again, and why.
+pub(crate) trait OutageListener {
+    fn on_outage(&self, message: &str);
+}
+
 /// The time for which a stream has been lost.
 #[derive(Default)]
 pub(crate) struct Outage {

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use futures::TryStreamExt as _;
 use switchyard_proto::{
     derived,
-    v1::{self, DeploymentFilter, ListDeploymentsRequest, ListDeploymentsResponse, PlanRequest},
+    v1::{
+        self, DeploymentFilter, GetStatusRequest, GetStatusResponse, ListDeploymentsRequest,
+        ListDeploymentsResponse, PlanRequest,
+    },
 };
 use tonic::Status;
 
@@ -154,4 +157,28 @@ async fn named_by(executor: &Executor, request: &PlanRequest) -> Vec<ListDeploym
 /// Returns the id of a deployment whose input has no id of its own.
 pub(crate) fn id_of(name: &str, instance: &str) -> String {
     derived::instance_id(&derived::id(name, ""), instance)
+}
+
+/// Returns the status of a deployment, which `name` names or identifies, on some clusters.
+pub(crate) async fn status(
+    executor: &Executor,
+    name: &str,
+    namespace: &str,
+    clusters: Vec<String>,
+) -> Result<Vec<GetStatusResponse>, Error> {
+    // A filter without clusters stands for all of them.
+    if clusters.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let filter = DeploymentFilter {
+        clusters,
+        name: name.to_owned(),
+        instance: Some(String::new()),
+        namespace: namespace.to_owned(),
+        ..DeploymentFilter::default()
+    };
+    let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
+    let responses = executor.deployments.clone().get_status(request).await;
+    responses.map_err(Error::Refused)?.into_inner().try_collect().await.map_err(Error::Refused)
 }

@@ -9,6 +9,7 @@ mod deployments;
 mod drift;
 mod excerpts;
 mod findings;
+mod format;
 mod hidden;
 pub(crate) mod json;
 mod live;
@@ -18,6 +19,7 @@ mod models;
 pub(crate) mod objects;
 pub(crate) mod problems;
 pub(crate) mod project;
+pub(crate) mod project_status;
 mod results;
 pub(crate) mod rollout;
 mod screen;
@@ -32,6 +34,7 @@ pub(crate) use self::{
     drift::DriftReport,
     excerpts::Excerpts,
     findings::{caution, error, quotation, remark, valid, valid_on_clusters, warning},
+    format::Format,
     live_rollout::{Attendance, UNATTENDED},
     models::models,
     tables::{plan_with_variants, runs},
@@ -42,7 +45,6 @@ pub use self::{
 };
 use self::{markdown::markdown, summary::summary_of};
 use crate::{
-    args::Format,
     error::{Error, Exit},
     model::{
         changes::MergedChanges, contents::ContentRoom, data::DataLoss, project::Outcome,
@@ -88,7 +90,7 @@ fn digest_line(digest: &str) -> String {
 /// Prints what a command has done to the deployments of a project, or would do.
 pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcome) {
     screen.result(&match format {
-        Format::Json => project::json(outcome),
+        Format::Json => json::project::outcome(outcome),
         Format::Markdown => markdown::of_project(outcome),
         Format::Text => project::text(outcome),
     });

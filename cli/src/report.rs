@@ -5,6 +5,7 @@ pub(crate) mod address;
 mod changes;
 pub(crate) mod diff;
 mod failures;
+pub(crate) mod file;
 mod graph;
 mod notes;
 pub(crate) mod page;

@@ -2,17 +2,17 @@
 
 use std::future::ready;
 
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
+use tonic::{Code, Status};
+
 use crate::{
     connect::Executor,
     error::{Error, OTHER_STORE},
     messages::with_flags,
     model::rollout::View,
-    reconnect::{Outage, is_lost, is_passing},
-    render::Screen,
+    reconnect::{Outage, OutageListener, is_lost, is_passing},
 };
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{self, ListRolloutsRequest, RolloutInfo};
-use tonic::{Code, Status};
 
 pub(crate) fn list(
     executor: &Executor,
@@ -85,7 +85,11 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
 }
 
 /// Returns a rollout as it is now.
-pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Result<View, Error> {
+pub(crate) async fn get(
+    executor: &Executor,
+    id: &str,
+    listener: &impl OutageListener,
+) -> Result<View, Error> {
     let request = v1::GetRolloutRequest { rollout_id: id.into() };
     let state =
         executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
@@ -93,7 +97,7 @@ pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Resul
         return Ok(View::from(with_flags(state)));
     }
     let mut view = View::before_events(id);
-    follow(executor, &mut view, |_| true, screen, |_| {}).await?;
+    follow(executor, &mut view, |_| true, listener, |_| {}).await?;
     view.is_unattended = state.unattended;
     view.failed_deliveries = state.failed_deliveries;
     Ok(view)
@@ -105,7 +109,7 @@ pub(crate) async fn follow(
     executor: &Executor,
     view: &mut View,
     is_done: fn(&View) -> bool,
-    screen: &Screen,
+    listener: &impl OutageListener,
     mut each: impl FnMut(&v1::WatchRolloutResponse),
 ) -> Result<(), Error> {
     let id = view.info.rollout_id.clone();
@@ -147,7 +151,10 @@ pub(crate) async fn follow(
             });
         }
         if !outage.has_begun() {
-            screen.say(&format!("the rollout cannot be read: {}; trying again", status.message()));
+            listener.on_outage(&format!(
+                "the rollout cannot be read: {}; trying again",
+                status.message()
+            ));
         }
         outage.wait().await;
     }

@@ -1,16 +1,11 @@
 //! Starts a run or finds one, and reads its events to the end, also across lost connections.
 
-use std::{cell::RefCell, collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use crate::{
-    approval::Hold,
-    connect::Executor,
-    error::Error,
-    messages::with_flags,
-    reconnect::{Outage, is_lost, is_passing},
-    render::{self, Live, Screen},
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
 };
-use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use switchyard_proto::v1::{
     self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, WatchRunRequest,
     execute_request::Part, execute_response::Event,
@@ -19,6 +14,14 @@ use switchyard_service::status::{ErrorReason, reason_of};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
+
+use crate::{
+    connect::Executor,
+    error::Error,
+    hold::Hold,
+    messages::with_flags,
+    reconnect::{Outage, OutageListener, is_lost, is_passing},
+};
 
 /// A stream that was open for this long has worked, even if the run was silent.
 const STEADY: Duration = Duration::from_secs(10);
@@ -67,7 +70,7 @@ struct RunEventFollower<'a> {
 pub(crate) async fn follow(
     executor: &Executor,
     source: EventSource,
-    (screen, stop): (&Screen, &CancellationToken),
+    (listener, stop): (&impl OutageListener, &CancellationToken),
     mut each: impl FnMut(ExecuteResponse),
 ) -> Result<(), Error> {
     let (call, run_id) = match source {
@@ -121,22 +124,10 @@ pub(crate) async fn follow(
             let has_reason = is_passing(&status) || has_expired;
             let why =
                 if has_reason { status.message() } else { "the connection to the server was lost" };
-            screen.note(&render::remark(&format!("{why}; connecting again")));
+            listener.on_outage(&format!("{why}; connecting again"));
         }
         outage.wait().await;
     }
-}
-
-/// Does the same as [`follow`], and shows the events.
-pub(crate) async fn show(
-    executor: &Executor,
-    source: EventSource,
-    (screen, stop): (&Screen, &CancellationToken),
-    live: &mut Live<'_>,
-) -> Result<(), Error> {
-    let live = RefCell::new(live);
-    let following = follow(executor, source, (screen, stop), |event| live.borrow_mut().show(event));
-    screen.reminding(following, async || live.borrow().reminder()).await
 }
 
 impl RunEventFollower<'_> {
@@ -216,4 +207,17 @@ impl RunEventFollower<'_> {
         };
         Ok(events?.into_inner().boxed())
     }
+}
+
+/// Returns all events of a run once it has ended, in the words of the command.
+pub(crate) async fn events(
+    executor: &Executor,
+    run_id: String,
+    listener: &impl OutageListener,
+    stop: &CancellationToken,
+) -> Result<Vec<ExecuteResponse>, Error> {
+    let mut events = Vec::new();
+    follow(executor, EventSource::Watch { run_id }, (listener, stop), |event| events.push(event))
+        .await?;
+    Ok(events)
 }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::FlagError;
-use super::{Clusters, Command, Credentials, ExecutorArgs, Input, ProjectArgs};
+use super::{Clusters, Command, Credentials, ExecutorArgs, FlagError, Input, ProjectArgs};
+use crate::dial::Server;
 
 /// The deployment of such a command, and how its clusters are reached.
 pub(crate) struct NamedDeployment<'a> {
@@ -13,7 +13,7 @@ pub(crate) struct NamedDeployment<'a> {
     pub(crate) contexts: Vec<String>,
     pub(crate) writes: bool,
     /// The value of `--executor`.
-    pub(crate) server: Option<(&'a str, &'a Credentials)>,
+    pub(crate) server: Option<Server<'a>>,
     pub(crate) kubeconfig: Option<&'a Path>,
     pub(crate) lock_namespace: Option<&'a str>,
 }
@@ -30,7 +30,7 @@ impl<'a> NamedDeployment<'a> {
             project: ProjectArgs::default(),
             contexts: contexts.to_vec(),
             writes: false,
-            server: executor.url.as_deref().map(|url| (url, credentials)),
+            server: executor.url.as_deref().map(|url| credentials.at(url)),
             kubeconfig: executor.kubeconfig.as_deref(),
             lock_namespace: executor.lock_namespace.as_deref(),
         }
@@ -50,7 +50,7 @@ impl<'a> NamedDeployment<'a> {
             project: ProjectArgs::default(),
             contexts: clusters.contexts.clone(),
             writes: false,
-            server: clusters.url.as_deref().map(|url| (url, &clusters.credentials)),
+            server: clusters.url.as_deref().map(|url| clusters.credentials.at(url)),
             kubeconfig: clusters.kubeconfig.as_deref(),
             lock_namespace: clusters.lock_namespace.as_deref(),
         }
@@ -93,7 +93,7 @@ impl Command {
                 project: (&flags.project).into(),
                 contexts: Vec::from_iter(flags.context.clone()),
                 writes: false,
-                server: flags.url.as_deref().map(|url| (url, &flags.credentials)),
+                server: flags.url.as_deref().map(|url| flags.credentials.at(url)),
                 kubeconfig: flags.kubeconfig.as_deref(),
                 lock_namespace: flags.lock_namespace.as_deref(),
             },

@@ -2,6 +2,8 @@
 
 use clap::ValueEnum;
 
+use crate::render::Format;
+
 /// Of a command whose result is a list or a single finding.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Output {
@@ -39,14 +41,6 @@ enum ListFormat {
     #[default]
     Text,
     Json,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    #[default]
-    Text,
-    Json,
-    Markdown,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use super::{FlagError, Input, given_flags, help, pair};
-use crate::sources::project::{EnvironmentChoice, order::Selection};
 
 /// The project that a command without other input takes.
 pub(crate) const PROJECT_FILE: &str = "switchyard.yaml";
@@ -78,14 +77,6 @@ impl ProjectArgs {
         self.concurrency.unwrap_or(32).into()
     }
 
-    pub(crate) fn in_environment<'a>(&'a self, name: &'a str) -> EnvironmentChoice<'a> {
-        EnvironmentChoice { name: Some(name), vars: &self.vars }
-    }
-
-    pub(crate) fn choice(&self) -> EnvironmentChoice<'_> {
-        EnvironmentChoice { name: self.environment.as_deref(), vars: &self.vars }
-    }
-
     pub(crate) fn is_given(&self) -> bool {
         self.file.is_some()
             || self.environment.is_some()
@@ -95,17 +86,6 @@ impl ProjectArgs {
 }
 
 impl Input {
-    /// Returns the selected deployments of a project. The name argument selects one, as `--only`
-    /// does.
-    pub(crate) fn selection(&self) -> Selection {
-        Selection {
-            only: self.name.get().map(str::to_owned).into_iter().chain(self.only.clone()).collect(),
-            except: self.except.clone(),
-            with_dependencies: self.with_dependencies,
-            with_dependents: self.with_dependents,
-        }
-    }
-
     pub(super) fn names_nothing(&self) -> bool {
         self.is_empty() && !self.has_name()
     }

@@ -14,7 +14,7 @@ use tonic::Code;
 
 use super::rollout;
 use crate::{
-    args::ConsoleArgs,
+    args::{ConsoleArgs, Need, connect},
     connect::Executor,
     console::{self, Console, Login, Settings},
     deployment::given,
@@ -22,7 +22,6 @@ use crate::{
     interrupt::interruptible,
     render::Screen,
     sources::{fleet::Fleet, input},
-    store::Need,
 };
 
 pub(super) async fn run(
@@ -32,19 +31,18 @@ pub(super) async fn run(
 ) -> Result<Exit, Error> {
     let executor = interruptible(stop, executor_for(args, screen)).await?;
     let ended = serve(args, &executor, screen, stop).await;
-    executor.send_events(screen).await;
-    executor.finish(ended).await
+    connect::finish_with_webhooks(executor, ended, screen).await
 }
 
 async fn executor_for(args: &ConsoleArgs, screen: &Screen) -> Result<Executor, Error> {
     if let Some(url) = &args.executor.url
         && args.flags.proxy_url.is_some()
     {
-        return Executor::for_tokens_of_others(url, &args.credentials).await;
+        return Executor::for_tokens_of_others(args.credentials.at(url)).await;
     }
 
     let webhooks = if args.flags.allow_actions { args.webhooks.file() } else { None };
-    Executor::start(&args.executor, &args.credentials, Need::HistoryIfAny, webhooks, screen).await
+    connect::executor(&args.executor, &args.credentials, Need::HistoryIfAny, webhooks, screen).await
 }
 
 async fn serve(

@@ -1,47 +1,28 @@
 //! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a
 //! rollout carries out.
 
-use std::path::PathBuf;
-
 use switchyard_proto::v1::{Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     rollout::Staged,
-    runs::ReportFile,
-    session::{Mode, Session},
+    subcommand::{DeployVerb, Subcommand},
 };
 use crate::{
-    approval::Stdin,
-    args::{self, Apply, Approval, Remove},
-    connect::{self, Executor},
+    args::{Need, connect},
+    connect::Executor,
     deployment::{Calls, Deployment, given, patches, refuse_releases},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
-    render::{self, Screen},
+    render::Screen,
+    report::file::ReportFile,
     sources::{
         deployment_source::{DeploymentSource, FromHelm},
         fleet::Fleet,
         sops::{Sops, WithoutKey},
     },
-    store::Need,
 };
-
-pub(super) enum DeployVerb {
-    Diff,
-    Deploy(Approval, args::Webhooks),
-    Undeploy(Approval),
-    Test(args::LogFlags),
-}
-
-/// One of these subcommands. It has the defaults of the flags that it does not take.
-pub(super) struct Subcommand {
-    pub(super) verb: DeployVerb,
-    pub(super) flags: args::RunArgs,
-    pub(super) apply: Apply,
-    pub(super) remove: Remove,
-}
 
 impl Subcommand {
     pub(super) async fn run(
@@ -64,7 +45,8 @@ impl Subcommand {
         }
         let webhooks = self.webhooks(rolls_out, screen);
         let need = if mode.only_shows() && !rolls_out { Need::Nothing } else { Need::Record };
-        let starting = Executor::start(&flags.executor, &input.credentials, need, webhooks, screen);
+        let starting =
+            connect::executor(&flags.executor, &input.credentials, need, webhooks, screen);
         let executor = interruptible(stop, starting).await?;
         let working = async {
             let mut deployment = self.deployment((source, sops), fleet, &executor, stop).await?;
@@ -92,100 +74,7 @@ impl Subcommand {
             }
         };
         let ended = working.await;
-        executor.send_events(screen).await;
-        executor.finish(ended).await
-    }
-
-    pub(super) fn session<'a>(
-        &self,
-        executor: &'a Executor,
-        screen: &'a Screen,
-        stop: &'a CancellationToken,
-    ) -> Session<'a> {
-        Session {
-            executor,
-            labels: self.flags.labels.clone(),
-            has_needs: false,
-            digest: self.digest().map(str::to_owned),
-            format: self.flags.output.format,
-            shows_diff: matches!(&self.verb, DeployVerb::Deploy(approval, _) if approval.show_diff),
-            logs: match &self.verb {
-                DeployVerb::Deploy(Approval { logs, .. }, _)
-                | DeployVerb::Undeploy(Approval { logs, .. })
-                | DeployVerb::Test(logs) => *logs,
-                DeployVerb::Diff => args::LogFlags::default(),
-            },
-            screen,
-            stop,
-        }
-    }
-
-    pub(super) fn check_flags_for_a_rollout(&self, screen: &Screen) -> Result<(), Error> {
-        if self.apply.from_helm {
-            return usage(
-                "a rollout cannot give a release back to Helm; use --from-helm without stages \
-                 first",
-            );
-        }
-        if self.flags.has_on_failure() {
-            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled \
-                       back, and `onFailure` in the fleet file says what the others do";
-            screen.note(&render::caution(why));
-        }
-        Ok(())
-    }
-
-    /// Returns the file of the webhooks that get events of this command.
-    pub(super) fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
-        let DeployVerb::Deploy(_, webhooks) = &self.verb else { return None };
-        if !rolls_out && webhooks.flag.is_some() {
-            screen.note(&render::caution(
-                "--webhooks has no effect: only a rollout sends events, and that needs a --fleet \
-                 with stages",
-            ));
-        }
-        if rolls_out { webhooks.file() } else { None }
-    }
-
-    /// Returns the value of `--digest`.
-    pub(super) fn digest(&self) -> Option<&str> {
-        match &self.verb {
-            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => {
-                approval.digest.as_deref()
-            }
-            DeployVerb::Diff | DeployVerb::Test(_) => None,
-        }
-    }
-
-    pub(super) fn deploys(&self) -> bool {
-        matches!(self.verb, DeployVerb::Deploy(..))
-    }
-
-    /// Reports whether a deployment waits for the user to approve its preview.
-    pub(super) fn asks(&self) -> bool {
-        self.deploys() && matches!(self.mode(), Ok(Mode::Ask(_)))
-    }
-
-    pub(super) fn operation(&self) -> Operation {
-        match self.verb {
-            DeployVerb::Diff | DeployVerb::Deploy(..) => Operation::Deploy,
-            DeployVerb::Undeploy(_) => Operation::Undeploy,
-            DeployVerb::Test(_) => Operation::Test,
-        }
-    }
-
-    fn stdin(&self) -> Stdin {
-        if self.flags.input.takes_stdin() { Stdin::HasInput } else { Stdin::Free }
-    }
-
-    pub(super) fn mode(&self) -> Result<Mode, Error> {
-        match &self.verb {
-            DeployVerb::Diff => Ok(Mode::Compare),
-            DeployVerb::Test(_) => Ok(Mode::Run),
-            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => {
-                Mode::of(approval, self.stdin())
-            }
-        }
+        connect::finish_with_webhooks(executor, ended, screen).await
     }
 
     async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource, Error> {

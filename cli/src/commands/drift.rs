@@ -10,13 +10,12 @@ use switchyard_proto::v1::{
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use super::runs::ReportFile;
 use crate::{
-    approval::Hold,
-    args::{self, Apply, Drift},
+    args::{self, Apply, Drift, Need, connect},
     connect::Executor,
     deployment::given,
     error::{Error, Exit},
+    hold::Hold,
     interrupt::interruptible,
     model::{
         drift::{DriftFinding, DriftResult, DriftVerdict},
@@ -24,9 +23,9 @@ use crate::{
     },
     records,
     render::{self, DriftReport, Screen},
+    report::file::ReportFile,
     revisions::{self, ClusterRevision},
     run::{self, EventSource, Method, RunCall},
-    store::Need,
 };
 
 /// Number of deployments that are compared at the same time. A list waits up to 100 ms for the API
@@ -54,7 +53,7 @@ pub(super) async fn run(
 ) -> Result<Exit, Error> {
     let page = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let starting =
-        Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
+        connect::executor(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
     let executor = interruptible(stop, starting).await?;
     executor.keep_connections();
     let check = DriftCheck { executor: &executor, flags, apply, screen, stop };

@@ -20,12 +20,9 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let server = flags.url.as_deref().map(|url| (url, &flags.credentials));
-    let starting = Executor::for_revisions(
-        server,
-        flags.kubeconfig.as_deref(),
-        flags.lock_namespace.as_deref(),
-    );
+    let server = flags.url.as_deref().map(|url| flags.credentials.at(url));
+    let starting =
+        Executor::reading(server, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
     let executor = interruptible(stop, starting).await?;
     let ended = interruptible(stop, print(&executor, flags, screen)).await;
     executor.finish(ended).await

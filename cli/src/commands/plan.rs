@@ -8,8 +8,8 @@ use switchyard_proto::{
 };
 
 use crate::{
-    args::{Input, Offline, Output, PlanFormat},
-    connect::{self, Executor},
+    args::{Input, Offline, Output, PlanFormat, connect},
+    connect::Executor,
     deployment::{Deployment, PLACEHOLDER, given, patches},
     error::{Error, Exit},
     model::rollout::in_no_stage,

@@ -11,6 +11,7 @@ mod command;
 mod declared;
 mod delete;
 mod drive;
+mod flags;
 mod go_back;
 mod members;
 mod named;
@@ -30,7 +31,7 @@ mod work;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::named::place;
-use super::deploy::{DeployVerb, Subcommand};
+use super::subcommand::{DeployVerb, Subcommand};
 use crate::{
     args::{Apply, Command, Remove},
     error::{Error, Exit},

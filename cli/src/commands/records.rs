@@ -9,7 +9,7 @@ use switchyard_proto::v1::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    args::{Clusters, DeploymentArgs, List},
+    args::{Clusters, DeploymentArgs, List, connect},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -43,7 +43,7 @@ pub(super) async fn run(
             (&named.clusters, DeploymentFilter { name, instance, ..Default::default() })
         }
     };
-    let executor = interruptible(stop, Executor::reading(flags)).await?;
+    let executor = interruptible(stop, connect::reading(flags, None)).await?;
     let ended = async {
         filter.namespace = flags.namespace.clone().unwrap_or_default();
         filter.clusters =

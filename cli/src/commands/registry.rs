@@ -9,8 +9,8 @@ use switchyard_service::status::chain;
 use tokio::time::timeout;
 
 use crate::{
-    args,
-    connect::{self, Executor},
+    args::{self, connect},
+    connect::Executor,
     error::{Error, Exit},
     render::{self, Screen, json},
 };

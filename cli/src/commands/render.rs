@@ -1,18 +1,18 @@
 //! `render`: prints the objects of a plan.
 
 use switchyard_executor::embedded::Masker;
+use switchyard_proto::mask::MASK;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::{PlanPurpose, planned};
 use crate::{
-    args::{ObjectOutput, Render},
-    connect::{self, Executor},
+    args::{ObjectOutput, Render, connect},
+    connect::Executor,
     deployment::{Calls, Deployment, given, patches},
     error::{Error, Exit},
     interrupt::interruptible,
-    mask,
     plan::Plan,
-    render::{Screen, objects},
+    render::{self, Screen, objects},
     sources::{
         deployment_source::DeploymentSource,
         sops::{Sops, WithoutKey},
@@ -32,7 +32,7 @@ pub(super) async fn run(
             .await?
             .0
     } else {
-        let starting = Executor::for_revisions(
+        let starting = Executor::reading(
             None,
             flags.without_cluster.kubeconfig.as_deref(),
             flags.lock_namespace.as_deref(),
@@ -111,7 +111,17 @@ pub(super) fn print_content(outputs: &[String], flags: ObjectOutput, screen: &Sc
     if flags.show_secrets {
         screen.show_secrets();
     } else {
-        mask::warn_if_in(outputs, screen);
+        warn_of_masks(outputs, screen);
     }
     outputs.iter().for_each(|output| screen.result(output));
+}
+
+/// Says that some output has masks, if it has. It looks like input, and may well go into a file.
+fn warn_of_masks(outputs: &[String], screen: &Screen) {
+    if outputs.iter().any(|output| output.contains(MASK)) {
+        screen.note_once(render::caution(&format!(
+            "secret values are printed as {MASK}, so this output cannot be deployed; \
+             --show-secrets prints them"
+        )));
+    }
 }

@@ -5,21 +5,18 @@ use std::collections::BTreeMap;
 use switchyard_proto::{PROJECT_LABEL, v1::DeploymentFilter};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    runs::ReportFile,
-    session::{Mode, Session},
-};
+use super::session::{Mode, Session};
 use crate::{
     approval::Stdin,
-    args::{self, Apply, Approval},
+    args::{self, Apply, Approval, Need, connect},
     connect::Executor,
     deployment::origin::Origin,
     error::{Error, Exit},
     interrupt::interruptible,
     records,
     render::{self, Screen},
+    report::file::ReportFile,
     revisions::{self, ClusterRevision},
-    store::Need,
 };
 
 /// Start of the labels that say what one run was for, such as a rollback.
@@ -35,7 +32,7 @@ pub(super) async fn run(
     let mode = Mode::of(approval, Stdin::Free)?;
     let report = ReportFile::of_flag(flags.report.as_deref(), screen)?;
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
-    let starting = Executor::start(&flags.executor, &flags.input.credentials, need, None, screen);
+    let starting = connect::executor(&flags.executor, &flags.input.credentials, need, None, screen);
     let executor = interruptible(stop, starting).await?;
     let working = async {
         let filter = filter(flags, &executor)?;

@@ -4,13 +4,10 @@
 use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    runs::ReportFile,
-    session::{Mode, Session},
-};
+use super::session::{Mode, Session};
 use crate::{
     approval::Stdin,
-    args,
+    args::{self, Need, connect},
     connect::Executor,
     deployment::origin::Origin,
     error::{Error, Exit},
@@ -19,8 +16,8 @@ use crate::{
     model::names::{REVISION, ROLLBACK_TO},
     records,
     render::{self, Screen},
+    report::file::ReportFile,
     revisions::{self, ClusterRevision},
-    store::Need,
 };
 
 pub(super) async fn run(
@@ -39,7 +36,7 @@ pub(super) async fn run(
         (Some(_), Mode::DryRun) => Need::Nothing,
         (Some(_), _) => Need::Record,
     };
-    let starting = Executor::start(&flags.executor, &flags.credentials, need, None, screen);
+    let starting = connect::executor(&flags.executor, &flags.credentials, need, None, screen);
     let executor = interruptible(stop, starting).await?;
     let ended = async {
         let (origin, to) = match flags.name.get() {

@@ -13,19 +13,18 @@ use tokio_util::sync::CancellationToken;
 use self::follow::{Approvals, RolloutFollower};
 pub(super) use self::{
     deploy::{RolledOut, Staged},
-    report::{Folder, write as write_report},
+    report::write as write_report,
 };
-use super::runs::{ReportFile, page_name};
 use crate::{
     approval::{Stdin, Terminal},
-    args::{Abort, Format, RolloutRefArgs, RolloutSubcommand, Steering},
+    args::{Abort, Need, RolloutRefArgs, RolloutSubcommand, Steering, connect},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
     model::rollout::View,
-    render::{self, Screen, json},
+    render::{self, Format, Screen, json},
+    report::file::{ReportFile, page_name},
     rollout,
-    store::Need,
 };
 
 pub(super) async fn run(
@@ -89,8 +88,7 @@ pub(super) async fn run(
         .await
     };
     let ended = ended.await;
-    executor.send_events(screen).await;
-    executor.finish(ended).await
+    connect::finish_with_webhooks(executor, ended, screen).await
 }
 
 /// Pauses a rollout that has work, and waits until its runs in progress have ended. `stop` is
@@ -118,19 +116,19 @@ pub(super) async fn bring_to_rest(
 async fn executor_for(command: &RolloutSubcommand, screen: &Screen) -> Result<Executor, Error> {
     match command {
         RolloutSubcommand::List { history, .. } | RolloutSubcommand::Report { history, .. } => {
-            Executor::history(history, screen).await
+            connect::history(history, None, screen).await
         }
         RolloutSubcommand::Status(flags)
         | RolloutSubcommand::Watch { flags, .. }
         | RolloutSubcommand::Pause { flags, .. } => {
             let RolloutRefArgs { history, webhooks, .. } = flags;
-            Executor::history_with_webhooks(history, webhooks.file(), screen).await
+            connect::history(history, webhooks.file(), screen).await
         }
         RolloutSubcommand::Approve { flags, .. }
         | RolloutSubcommand::Resume { flags, .. }
         | RolloutSubcommand::Abort(Abort { flags, .. }) => {
             let Steering { executor, credentials, webhooks, .. } = flags;
-            Executor::start(executor, credentials, Need::History, webhooks.file(), screen).await
+            connect::executor(executor, credentials, Need::History, webhooks.file(), screen).await
         }
     }
 }

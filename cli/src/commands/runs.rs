@@ -1,16 +1,11 @@
-//! `runs`, `report`, `watch` and `cancel`, and the file of a report.
+//! `runs`, `report`, `watch` and `cancel`.
 
-use std::{
-    fs::Permissions,
-    io::{self, Write as _},
-    os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use switchyard_proto::v1::{CancelRunRequest, ExecuteResponse};
-use tempfile::NamedTempFile;
+use switchyard_proto::v1::CancelRunRequest;
 use tokio_util::sync::CancellationToken;
 
+use super::session;
 use crate::{
     args::{Filters, Output, RunOutput},
     connect::Executor,
@@ -19,63 +14,9 @@ use crate::{
     interrupt::interruptible,
     model::{changes::MergedChanges, run::Run},
     render::{self, Live, Screen, json},
-    report,
-    run::{self, EventSource},
+    report::file::{ReportFile, page_name},
+    run::{EventSource, events},
 };
-
-/// The file of `--report`. An earlier one is replaced only by a complete page.
-pub(super) struct ReportFile {
-    pub(super) path: PathBuf,
-    file: NamedTempFile,
-    /// Knows what must not be in the page.
-    screen: Screen,
-}
-
-impl ReportFile {
-    /// Fails before the run if the file cannot be written.
-    pub(super) fn prepare(path: &Path, screen: &Screen) -> Result<Self, Error> {
-        let unusable = |why: &dyn std::fmt::Display| {
-            Error::Usage(format!("--report {}: {why}", path.display()))
-        };
-        // The page is renamed into place, which would also replace a device such as /dev/null, or a
-        // design that was named by mistake.
-        if path.exists()
-            && !(path.is_file()
-                && path
-                    .extension()
-                    .is_some_and(|extension| extension == "html" || extension == "htm"))
-        {
-            return Err(unusable(&"it exists, and is not an .html file"));
-        }
-        let folder =
-            path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // As for any new file, the umask decides who may read it.
-        let file = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o666))
-            .tempfile_in(folder)
-            .map_err(|error| unusable(&format!("cannot write there: {}", error.kind())))?;
-        Ok(Self { path: path.to_owned(), file, screen: screen.shared() })
-    }
-
-    /// Does the same for the value of `--report`, if there is one.
-    pub(super) fn of_flag(path: Option<&Path>, screen: &Screen) -> Result<Option<Self>, Error> {
-        path.map(|path| Self::prepare(path, screen)).transpose()
-    }
-
-    pub(super) fn write(self, run: &Run<'_>, preview: &Run<'_>) -> Result<(), Error> {
-        self.write_page(report::page(run, preview))
-    }
-
-    pub(super) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
-        let Self { path, mut file, screen } = self;
-        let page = page.map(|page| screen.for_output(&page));
-        let written =
-            page.map_err(io::Error::other).and_then(|page| file.write_all(page.as_bytes()));
-        written
-            .and_then(|()| file.persist(&path).map(drop).map_err(io::Error::from))
-            .map_err(|source| Error::Report { path, source })
-    }
-}
 
 pub(super) async fn list(
     executor: &Executor,
@@ -125,26 +66,6 @@ pub(super) async fn report(
     Ok(Exit::Done)
 }
 
-/// The id comes from a server, so it must not choose the folder.
-pub(super) fn page_name(what: &str, id: &str) -> String {
-    format!("{what}-{}.html", id.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', ""))
-}
-
-/// Returns all events of a run once it has ended, in the words of the command.
-pub(super) async fn events(
-    executor: &Executor,
-    run_id: String,
-    screen: &Screen,
-    stop: &CancellationToken,
-) -> Result<Vec<ExecuteResponse>, Error> {
-    let mut events = Vec::new();
-    run::follow(executor, EventSource::Watch { run_id }, (screen, stop), |event| {
-        events.push(event)
-    })
-    .await?;
-    Ok(events)
-}
-
 pub(super) async fn watch(
     executor: &Executor,
     run: &str,
@@ -156,7 +77,7 @@ pub(super) async fn watch(
     let report = ReportFile::of_flag(report, screen)?;
     let run_id = interruptible(stop, history::resolve_name(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
-    run::show(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;
+    session::show_run(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;
     let events = live.finish();
     let run = Run::read(&[], &events);
     render::conclude(screen, output.format, &run);

@@ -1,21 +1,23 @@
 //! Leads from the plan of a command to its summary: the preview, the question, and the run.
 
-use std::io::IsTerminal as _;
+use std::{cell::RefCell, io::IsTerminal as _};
 
 use switchyard_proto::v1::{ExecuteResponse, FollowUp, Logs, Operation, PlanSource, PlanStep};
 use tokio_util::sync::CancellationToken;
 
-use super::{plan_sources, runs::ReportFile};
+use super::plan_sources;
 use crate::{
-    approval::{Hold, Stdin, Terminal},
-    args::{Approval, Format, LogFlags},
+    approval::{Stdin, Terminal},
+    args::{Approval, LogFlags},
     connect::Executor,
     deployment::origin::Origin,
     error::{Error, Exit},
+    hold::Hold,
     interrupt::interruptible,
     model::{changes::MergedChanges, run::Run},
     plan::Plan,
-    render::{self, Live, Screen},
+    render::{self, Format, Live, Screen},
+    report::file::ReportFile,
     run::{self, EventSource, Method, RunCall},
 };
 
@@ -220,7 +222,7 @@ impl Session<'_> {
     ) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
         let source = self.source(plan, method, hold);
-        run::show(self.executor, source, (self.screen, self.stop), &mut live).await?;
+        show_run(self.executor, source, (self.screen, self.stop), &mut live).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
@@ -265,7 +267,7 @@ impl Session<'_> {
             let has_written = origin.before_run(&mut hold).await?;
             let source = self.source(plan, Method::Execute, hold);
             let followed =
-                run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
+                show_run(self.executor, source, (self.screen, self.stop), &mut live).await;
             followed.map_err(|error| error.after_adoption(has_written))
         };
         let followed = following.await;
@@ -281,7 +283,7 @@ impl Session<'_> {
         let source = EventSource::Start(Box::new(call));
 
         let mut live = Live::new(steps, self.screen).format(self.format).diffs(self.shows_diff);
-        let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
+        let followed = show_run(self.executor, source, (self.screen, self.stop), &mut live).await;
         Ran { events: live.finish(), followed }
     }
 
@@ -337,4 +339,17 @@ pub(super) fn check_hold(plan: &Plan, hold: &Hold) -> Result<(), Error> {
          run the command again, or add --yes to go on without a preview"
             .into(),
     ))
+}
+
+/// Follows a run to its end, and shows its events.
+pub(crate) async fn show_run(
+    executor: &Executor,
+    source: EventSource,
+    (screen, stop): (&Screen, &CancellationToken),
+    live: &mut Live<'_>,
+) -> Result<(), Error> {
+    let live = RefCell::new(live);
+    let following =
+        run::follow(executor, source, (screen, stop), |event| live.borrow_mut().show(event));
+    screen.reminding(following, async || live.borrow().reminder()).await
 }

@@ -95,7 +95,7 @@ async fn executor(typed: &Typed) -> Option<Executor> {
         cert: typed.tls_cert.clone(),
         key: typed.tls_key.clone(),
     };
-    Executor::for_revisions(Some((&server, &credentials)), None, None).await.ok()
+    Executor::reading(Some(credentials.at(&server)), None, None).await.ok()
 }
 
 /// Returns the clusters that `list` would read.

@@ -5,9 +5,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::problems::show_findings;
 use crate::{
-    approval::Hold,
     connect::{Executor, Planner},
     error::Error,
+    hold::Hold,
     plan::{self, Plan},
     render::Screen,
     run::{self, EventSource, Method, RunCall},

@@ -22,11 +22,10 @@ use super::{
     request::PlannerRequest,
 };
 use crate::{
-    args::Format,
     error::{Error, Exit},
     model::{names::target_name, run::Run},
     plan::{Plan, default_namespace, only_report_left_overs},
-    render,
+    render::{self, Format},
     sources::{
         chart::{
             Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds,

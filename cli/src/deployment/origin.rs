@@ -8,14 +8,13 @@ use super::{
     chart::Rendered, files, history::search_of, problems::show_findings, request::PlannerRequest,
 };
 use crate::{
-    approval::Hold,
-    args::Format,
     digest::Digest,
     error::{Error, Exit},
+    hold::Hold,
     mask,
     model::{names::target_name, run::Run},
     plan::{self, Plan, Refusal},
-    render::Screen,
+    render::{Format, Screen},
 };
 
 pub(crate) enum Origin<'a> {

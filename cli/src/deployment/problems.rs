@@ -1,16 +1,18 @@
 //! Shows the problems and warnings of the planner, with the lines of the files that they are about.
 
+use switchyard_proto::v1::{self, PlanRequest};
+
 use crate::{
     args,
     error::Error,
     messages::with_flags,
+    model::names,
     plan::{Plan, Refusal},
     render::{
         self, Excerpts, Screen,
         problems::{masked, originals, show_problems},
     },
 };
-use switchyard_proto::v1::{self, PlanRequest};
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
 pub(super) fn show_findings(
@@ -41,7 +43,7 @@ pub(super) fn show_findings(
 
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
     if request.registry == Some(args::all_direct())
-        && components.any(|component| component.model != args::DIRECT)
+        && components.any(|component| component.model != names::DIRECT)
     {
         screen.say(
             "without --registry, every model is applied directly, with no adapter and no chart",

@@ -5,14 +5,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub(crate) use crate::labels::{REVISION, ROLLBACK_TO};
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event,
     target_result::Target,
 };
 pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
 
-use crate::args::DIRECT;
+pub(crate) use crate::labels::{REVISION, ROLLBACK_TO};
+
+/// Model and registrant that the planner knows without a registry. The executor applies their
+/// components itself.
+pub(crate) const DIRECT: &str = "kubernetes";
 
 /// Reasons of two causes of a failure: the first holds the end of a container's log, and the second
 /// says why the log is not shown.

@@ -99,6 +99,15 @@ pub(crate) enum Ending {
     Shared,
 }
 
+/// A deployment in the plan of a project.
+pub(crate) struct Planned<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) namespace: &'a str,
+    pub(crate) clusters: &'a [String],
+    pub(crate) needs: Vec<&'a str>,
+    pub(crate) steps: &'a [PlanStep],
+}
+
 impl ProjectVerb {
     pub(crate) fn heading(self) -> &'static str {
         match self {

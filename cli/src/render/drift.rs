@@ -5,19 +5,16 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::{
-    Screen,
+    Format, Screen,
     changes::changes_of,
     deployments, json, markdown,
     summary::warnings,
     text::{BAD, CLUSTERS, GOOD, STRONG, WARY, paint, paragraph, some_of},
 };
-use crate::{
-    args::Format,
-    model::{
-        changes::MergedChanges,
-        drift::{DriftFinding, DriftResult, DriftVerdict},
-        run::Run,
-    },
+use crate::model::{
+    changes::MergedChanges,
+    drift::{DriftFinding, DriftResult, DriftVerdict},
+    run::Run,
 };
 
 const REPAIR: &str = "`switchyard deploy NAME` repairs a deployment, and with --force-conflicts \

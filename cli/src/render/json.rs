@@ -1,5 +1,7 @@
 //! Messages of the API as lines of JSON, in protobuf's own mapping.
 
+pub(crate) mod project;
+
 use std::sync::LazyLock;
 
 use prost::Message;

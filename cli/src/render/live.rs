@@ -11,16 +11,13 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    Screen, changes, json,
+    Format, Screen, changes, json,
     results::{word, word_of},
     text::{ALARM, BAD, FAINT, GOOD, WARY, elapsed, escape, paint, paragraph, result_line},
 };
-use crate::{
-    args::Format,
-    model::{
-        names::{Labels, object_label, target_name},
-        states::{hook_event, is_skipped},
-    },
+use crate::model::{
+    names::{Labels, object_label, target_name},
+    states::{hook_event, is_skipped},
 };
 
 /// Number of waiting steps that are listed below the progress bar.

@@ -12,18 +12,15 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    Screen, json,
+    Format, Screen, json,
     rollout::{by_state, painted, stages, status, waits},
     text::{FAINT, escape, paint, paragraph},
 };
-use crate::{
-    args::Format,
-    model::{
-        checks,
-        names::time,
-        rollout::{Badge, View, cluster_badge, rollout_badge, stage_name},
-        states::Tone,
-    },
+use crate::model::{
+    checks,
+    names::time,
+    rollout::{Badge, View, cluster_badge, rollout_badge, stage_name},
+    states::Tone,
 };
 
 /// Number of different reasons to wait that are shown below the table or a reminder.

@@ -1,15 +1,10 @@
-//! The preview, the summary, the plan and the status of a project.
-
-use std::collections::BTreeMap;
+//! The preview, the summary and the plan of a project as text.
 
 use anstyle::Style;
-use serde_json::json;
-use switchyard_proto::v1::{DeploymentState, GetStatusResponse, Health};
 
 use super::{
     changes::{changes_within, counts_by_action},
     findings::{caution, error_of_part},
-    json::safe,
     summary, tables,
     text::{
         ALARM, BAD, CLUSTERS, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph,
@@ -21,7 +16,7 @@ use crate::{
     model::{
         changes::MergedChanges,
         contents::ContentRoom,
-        project::{DeploymentRow, Ending, Outcome, ProjectVerb},
+        project::{DeploymentRow, Ending, Outcome, Planned, ProjectVerb},
         rollout,
         states::{StateLabel, Tone},
     },
@@ -30,26 +25,7 @@ use crate::{
 /// In a project with more deployments than this, the table leaves out the unchanged deployments.
 const FEW: usize = 12;
 /// Number of names in one cell.
-const IN_CELL: usize = 4;
-
-/// A deployment in the plan of a project.
-pub(crate) struct Planned<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) namespace: &'a str,
-    pub(crate) clusters: &'a [String],
-    pub(crate) needs: Vec<&'a str>,
-    pub(crate) steps: &'a [switchyard_proto::v1::PlanStep],
-}
-
-/// What the clusters say of one deployment.
-pub(crate) struct Status {
-    pub(crate) name: String,
-    pub(crate) namespace: String,
-    pub(crate) has_left_the_file: bool,
-    /// Whether it may have been deployed with other variables, and has not left the file at all.
-    pub(crate) may_be_anothers: bool,
-    pub(crate) responses: Vec<GetStatusResponse>,
-}
+pub(super) const IN_CELL: usize = 4;
 
 fn style(tone: Tone) -> Style {
     match tone {
@@ -212,7 +188,10 @@ pub(super) fn table(outcome: &Outcome) -> String {
 }
 
 /// Returns a table whose third column has the colour of its state.
-fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], StateLabel, String)>) -> String {
+pub(super) fn with_states(
+    head: [&'static str; 4],
+    rows: Vec<([String; 2], StateLabel, String)>,
+) -> String {
     let cells = rows.iter().map(|([name, namespace], state, rest)| {
         [name.clone(), namespace.clone(), state.text.into(), rest.clone()]
     });
@@ -266,36 +245,6 @@ pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]
     )
 }
 
-/// Returns the last line of JSON.
-pub(super) fn json(outcome: &Outcome) -> String {
-    let deployments: Vec<_> = outcome.rows.iter().map(|row| encode_row(outcome, row)).collect();
-    let project = json!({
-        "name": outcome.project,
-        "environment": outcome.environment,
-        "exitCode": outcome.exit() as u8,
-        "deletesData": !outcome.data_loss().is_empty(),
-        "deployments": deployments,
-    });
-    safe(&json!({"project": project}).to_string())
-}
-
-fn encode_row(outcome: &Outcome, row: &DeploymentRow) -> serde_json::Value {
-    let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
-    let run_ids: Vec<_> = row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
-    json!({
-        "name": row.name,
-        "namespace": row.namespace,
-        "clusters": row.clusters,
-        "needs": needs,
-        "inFile": !row.has_left_the_file,
-        "result": as_constant(row.ending.state()),
-        "notes": row.notes,
-        "error": row.error_text(),
-        "runIds": run_ids,
-        "rolloutId": row.rollout.as_ref().map(|rollout| &rollout.view.info.rollout_id),
-    })
-}
-
 pub(crate) fn valid(planned: &[Planned<'_>], clusters: &[String]) -> String {
     let count = planned.iter().map(|deployment| deployment.steps.len()).sum();
     let steps = pluralize(count, noun_of(planned));
@@ -323,135 +272,4 @@ pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
 
 fn noun_of(planned: &[Planned<'_>]) -> &'static str {
     crate::model::names::noun_for(planned.iter().flat_map(|deployment| deployment.steps))
-}
-
-/// Returns the line of JSON that comes before the plan of a deployment.
-pub(crate) fn planned_as_json(
-    Planned { name, namespace, clusters, needs, .. }: &Planned<'_>,
-) -> String {
-    safe(
-        &json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs})
-            .to_string(),
-    )
-}
-
-impl Status {
-    fn state(&self) -> StateLabel {
-        if self.has_left_the_file {
-            Ending::LeftOver.state()
-        } else if self.responses.iter().all(is_absent) {
-            StateLabel::new("not deployed", Tone::Bad)
-        } else if self.has_health(Health::Unhealthy) || self.responses.iter().any(is_absent) {
-            StateLabel::new("unhealthy", Tone::Bad)
-        } else if self.responses.iter().all(|response| response.health() == Health::Healthy) {
-            StateLabel::new("healthy", Tone::Good)
-        } else {
-            Ending::Unknown.state()
-        }
-    }
-
-    /// Reports whether a cluster that could be read has this health.
-    fn has_health(&self, health: Health) -> bool {
-        self.responses
-            .iter()
-            .any(|response| response.health() == health && response.error.is_empty())
-    }
-
-    fn details(&self) -> String {
-        let absent = self.responses.iter().filter(|response| is_absent(response));
-        let mut details: Vec<_> = absent.flat_map(|response| response.warnings.clone()).collect();
-        details.dedup();
-        details.insert(0, self.versions());
-        details.retain(|detail| !detail.is_empty());
-        details.join("; ")
-    }
-
-    /// Returns each version and revision with its clusters. The clusters are left out if all of
-    /// them have the same version and revision.
-    fn versions(&self) -> String {
-        let mut clusters = BTreeMap::<_, Vec<_>>::new();
-        for response in &self.responses {
-            let mut facts = Vec::new();
-            if let Some(deployment) = &response.deployment {
-                facts
-                    .extend(Some(deployment.version.clone()).filter(|version| !version.is_empty()));
-                facts.extend(
-                    (deployment.revision > 0).then(|| format!("revision {}", deployment.revision)),
-                );
-                if deployment.in_progress || deployment.state() != DeploymentState::Deployed {
-                    facts.push(super::deployments::state(deployment));
-                }
-            }
-            if !facts.is_empty() {
-                clusters.entry(facts.join(", ")).or_default().push(&response.cluster);
-            }
-        }
-
-        let versions = clusters.iter().map(|(facts, names)| {
-            if names.len() == self.responses.len() {
-                facts.clone()
-            } else {
-                format!("{facts} on {}", some_of(names, IN_CELL))
-            }
-        });
-        versions.collect::<Vec<_>>().join("; ")
-    }
-}
-
-fn is_absent(response: &GetStatusResponse) -> bool {
-    response.deployment.is_none() && response.error.is_empty()
-}
-
-/// Returns one line of JSON, with a `GetStatusResponse` for each cluster.
-pub(crate) fn status_as_json(status: &Status) -> String {
-    let clusters: Vec<serde_json::Value> = status
-        .responses
-        .iter()
-        .filter_map(|response| serde_json::from_str(&super::json::object(response)).ok())
-        .collect();
-    let health = as_constant(status.state());
-    safe(
-        &json!({
-            "deployment": status.name,
-            "namespace": status.namespace,
-            "health": health,
-            "clusters": clusters,
-        })
-        .to_string(),
-    )
-}
-
-fn as_constant(state: StateLabel) -> String {
-    state.text.to_uppercase().replace(' ', "_")
-}
-
-/// Returns what needs attention in each deployment, and then a table of all.
-pub(crate) fn status(all: &[Status]) -> String {
-    let mut parts = Vec::new();
-    for status in all.iter().filter(|status| {
-        status
-            .responses
-            .iter()
-            .any(|response| response.deployment.is_some() || !response.error.is_empty())
-    }) {
-        for response in &status.responses {
-            let is_changed = response.objects.iter().any(|object| !object.changed_by.is_empty());
-            if response.health() != Health::Healthy || is_changed || !response.warnings.is_empty() {
-                parts.push(super::deployments::findings_of_status(&status.name, response));
-            }
-        }
-    }
-
-    let rows = all.iter().map(|status| {
-        let details = if status.may_be_anothers {
-            "an earlier release has deployed it, perhaps with other variables".into()
-        } else if status.has_left_the_file {
-            "the file no longer has it; `deploy --prune` undeploys it".into()
-        } else {
-            status.details()
-        };
-        ([status.name.clone(), status.namespace.clone()], status.state(), details)
-    });
-    parts.push(with_states(["deployment", "namespace", "health", "details"], rows.collect()));
-    parts.join("\n\n")
 }

@@ -16,7 +16,6 @@ use super::{
     work::{ProjectContext, has_passed},
 };
 use crate::{
-    args::Format,
     commands::{rollout::RolledOut, session::Session},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -25,7 +24,8 @@ use crate::{
         project::{DeploymentRollout, Ending, RecordedRun},
     },
     plan::Plan,
-    render, rollout,
+    render::{self, Format},
+    rollout,
     run::Method,
     sources::project::machine::{Deployed, Progress},
 };

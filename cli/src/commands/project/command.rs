@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::task::Tasks;
 use crate::{
     args,
-    commands::deploy::Subcommand,
+    commands::subcommand::Subcommand,
     connect::{Executor, Planner},
     render::Screen,
     sources::project::Project,

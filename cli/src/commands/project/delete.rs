@@ -9,7 +9,6 @@ use switchyard_proto::v1::{
 
 use super::work::ProjectContext;
 use crate::{
-    args::Format,
     commands::session::Session,
     deployment::origin::Origin,
     error::{Error, Exit},
@@ -19,7 +18,7 @@ use crate::{
         run::Run,
     },
     plan::Plan,
-    render,
+    render::{self, Format},
     revisions::{self, ClusterRevision},
     run::Method,
     sources::project::{

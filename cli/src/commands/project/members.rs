@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
-    commands::deploy::Subcommand,
+    commands::subcommand::Subcommand,
     digest,
     sources::project::{
         former,

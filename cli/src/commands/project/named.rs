@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{scope, task};
+use super::task;
 use crate::{
     args::{Command, NamedDeployment},
     connect::Executor,
@@ -37,7 +37,7 @@ pub(in crate::commands) async fn place(
 }
 
 async fn connect(named: &NamedDeployment<'_>) -> Result<Executor, Error> {
-    Executor::for_revisions(named.server, named.kubeconfig, named.lock_namespace).await
+    Executor::reading(named.server, named.kubeconfig, named.lock_namespace).await
 }
 
 /// Returns the namespace and the clusters of the deployment.
@@ -64,7 +64,7 @@ async fn find(
             return Err(Error::Cluster(format!(
                 "on cluster {cluster}, {} belongs to {}",
                 named.name,
-                scope::in_words(&holder)
+                holder.in_words()
             )));
         }
     }

@@ -8,14 +8,15 @@ use super::{
     task::{self, DeploymentTask, Tasks},
 };
 use crate::{
-    args::{self, Input, Offline, Output, PlanFormat, Render},
+    args::{self, Input, Offline, Output, PlanFormat, Render, connect},
     commands::{plan, render::print, session::Recording},
-    connect::{self, Executor},
+    connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
+    model::project::Planned,
     picture,
     plan::Plan,
-    render::{self, Screen, json, project::Planned},
+    render::{self, Screen, json},
     sources::{
         deployment_source::DeploymentSource,
         project::{Extent, Project, ProjectFiles},
@@ -103,7 +104,7 @@ pub(super) async fn plan(
         (PlanFormat::Dot, _) => screen.result(&picture::dot(&as_steps(&planned))),
         (PlanFormat::Json, _) => {
             for ((task, plan), planned) in read.tasks.iter().zip(&plans).zip(&planned) {
-                screen.result(&render::project::planned_as_json(planned));
+                screen.result(&render::json::project::planned(planned));
                 task.screen.result(&json::line("header", &plan.header));
                 plan.steps.iter().for_each(|step| task.screen.result(&json::line("step", step)));
             }
@@ -137,7 +138,7 @@ pub(super) async fn render(
     } else {
         let executor = interruptible(
             stop,
-            Executor::for_revisions(None, kubeconfig, flags.lock_namespace.as_deref()),
+            Executor::reading(None, kubeconfig, flags.lock_namespace.as_deref()),
         )
         .await?;
         executor.keep_connections();

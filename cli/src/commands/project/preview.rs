@@ -15,7 +15,6 @@ use super::{
     work::ProjectContext,
 };
 use crate::{
-    args::Format,
     commands::plan_sources::{by_cluster, grouped},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -24,7 +23,7 @@ use crate::{
         project::{Ending, RecordedRun},
     },
     plan::Plan,
-    render::json,
+    render::{Format, json},
     run::Method,
     sources::project::{
         declarations::ClusterObject,

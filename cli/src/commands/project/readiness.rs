@@ -6,7 +6,7 @@ use std::{collections::HashSet, time::Duration};
 use switchyard_proto::v1::{GetStatusResponse, Health, ObjectRef, ObjectStatus, Readiness};
 use tokio::time::{Instant, sleep};
 
-use super::{status, work::ProjectContext};
+use super::work::ProjectContext;
 use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
@@ -14,6 +14,7 @@ use crate::{
         names::{Label, some_of, target_name},
         project::Ending,
     },
+    records,
 };
 
 /// The executor's default for the wait of a step.
@@ -75,9 +76,13 @@ impl ProjectContext<'_> {
         let design_id = self.design_id(position);
 
         loop {
-            let responses =
-                status::get(self.online.executor, &design_id, &task.namespace, clusters.clone())
-                    .await?;
+            let responses = records::status(
+                self.online.executor,
+                &design_id,
+                &task.namespace,
+                clusters.clone(),
+            )
+            .await?;
             let look = judge(&responses, &not_waited_for);
             if matches!(look, Look::Ready | Look::Unready { is_final: true, .. })
                 || Instant::now() >= deadline

@@ -1,15 +1,16 @@
 //! Writes the page of a project, and those of its runs and rollouts into a folder beside it.
 
 use crate::{
-    commands::{
-        rollout::{Folder, write_report},
-        runs::ReportFile,
-    },
+    commands::rollout::write_report,
     connect::Executor,
     error::Error,
     model::{project::Outcome, run::Run},
     render::Screen,
-    report::{page::Link, project::html},
+    report::{
+        file::{Folder, ReportFile},
+        page::Link,
+        project::html,
+    },
 };
 
 pub(super) async fn write(

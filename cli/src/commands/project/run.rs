@@ -19,16 +19,16 @@ use super::{
     work::ProjectContext,
 };
 use crate::{
-    args::{self, Format},
-    commands::{deploy::Subcommand, rollout::Staged, runs::ReportFile, session::Mode},
-    connect::{self, Executor},
+    args::{self, Need, connect},
+    commands::{rollout::Staged, session::Mode, subcommand::Subcommand},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
         names::some_of,
         project::{DeploymentRow, Ending, Outcome, ProjectVerb},
     },
-    render::{self, Screen},
+    render::{self, Format, Screen},
+    report::file::ReportFile,
     run::Method,
     sources::{
         deployment_source::{DeploymentSource, FromHelm},
@@ -40,7 +40,6 @@ use crate::{
         },
         sops::WithoutKey,
     },
-    store::Need,
 };
 
 pub(super) async fn run(
@@ -77,7 +76,7 @@ pub(super) async fn run(
     let executor_flags = with_health_rules(&run.executor, &project, screen);
     let executor = interruptible(
         stop,
-        Executor::start(&executor_flags, &input.credentials, need, webhooks, screen),
+        connect::executor(&executor_flags, &input.credentials, need, webhooks, screen),
     )
     .await?;
     if mode.only_shows() {
@@ -116,8 +115,7 @@ pub(super) async fn run(
     };
 
     let ended = Box::pin(working).await;
-    executor.send_events(screen).await;
-    executor.finish(ended).await
+    connect::finish_with_webhooks(executor, ended, screen).await
 }
 
 /// Returns the flags with the project's `healthRules`, unless they have rules of their own.

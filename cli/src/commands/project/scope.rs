@@ -7,7 +7,7 @@ use switchyard_proto::v1::{OnFailure, Operation};
 use super::{command::ProjectCommand, task::DeploymentTask};
 use crate::{
     args,
-    commands::{deploy::Subcommand, session::Mode},
+    commands::{session::Mode, subcommand::Subcommand},
     error::{Error, Exit},
     model::{names::some_of, project::Outcome},
     render,
@@ -129,19 +129,6 @@ impl ProjectCommand<'_> {
     }
 }
 
-/// Returns to whom a deployment belongs, to follow "it belongs to".
-pub(super) fn in_words(holder: &Holder) -> String {
-    match holder {
-        Holder::Project { project, environment } => {
-            format!("project {project} in environment {environment}")
-        }
-        Holder::Environment(environment) => format!("environment {environment}"),
-        Holder::Values => {
-            "this environment with other values of --var or of environment variables".into()
-        }
-    }
-}
-
 /// Applies the environment's `deleteData` to a task, unless the data is another environment's too.
 fn permit_deleting_data(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
     if !task.clusters.iter().any(|cluster| ownership.is_shared(task.place(), cluster)) {
@@ -170,7 +157,7 @@ fn claim(task: &mut DeploymentTask, ownership: &Ownership<'_>, takes_ownership: 
                 };
                 task.refusal = Some(format!(
                     "on cluster {cluster}, it belongs to {}; {advice} with --take-ownership",
-                    in_words(&holder)
+                    holder.in_words()
                 ));
                 break;
             }
@@ -190,7 +177,7 @@ fn release(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
                 task.refusal = Some(format!(
                     "on cluster {cluster}, it belongs to {}; `switchyard undeploy {} -n {} \
                      --context {cluster}` removes it all the same",
-                    in_words(&holder),
+                    holder.in_words(),
                     task.name,
                     task.namespace
                 ));
@@ -208,7 +195,7 @@ fn release(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
 pub(super) fn note_on_sharing(task: &DeploymentTask) -> Option<String> {
     let (_, first) = task.departures.first()?;
     let holder = match first {
-        Departure::Stay(holder) | Departure::Refuse(holder) => in_words(holder),
+        Departure::Stay(holder) | Departure::Refuse(holder) => holder.in_words(),
         Departure::Leave(_) | Departure::Remove => "another environment".into(),
     };
     let clusters: Vec<_> = task.departures.iter().map(|(cluster, _)| cluster).collect();

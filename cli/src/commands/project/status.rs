@@ -3,17 +3,18 @@
 use std::time::Instant;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse};
+use switchyard_proto::v1::GetStatusResponse;
 use tokio_util::sync::CancellationToken;
 
-use super::{scope, task};
+use super::task;
 use crate::{
-    args::{self, DeploymentArgs},
+    args::{self, DeploymentArgs, connect},
     commands::records::{PAUSE, StatusView, exit},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
-    render::{self, Screen, project::Status},
+    model::project_status::Status,
+    render::{self, Screen},
     sources::{
         project::{
             Extent, Project, ProjectFiles, order::Selection, ownership::Ownership,
@@ -37,7 +38,7 @@ pub(super) async fn run(
     let project =
         interruptible(stop, Project::read(flags.choice(), Extent::Names, &mut files)).await?;
 
-    let connecting = Executor::reading_with(&named.clusters, project.health_rules.as_deref());
+    let connecting = connect::reading(&named.clusters, project.health_rules.as_deref());
     let executor = interruptible(stop, connecting).await?;
     executor.keep_connections();
     let ended = match interruptible(stop, show(&project, named, watches, &executor, screen)).await {
@@ -65,9 +66,9 @@ async fn show(
         let statuses = read(project, &selection, &clusters, executor).await?;
         let text = match &statuses[..] {
             [only] if !selection.is_whole() => render::status(&only.name, &only.responses),
-            _ => render::project::status(&statuses),
+            _ => render::project_status::status(&statuses),
         };
-        view.show(text, statuses.iter().map(render::project::status_as_json));
+        view.show(text, statuses.iter().map(render::json::project::status));
 
         if !watches {
             return Ok(exit(
@@ -123,7 +124,7 @@ async fn of_one(
         if let Some(error) = records.unread.get(cluster) {
             responses.push(GetStatusResponse { error: error.clone(), ..absent });
         } else if let Some(holder) = ownership.holder(place, cluster) {
-            let holder = scope::in_words(&holder);
+            let holder = holder.in_words();
             let warnings = vec![format!("the deployment with this name belongs to {holder}")];
             responses.push(GetStatusResponse { warnings, ..absent });
         } else {
@@ -133,7 +134,7 @@ async fn of_one(
 
     let recorded = own.iter().find_map(|cluster| records.find(place, cluster));
     let name = recorded.map_or(place.name, |deployment| &deployment.design_id);
-    responses.extend(get(executor, name, place.namespace, own).await?);
+    responses.extend(crate::records::status(executor, name, place.namespace, own).await?);
 
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {
@@ -143,28 +144,4 @@ async fn of_one(
         may_be_anothers: false,
         responses,
     })
-}
-
-/// Returns the status of a deployment, which `name` names or identifies, on some clusters.
-pub(super) async fn get(
-    executor: &Executor,
-    name: &str,
-    namespace: &str,
-    clusters: Vec<String>,
-) -> Result<Vec<GetStatusResponse>, Error> {
-    // A filter without clusters stands for all of them.
-    if clusters.is_empty() {
-        return Ok(Vec::new());
-    }
-
-    let filter = DeploymentFilter {
-        clusters,
-        name: name.to_owned(),
-        instance: Some(String::new()),
-        namespace: namespace.to_owned(),
-        ..DeploymentFilter::default()
-    };
-    let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
-    let responses = executor.deployments.clone().get_status(request).await;
-    responses.map_err(Error::Refused)?.into_inner().try_collect().await.map_err(Error::Refused)
 }

@@ -15,14 +15,14 @@ use super::{
     task::{self, DeploymentTask},
 };
 use crate::{
-    approval::{Hold, Stdin, Terminal},
-    args::Format,
+    approval::{Stdin, Terminal},
     commands::{
-        deploy::Subcommand,
         session::{Session, check_hold},
+        subcommand::Subcommand,
     },
     deployment::origin::Origin,
     error::{Error, Exit},
+    hold::Hold,
     interrupt::interruptible,
     model::{
         changes::MergedChanges,
@@ -30,7 +30,7 @@ use crate::{
         run::Run,
     },
     plan::Plan,
-    render,
+    render::{self, Format},
     run::Method,
     sources::project::{
         former::{self, ATTEMPT_LABEL, Former},

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{self, RolloutState};
 use super::follow::{Approvals, RolloutFollower};
 use crate::{
     approval::{Stdin, Terminal},
-    args::{self, Format},
+    args,
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -16,7 +16,7 @@ use crate::{
         rollout::subject,
         run::Run,
     },
-    render::{self, Screen, json},
+    render::{self, Format, Screen, json},
 };
 
 /// Number of runs that are read at the same time.

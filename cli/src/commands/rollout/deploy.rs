@@ -8,16 +8,13 @@ use switchyard_proto::v1::{
 
 use super::follow::{Approvals, RolloutFollower};
 use crate::{
-    approval::{Hold, Stdin, Terminal},
-    args::Format,
-    commands::{
-        runs::ReportFile,
-        session::{Mode, Session},
-    },
+    approval::{Stdin, Terminal},
+    commands::session::{Mode, Session},
     connect::Executor,
     deployment::{Deployment, Inputs, origin::Origin},
     digest::{self, Digest},
     error::{Error, Exit, violations},
+    hold::Hold,
     interrupt::interruptible,
     model::{
         rollout::{View, on_failure, subject},
@@ -25,7 +22,9 @@ use crate::{
     },
     plan::Plan,
     reconnect::{is_lost, is_passing},
-    render, rollout,
+    render::{self, Format},
+    report::file::ReportFile,
+    rollout,
     run::Method,
     sources::{deployment_source::DeploymentSource, home::IN_CLUSTER},
 };

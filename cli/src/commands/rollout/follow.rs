@@ -10,8 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     approval::{Stdin, Terminal},
-    args::Format,
-    commands::runs,
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -19,8 +17,8 @@ use crate::{
         rollout::{View, stage_name, subject},
         run::Run,
     },
-    render::{self, Attendance, LiveRollout, RolloutDryRuns, Screen},
-    rollout,
+    render::{self, Attendance, Format, LiveRollout, RolloutDryRuns, Screen},
+    rollout, run,
 };
 
 /// Pause between two updates of the table while no event arrives.
@@ -251,7 +249,7 @@ impl RolloutFollower<'_> {
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the
     /// diffs also after one.
     pub(super) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
-        runs::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
+        run::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
     }
 
     /// Prints the state of the rollout, with the diffs that somebody has to decide on.

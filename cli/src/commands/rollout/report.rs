@@ -1,51 +1,23 @@
 //! Writes the page of a rollout, and those of its runs into a folder beside it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutRun};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
-    commands::runs::{self, ReportFile, page_name},
     connect::Executor,
     error::Error,
     model::{rollout::View, run::Run},
     render::Screen,
-    report::{diff::DryRunDiff, rollout::RolloutReport},
-    rollout,
+    report::{
+        diff::DryRunDiff,
+        file::{Folder, ReportFile},
+        rollout::RolloutReport,
+    },
+    rollout, run,
 };
-
-/// What is escaped of a folder's name in a link.
-const IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
-
-/// The folder beside a page, for the pages that it links to.
-pub(in crate::commands) struct Folder {
-    path: PathBuf,
-    url: String,
-}
-
-impl Folder {
-    pub(in crate::commands) fn beside(page: &Path) -> Result<Self, Error> {
-        let name = format!("{}-runs", page.file_stem().unwrap_or_default().display());
-        let path = page.with_file_name(&name);
-        std::fs::create_dir_all(&path)
-            .map_err(|source| Error::Report { path: path.clone(), source })?;
-        Ok(Self { path, url: utf8_percent_encode(&name, IN_URL).to_string() })
-    }
-
-    /// Returns the file for the page of a run or a rollout, and the link to it.
-    pub(in crate::commands) fn page(
-        &self,
-        what: &str,
-        id: &str,
-        screen: &Screen,
-    ) -> Result<(ReportFile, String), Error> {
-        let name = page_name(what, id);
-        Ok((ReportFile::prepare(&self.path.join(&name), screen)?, format!("{}/{name}", self.url)))
-    }
-}
 
 pub(in crate::commands) async fn write(
     executor: &Executor,
@@ -85,7 +57,7 @@ async fn write_runs(
     for cluster in &report.view.clusters {
         let mut dry_run = Vec::new();
         for listed in ended_runs(cluster) {
-            let events = match runs::events(
+            let events = match run::events(
                 executor,
                 listed.run_id.clone(),
                 screen,

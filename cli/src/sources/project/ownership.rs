@@ -67,6 +67,21 @@ pub(crate) enum Holder {
     Values,
 }
 
+impl Holder {
+    /// Returns to whom a deployment belongs, to follow "it belongs to".
+    pub(crate) fn in_words(&self) -> String {
+        match self {
+            Self::Project { project, environment } => {
+                format!("project {project} in environment {environment}")
+            }
+            Self::Environment(environment) => format!("environment {environment}"),
+            Self::Values => {
+                "this environment with other values of --var or of environment variables".into()
+            }
+        }
+    }
+}
+
 /// What an undeploy does on one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
