@@ -1,6 +1,7 @@
 //! The command line, and the request that it stands for.
 
 mod chart;
+pub(crate) mod completion;
 pub(crate) mod connect;
 mod console;
 mod current;
@@ -49,7 +50,7 @@ pub(crate) use self::{
     rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
     store::Need,
 };
-use crate::{model::names::DIRECT, token::TokenFile};
+use crate::{client::token::TokenFile, view::names::DIRECT};
 
 /// Deploys manifests, Helm charts and more to one or many Kubernetes clusters.
 #[derive(Debug, clap::Parser)]

@@ -5,7 +5,6 @@ mod deploy;
 mod drift;
 mod get;
 mod plan;
-mod plan_sources;
 mod project;
 mod records;
 mod registry;
@@ -14,18 +13,16 @@ mod repair;
 mod rollback;
 mod rollout;
 mod runs;
-mod session;
-mod subcommand;
+pub(crate) mod serve;
 
 use tokio_util::sync::CancellationToken;
 
-use self::subcommand::{DeployVerb, Subcommand};
 use crate::{
-    args::{self, Apply, Command, Remove, connect},
-    completion,
+    args::{self, Apply, Command, Remove, completion, connect},
+    deployment::subcommand::{DeployVerb, Subcommand},
     error::{Error, Exit},
     interrupt::interruptible,
-    render::Screen,
+    output::Screen,
 };
 
 pub(crate) async fn run(

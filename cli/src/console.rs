@@ -44,8 +44,8 @@ use self::{
 };
 use crate::{
     args::ConsoleFlags,
-    connect::Executor,
-    report::{
+    client::connect::Executor,
+    output::html::{
         address::Address,
         page::{Live, Page},
     },

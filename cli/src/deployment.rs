@@ -4,6 +4,7 @@
 //! A project makes the inputs from its file. What differs between manifests, a chart and a mere
 //! name is decided here and in [`origin`].
 
+pub(crate) mod approval;
 mod calls;
 mod chart;
 mod earlier_values;
@@ -18,6 +19,9 @@ pub(crate) mod patches;
 mod problems;
 mod rendering;
 mod request;
+pub(crate) mod rollout;
+pub(crate) mod session;
+pub(crate) mod subcommand;
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
@@ -26,18 +30,20 @@ pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
 use self::{files::OfClusters, origin::Origin, request::PlannerRequest};
 use crate::{
     args,
-    connect::Planner,
+    client::{
+        connect::Planner,
+        plan::{self, Plan, Refusal},
+    },
     digest::{self, Digest},
     error::Error,
-    plan::{self, Plan, Refusal},
-    render::Screen,
-    sources::{
+    input::{
         chart::{Release, values::Argument},
         deployment_source::{ClusterGroup, DeploymentSource},
         download::TlsOptions,
         fleet::{ClusterValueFiles, Fleet},
         sops::Sops,
     },
+    output::Screen,
 };
 
 /// Stands in for name, namespace and cluster where nothing is deployed.

@@ -6,7 +6,7 @@ use switchyard_service::status::{ErrorReason, reason_of};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::sources::error::{InputProblems, ReadError};
+use crate::input::error::{InputProblems, ReadError};
 
 /// Exit codes. Scripts depend on them. Of several results, the highest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,7 @@ use futures::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::{error::Error, render::Screen};
+use crate::{error::Error, output::Screen};
 
 /// Returns a future that cancels `stop` at the first signal, and ends at the second.
 pub(crate) fn listen(

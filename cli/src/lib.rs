@@ -1,39 +1,23 @@
 //! The `switchyard` command: a client of planner and executor that renders their results and
 //! decides nothing about a run.
 
-mod approval;
 mod args;
+mod client;
 mod commands;
-mod completion;
-mod connect;
 mod console;
 mod deployment;
-mod dial;
 mod digest;
 mod error;
-mod history;
-mod hold;
+mod input;
 mod interrupt;
 mod labels;
 mod limits;
-mod mask;
-mod messages;
-mod model;
-mod plan;
-mod reconnect;
-mod records;
-mod revisions;
-mod rollout;
-mod run;
-mod serve;
-mod sources;
-mod store;
-mod token;
+mod project;
+mod view;
+mod yaml;
 
-mod picture;
+pub mod output;
 pub mod reference;
-pub mod render;
-pub mod report;
 
 use std::{ffi::OsString, process::ExitCode};
 
@@ -42,9 +26,10 @@ use switchyard_service::telemetry;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    args::{Args, Command},
+    args::{Args, Command, completion},
+    commands::serve,
     error::{Error, Exit},
-    render::Screen,
+    output::Screen,
 };
 
 /// Runs the command with the arguments of this process.
@@ -95,7 +80,7 @@ pub fn main() -> ExitCode {
     let ended = ended.and_then(|exit| screen.check().map(|()| exit).map_err(Error::Output));
     let exit: Exit = ended.unwrap_or_else(|error| {
         let exit = error.exit();
-        render::show_error(&screen, is_json, error);
+        output::show_error(&screen, is_json, error);
         exit
     });
     ExitCode::from(exit as u8)

@@ -7,8 +7,8 @@ use clap::CommandFactory as _;
 pub use crate::args::help::flags_of_group;
 use crate::{
     args::{Args, help},
+    commands::serve::ServeFlags,
     error::Exit,
-    serve::ServeFlags,
 };
 
 /// The subcommands of each group, separated by spaces.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use switchyard_cli::report::html;
+use switchyard_cli::output::html::html;
 use switchyard_proto::v1::{execute_response::Event, *};
 
 const SECRET: &str = "hunter2";

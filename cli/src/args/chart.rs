@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::sources::{
+use crate::input::{
     chart::options::{ChartOptions, Password, ValueOptions},
     download::TlsOptions,
 };

@@ -7,11 +7,13 @@ use switchyard_proto::v1::registry_service_client::RegistryServiceClient;
 
 use super::{Clusters, Credentials, ExecutorArgs, History, Input, Models, Need, store};
 use crate::{
-    connect::{self, Executor, Planner},
-    dial::{Server, Transport},
+    client::{
+        connect::{self, Executor, Planner},
+        dial::{Server, Transport},
+        reconnect::OutageListener,
+    },
     error::Error,
-    reconnect::OutageListener,
-    render::{self, Screen},
+    output::{Screen, text},
 };
 
 impl Credentials {
@@ -121,7 +123,7 @@ pub(crate) async fn finish_with_webhooks<T>(
     screen: &Screen,
 ) -> Result<T, Error> {
     for warning in executor.send_events().await {
-        screen.note(&render::caution(&warning));
+        screen.note(&text::caution(&warning));
     }
     executor.finish(ended).await
 }

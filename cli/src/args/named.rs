@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{Clusters, Command, Credentials, ExecutorArgs, FlagError, Input, ProjectArgs};
-use crate::dial::Server;
+use crate::client::dial::Server;
 
 /// The deployment of such a command, and how its clusters are reached.
 pub(crate) struct NamedDeployment<'a> {

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use crate::render::Format;
+use crate::output::Format;
 
 /// Of a command whose result is a list or a single finding.
 #[derive(Clone, Copy, Debug, clap::Args)]

@@ -6,9 +6,9 @@ use switchyard_executor::embedded::Settings;
 
 use super::Store;
 use crate::{
+    client::store::default_url,
     error::Error,
-    render::{self, Screen},
-    store::default_url,
+    output::{Screen, text},
 };
 
 /// What a command needs the store for.
@@ -64,7 +64,7 @@ pub(super) fn configure(
             Err(why) => {
                 let text =
                     format!("runs and rollouts are not shown: {why}. Name a store with --store");
-                screen.note(&render::caution(&text));
+                screen.note(&text::caution(&text));
                 return Ok(());
             }
         },
@@ -75,7 +75,7 @@ pub(super) fn configure(
                     "this run is not recorded: {why}. Name a store with --store, or use --store \
                      none"
                 );
-                screen.note(&render::caution(&text));
+                screen.note(&text::caution(&text));
                 return Ok(());
             }
         },

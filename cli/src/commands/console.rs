@@ -15,13 +15,13 @@ use tonic::Code;
 use super::rollout;
 use crate::{
     args::{ConsoleArgs, Need, connect},
-    connect::Executor,
+    client::connect::Executor,
     console::{self, Console, Login, Settings},
     deployment::given,
     error::{Error, Exit},
+    input::{files, fleet::Fleet},
     interrupt::interruptible,
-    render::Screen,
-    sources::{fleet::Fleet, input},
+    output::Screen,
 };
 
 pub(super) async fn run(
@@ -137,7 +137,7 @@ async fn contexts(
 }
 
 async fn members(path: &Path, executor: &Executor) -> Result<Vec<String>, Error> {
-    let fleet = Fleet::of(input::one_file(path).await?, path)?;
+    let fleet = Fleet::of(files::one_file(path).await?, path)?;
     given::contexts_of(&fleet, executor).await
 }
 

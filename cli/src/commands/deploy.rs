@@ -4,24 +4,22 @@
 use switchyard_proto::v1::{Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    rollout::Staged,
-    subcommand::{DeployVerb, Subcommand},
-};
 use crate::{
     args::{Need, connect},
-    connect::Executor,
-    deployment::{Calls, Deployment, given, patches, refuse_releases},
+    client::{connect::Executor, records},
+    deployment::{
+        Calls, Deployment, given, patches, refuse_releases,
+        rollout::start::Staged,
+        subcommand::{DeployVerb, Subcommand},
+    },
     error::{Error, Exit},
-    interrupt::interruptible,
-    records,
-    render::Screen,
-    report::file::ReportFile,
-    sources::{
+    input::{
         deployment_source::{DeploymentSource, FromHelm},
         fleet::Fleet,
         sops::{Sops, WithoutKey},
     },
+    interrupt::interruptible,
+    output::{Screen, html::file::ReportFile},
 };
 
 impl Subcommand {

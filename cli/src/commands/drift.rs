@@ -12,20 +12,21 @@ use tonic::Code;
 
 use crate::{
     args::{self, Apply, Drift, Need, connect},
-    connect::Executor,
+    client::{
+        connect::Executor,
+        hold::Hold,
+        records,
+        revisions::{self, ClusterRevision},
+        run::{self, EventSource, Method, RunCall},
+    },
     deployment::given,
     error::{Error, Exit},
-    hold::Hold,
     interrupt::interruptible,
-    model::{
+    output::{DriftReport, Screen, html::file::ReportFile, text},
+    view::{
         drift::{DriftFinding, DriftResult, DriftVerdict},
         run::Run,
     },
-    records,
-    render::{self, DriftReport, Screen},
-    report::file::ReportFile,
-    revisions::{self, ClusterRevision},
-    run::{self, EventSource, Method, RunCall},
 };
 
 /// Number of deployments that are compared at the same time. A list waits up to 100 ms for the API
@@ -69,7 +70,7 @@ impl DriftCheck<'_> {
         for ListDeploymentsResponse { cluster, warning, .. } in
             listed.iter().filter(|response| !response.warning.is_empty())
         {
-            self.screen.note(&render::caution(&format!(
+            self.screen.note(&text::caution(&format!(
                 "cluster {cluster}: {warning}; --namespace searches another"
             )));
         }

@@ -7,12 +7,10 @@ use tokio_util::sync::CancellationToken;
 use super::render::print_content;
 use crate::{
     args::{ContentArg, Get},
-    connect::Executor,
+    client::{connect::Executor, records, revisions},
     error::{Error, Exit},
     interrupt::interruptible,
-    records,
-    render::{Screen, objects},
-    revisions,
+    output::{Screen, objects},
 };
 
 pub(super) async fn run(

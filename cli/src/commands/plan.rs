@@ -9,18 +9,16 @@ use switchyard_proto::{
 
 use crate::{
     args::{Input, Offline, Output, PlanFormat, connect},
-    connect::Executor,
+    client::{connect::Executor, plan::Plan},
     deployment::{Deployment, PLACEHOLDER, given, patches},
     error::{Error, Exit},
-    model::rollout::in_no_stage,
-    picture,
-    plan::Plan,
-    render::{self, Screen, json},
-    sources::{
+    input::{
         deployment_source::DeploymentSource,
         fleet::Fleet,
         sops::{Sops, WithoutKey},
     },
+    output::{Screen, json, picture, text},
+    view::rollout::in_no_stage,
 };
 
 /// What a plan without clusters is for.
@@ -45,9 +43,9 @@ pub(super) async fn validate(
     if output.is_json() {
         screen.result(&json::line("header", &plan.header));
     } else if input.fleet.is_some() {
-        screen.result(&render::valid_on_clusters(&plan.header, &plan.steps));
+        screen.result(&text::valid_on_clusters(&plan.header, &plan.steps));
     } else {
-        screen.result(&render::valid(&plan.header, &plan.steps));
+        screen.result(&text::valid(&plan.header, &plan.steps));
     }
     Ok(Exit::Done)
 }
@@ -60,7 +58,7 @@ pub(super) fn check_stages(
     screen: &Screen,
 ) -> Result<(), Error> {
     if !strategy.without_stage.is_empty() {
-        screen.note(&render::caution(&in_no_stage(&strategy.without_stage, 0)));
+        screen.note(&text::caution(&in_no_stage(&strategy.without_stage, 0)));
     }
     let is_test = |step: &&v1::PlanStep| {
         step.hook_events.iter().any(|event| event == hooks::Event::Test.name())
@@ -114,7 +112,7 @@ pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen
     let advice = "name the clusters with --context";
     match format {
         PlanFormat::Text => {
-            screen.result(&render::rollout::strategy(&strategy));
+            screen.result(&text::rollout::strategy(&strategy));
             if has_patterns {
                 screen.say(&format!(
                     "for a stage with a pattern, `atOnce` and `maxFailures` are not shown; \
@@ -208,7 +206,7 @@ fn show(
             if input.contexts.is_empty() && input.fleet.is_none() {
                 replace_placeholder(&mut steps);
             }
-            screen.result(&render::plan_with_variants(&header, &steps, &variants));
+            screen.result(&text::plan_with_variants(&header, &steps, &variants));
         }
         PlanFormat::Mermaid => screen.result(&picture::mermaid(&steps)),
         PlanFormat::Dot => screen.result(&picture::dot(&steps)),

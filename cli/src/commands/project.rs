@@ -1,42 +1,20 @@
-//! The subcommands for a project. Each deployment of a project is an ordinary deployment, and these
-//! subcommands only order the deployments and show them together.
-//!
-//! [`task`] reads the input of each deployment, and [`prepare`] renders and plans all of them
-//! before anything is written. [`run`](mod@run) then leads from the preview to the summary. What
-//! is written, deleted or taken back in between is decided by the project's
-//! [machine](crate::sources::project::machine), and [`drive`] has the executor carry that out.
+//! The subcommands for a project.
 
-mod apply;
-mod command;
-mod declared;
-mod delete;
-mod drive;
-mod flags;
-mod go_back;
-mod members;
+mod deploy;
 mod named;
-mod objects;
 mod offline;
-mod others;
-mod prepare;
-mod preview;
-mod readiness;
 mod report;
-mod run;
-mod scope;
 mod status;
-mod task;
-mod work;
 
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::named::place;
-use super::subcommand::{DeployVerb, Subcommand};
 use crate::{
     args::{Apply, Command, Remove},
+    deployment::subcommand::{DeployVerb, Subcommand},
     error::{Error, Exit},
     interrupt::interruptible,
-    render::Screen,
+    output::Screen,
 };
 
 pub(super) async fn run(
@@ -81,5 +59,5 @@ pub(super) async fn run(
                 .into(),
         ));
     }
-    Box::pin(run::run(&subcommand, &project, screen, stop)).await
+    Box::pin(deploy::run(&subcommand, &project, screen, stop)).await
 }

@@ -10,11 +10,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     args::{Clusters, DeploymentArgs, List, connect},
-    connect::Executor,
+    client::{
+        connect::Executor,
+        records::{self, not_in_namespace},
+    },
     error::{Error, Exit},
     interrupt::interruptible,
-    records::{self, not_in_namespace},
-    render::{self, Screen, json},
+    output::{Screen, json, text},
 };
 
 /// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large
@@ -77,7 +79,7 @@ fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen
         if flags.output.is_json() {
             screen.result(&json::object(response));
         } else if !response.warning.is_empty() {
-            screen.note(&render::caution(&format!(
+            screen.note(&text::caution(&format!(
                 "cluster {}: {}; --namespace searches another",
                 response.cluster, response.warning
             )));
@@ -102,7 +104,7 @@ async fn list(
         return Ok(exit);
     }
     if responses.iter().any(|response| response.warning.is_empty()) {
-        screen.result(&render::deployments(&responses));
+        screen.result(&text::deployments(&responses));
     } else {
         screen.note("no deployments");
     }
@@ -121,7 +123,7 @@ async fn history(
         return Err(not_in_namespace(executor, &filter).await);
     }
     if !flags.output.is_json() {
-        screen.result(&render::history(&responses));
+        screen.result(&text::history(&responses));
     }
     Ok(exit)
 }
@@ -180,10 +182,8 @@ async fn status(
         if responses.iter().all(is_absent) && !watches {
             for response in &responses {
                 for warning in &response.warnings {
-                    screen.note(&render::caution(&format!(
-                        "cluster {}: {warning}",
-                        response.cluster
-                    )));
+                    screen
+                        .note(&text::caution(&format!("cluster {}: {warning}", response.cluster)));
                 }
             }
             return Err(not_in_namespace(executor, &filter).await);
@@ -192,7 +192,7 @@ async fn status(
         if filter.clusters.is_empty() && !responses.iter().all(is_absent) {
             responses.retain(|response| !is_absent(response));
         }
-        let text = render::status(&filter.name, &responses);
+        let text = text::status(&filter.name, &responses);
         view.show(text, responses.iter().map(json::object));
         if !watches {
             return Ok(exit(&responses));

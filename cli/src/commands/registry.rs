@@ -10,9 +10,9 @@ use tokio::time::timeout;
 
 use crate::{
     args::{self, connect},
-    connect::Executor,
+    client::connect::Executor,
     error::{Error, Exit},
-    render::{self, Screen, json},
+    output::{Screen, json, text},
 };
 
 /// Time limit for each request to a cluster.
@@ -36,7 +36,7 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
                 screen.result(&json::object(entry));
             }
         }
-        model => screen.result(&render::models(&entries, model.is_some())),
+        model => screen.result(&text::models(&entries, model.is_some())),
     }
     Ok(Exit::Done)
 }
@@ -98,7 +98,7 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
 #[derive(Debug, thiserror::Error)]
 enum DiscoveryError {
     #[error(transparent)]
-    Cluster(#[from] crate::connect::NoClient),
+    Cluster(#[from] crate::client::connect::NoClient),
     #[error("no response within {LIMIT:?}")]
     Timeout,
     #[error("the API server responds with HTTP {0}")]
@@ -127,7 +127,7 @@ async fn served(
     for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
         match list {
             Ok(list) => lists.push(list),
-            Err(why) => screen.note(&render::caution(&format!(
+            Err(why) => screen.note(&text::caution(&format!(
                 "the kinds of {version} on cluster {context} are left out: {why}"
             ))),
         }

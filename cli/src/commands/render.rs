@@ -7,16 +7,15 @@ use tokio_util::sync::CancellationToken;
 use super::plan::{PlanPurpose, planned};
 use crate::{
     args::{ObjectOutput, Render, connect},
-    connect::Executor,
+    client::{connect::Executor, plan::Plan},
     deployment::{Calls, Deployment, given, patches},
     error::{Error, Exit},
-    interrupt::interruptible,
-    plan::Plan,
-    render::{self, Screen, objects},
-    sources::{
+    input::{
         deployment_source::DeploymentSource,
         sops::{Sops, WithoutKey},
     },
+    interrupt::interruptible,
+    output::{Screen, objects, text},
 };
 
 pub(super) async fn run(
@@ -119,7 +118,7 @@ pub(super) fn print_content(outputs: &[String], flags: ObjectOutput, screen: &Sc
 /// Says that some output has masks, if it has. It looks like input, and may well go into a file.
 fn warn_of_masks(outputs: &[String], screen: &Screen) {
     if outputs.iter().any(|output| output.contains(MASK)) {
-        screen.note_once(render::caution(&format!(
+        screen.note_once(text::caution(&format!(
             "secret values are printed as {MASK}, so this output cannot be deployed; \
              --show-secrets prints them"
         )));

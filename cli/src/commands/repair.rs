@@ -5,18 +5,21 @@ use std::collections::BTreeMap;
 use switchyard_proto::{PROJECT_LABEL, v1::DeploymentFilter};
 use tokio_util::sync::CancellationToken;
 
-use super::session::{Mode, Session};
 use crate::{
-    approval::Stdin,
     args::{self, Apply, Approval, Need, connect},
-    connect::Executor,
-    deployment::origin::Origin,
+    client::{
+        connect::Executor,
+        records,
+        revisions::{self, ClusterRevision},
+    },
+    deployment::{
+        approval::Stdin,
+        origin::Origin,
+        session::{Mode, Session},
+    },
     error::{Error, Exit},
     interrupt::interruptible,
-    records,
-    render::{self, Screen},
-    report::file::ReportFile,
-    revisions::{self, ClusterRevision},
+    output::{Screen, html::file::ReportFile, text},
 };
 
 /// Start of the labels that say what one run was for, such as a rollback.
@@ -89,7 +92,7 @@ fn announce(chosen: &ClusterRevision<'_>, screen: &Screen) {
     let number = chosen.revision.number;
     screen.say(&format!("{cluster}: no files are named, so revision {number} is deployed again"));
     if !chosen.was_deployed_in_full() {
-        screen.note(&render::caution(&format!(
+        screen.note(&text::caution(&format!(
             "revision {number} was never deployed in full on {cluster}"
         )));
     }

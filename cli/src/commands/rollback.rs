@@ -4,20 +4,22 @@
 use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
-use super::session::{Mode, Session};
 use crate::{
-    approval::Stdin,
     args::{self, Need, connect},
-    connect::Executor,
-    deployment::origin::Origin,
+    client::{
+        connect::Executor,
+        history, records,
+        revisions::{self, ClusterRevision},
+    },
+    deployment::{
+        approval::Stdin,
+        origin::Origin,
+        session::{Mode, Session},
+    },
     error::{Error, Exit},
-    history,
     interrupt::interruptible,
-    model::names::{REVISION, ROLLBACK_TO},
-    records,
-    render::{self, Screen},
-    report::file::ReportFile,
-    revisions::{self, ClusterRevision},
+    output::{Screen, html::file::ReportFile, text},
+    view::names::{REVISION, ROLLBACK_TO},
 };
 
 pub(super) async fn run(
@@ -80,7 +82,7 @@ async fn of_run(
         earlier(executor, flags.to().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
     let header = header.unwrap_or_default();
-    let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
+    let caution = |text: &str| screen.note(&text::caution(&format!("run {} {text}", run.run_id)));
     if run.verdict() != Verdict::Succeeded {
         caution("has not succeeded, so the clusters may never have been as its plan says");
     }
@@ -123,20 +125,20 @@ async fn of_revisions(
         };
         screen.say(&format!("{cluster}: going back to revision {}{version}", revision.number));
         if revision.state() != v1::DeploymentState::Deployed {
-            screen.note(&render::caution(&format!(
+            screen.note(&text::caution(&format!(
                 "revision {} was never deployed in full on {cluster}",
                 revision.number
             )));
         }
         if to.is_none() && revisions::is_without_revision(deployment) {
-            screen.note(&render::caution(&format!(
+            screen.note(&text::caution(&format!(
                 "the last run on {cluster} stored no revision, so revision {} may be older than \
                  the version before the current one",
                 revision.number
             )));
         }
         if revision.unverified {
-            screen.note(&render::caution(&format!(
+            screen.note(&text::caution(&format!(
                 "revision {} has not passed its soak or tests on {cluster}",
                 revision.number
             )));

@@ -1,30 +1,30 @@
 //! `switchyard rollout`.
 
 mod abort;
-mod deploy;
-mod follow;
-mod report;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use switchyard_proto::v1::{self, FailedClusters};
 use switchyard_service::status::{ErrorReason, reason_of};
 use tokio_util::sync::CancellationToken;
 
-use self::follow::{Approvals, RolloutFollower};
-pub(super) use self::{
-    deploy::{RolledOut, Staged},
-    report::write as write_report,
-};
 use crate::{
-    approval::{Stdin, Terminal},
     args::{Abort, Need, RolloutRefArgs, RolloutSubcommand, Steering, connect},
-    connect::Executor,
+    client::{connect::Executor, rollout},
+    deployment::{
+        approval::{Stdin, Terminal},
+        rollout::{
+            follow::{Approvals, RolloutFollower},
+            report,
+        },
+    },
     error::{Error, Exit},
     interrupt::interruptible,
-    model::rollout::View,
-    render::{self, Format, Screen, json},
-    report::file::{ReportFile, page_name},
-    rollout,
+    output::{
+        self, Format, Screen,
+        html::file::{ReportFile, page_name},
+        json, text,
+    },
+    view::rollout::View,
 };
 
 pub(super) async fn run(
@@ -150,7 +150,7 @@ async fn list(
     } else if shown.is_empty() {
         screen.note("no rollouts");
     } else {
-        screen.result(&render::rollout::list(shown));
+        screen.result(&text::rollout::list(shown));
     }
     if all.len() > max {
         screen.note("there are older rollouts; --max shows more");
@@ -174,7 +174,7 @@ async fn act(
                 ReportFile::prepare(&path, follower.screen)?,
             )
             .await?;
-            follower.screen.result(&render::remark(&path.display().to_string()));
+            follower.screen.result(&text::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }
         RolloutSubcommand::Watch { until_end, .. } => {
@@ -227,7 +227,7 @@ async fn watch(
     is_done: fn(&View) -> bool,
 ) -> Result<Exit, Error> {
     if follower.view.is_unattended {
-        follower.screen.say(render::UNATTENDED);
+        follower.screen.say(output::UNATTENDED);
     }
     follower.view = View::before_events(&follower.id());
     let Some(watched) = follower.stop.run_until_cancelled(follower.watch(is_done)).await else {

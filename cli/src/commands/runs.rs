@@ -1,21 +1,30 @@
 //! `runs`, `report`, `watch` and `cancel`.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    pin::pin,
+};
 
-use switchyard_proto::v1::CancelRunRequest;
+use futures::{StreamExt as _, TryStreamExt as _};
+use switchyard_proto::v1::{CancelRunRequest, RunInfo};
 use tokio_util::sync::CancellationToken;
 
-use super::session;
 use crate::{
     args::{Filters, Output, RunOutput},
-    connect::Executor,
+    client::{
+        connect::Executor,
+        history,
+        run::{EventSource, events},
+    },
+    deployment::session,
     error::{Error, Exit},
-    history,
     interrupt::interruptible,
-    model::{changes::MergedChanges, run::Run},
-    render::{self, Live, Screen, json},
-    report::file::{ReportFile, page_name},
-    run::{EventSource, events},
+    output::{
+        self, Live, Screen,
+        html::file::{ReportFile, page_name},
+        json, text,
+    },
+    view::{changes::MergedChanges, run::Run},
 };
 
 pub(super) async fn list(
@@ -24,7 +33,7 @@ pub(super) async fn list(
     output: Output,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let (runs, has_more) = history::list(executor, filters).await?;
+    let (runs, has_more) = newest(executor, filters).await?;
     if output.is_json() {
         for run in &runs {
             screen.result(&json::line("run", run));
@@ -32,10 +41,10 @@ pub(super) async fn list(
     } else if runs.is_empty() {
         screen.note("no runs");
     } else {
-        screen.result(&render::runs(&runs));
+        screen.result(&text::runs(&runs));
     }
     if has_more && let Some(last) = runs.last() {
-        screen.note(&render::remark(&format!(
+        screen.note(&text::remark(&format!(
             "there are older runs; --max shows more, or --before {}",
             last.run_id
         )));
@@ -62,7 +71,7 @@ pub(super) async fn report(
     let events = events(executor, run.run_id.clone(), screen, stop).await?;
     let steps = history::outline(executor, &run.run_id).await;
     file.write(&Run::read(&steps, &events), &Run::default())?;
-    screen.result(&render::remark(&path.display().to_string()));
+    screen.result(&text::remark(&path.display().to_string()));
     Ok(Exit::Done)
 }
 
@@ -80,7 +89,7 @@ pub(super) async fn watch(
     session::show_run(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;
     let events = live.finish();
     let run = Run::read(&[], &events);
-    render::conclude(screen, output.format, &run);
+    output::conclude(screen, output.format, &run);
     if let Some(report) = report {
         let steps = history::outline(executor, &run.started.run_id).await;
         report.write(&Run::read(&steps, &events), &Run::default())?;
@@ -104,6 +113,22 @@ pub(super) async fn cancel(
         .into_inner()
         .run
         .unwrap_or_default();
-    screen.result(&if output.is_json() { json::line("run", &run) } else { render::runs(&[run]) });
+    screen.result(&if output.is_json() { json::line("run", &run) } else { text::runs(&[run]) });
     Ok(Exit::Done)
+}
+
+/// Returns the newest runs that pass the filters, and whether there are more.
+async fn newest(executor: &Executor, filters: &Filters) -> Result<(Vec<RunInfo>, bool), Error> {
+    let mut request = filters.request();
+    request.page_size = u32::try_from(filters.max).unwrap_or(u32::MAX).saturating_add(1);
+    if let Some(before) = &filters.before {
+        // ListRuns would answer an unknown id with an empty list.
+        request.before_run_id =
+            history::get(executor, before).await?.run.unwrap_or_default().run_id;
+    }
+
+    let mut wanted = pin!(history::all(executor, request));
+    let runs: Vec<_> = wanted.by_ref().take(filters.max).try_collect().await?;
+    let has_more = runs.len() == filters.max && wanted.try_next().await?.is_some();
+    Ok((runs, has_more))
 }

@@ -12,14 +12,14 @@ use tonic::Status;
 
 use super::{problem::Problem, run::RunSoFar, viewer::Viewer};
 use crate::{
-    connect::Executor,
-    model::{
+    client::connect::Executor,
+    output::html::{address::Address, diff::DryRunDiff, page::Live, rollout::SharedDiff},
+    view::{
         names::some_of,
         reversal::{self, Reversal},
         rollout::{View, stage_name},
         run::Run,
     },
-    report::{address::Address, diff::DryRunDiff, page::Live, rollout::SharedDiff},
 };
 
 /// Number of objects that an approval shows, over all its diffs. Links lead to the rest.

@@ -18,16 +18,16 @@ use super::{
     viewer::{ListedCluster, OF_CLUSTER, Viewer, cause},
 };
 use crate::{
-    connect::Executor,
-    model::{
+    client::connect::Executor,
+    output::html::{
+        address::Address,
+        page::{Link, Live, Page, Paged, Words},
+    },
+    view::{
         deployment,
         names::{some_of, time},
         overview::{Cluster, Record},
         states::{StateLabel, Tone},
-    },
-    report::{
-        address::Address,
-        page::{Link, Live, Page, Paged, Words},
     },
 };
 

@@ -13,15 +13,15 @@ use super::{
     viewer::{OF_STORE, Viewer},
 };
 use crate::{
-    connect::Executor,
-    model::{
+    client::connect::Executor,
+    output::html::{
+        address::Address,
+        page::{Live, Page},
+    },
+    view::{
         names::{deployment_name, since_1970, some_of},
         rollout::{Badge, rollout_badge, subject},
         states::{StateLabel, Tone, ending, operation},
-    },
-    report::{
-        address::Address,
-        page::{Live, Page},
     },
 };
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::model::names::date_and_time;
+use crate::view::names::date_and_time;
 
 /// A point in time, exactly and in words. Both are empty if it is not known.
 #[derive(Default)]

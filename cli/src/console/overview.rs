@@ -11,14 +11,14 @@ use super::{
     viewer::{ListedCluster, Viewer},
 };
 use crate::{
-    model::{
+    output::html::{
+        address::Address,
+        page::{Live, Page, Paged, Words},
+    },
+    view::{
         names::some_of,
         overview::{self, Cluster, Column, ColumnKind, Record, Row, Variant},
         states::{StateLabel, Tone},
-    },
-    report::{
-        address::Address,
-        page::{Live, Page, Paged, Words},
     },
 };
 

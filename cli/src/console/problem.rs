@@ -3,7 +3,10 @@
 use http::StatusCode;
 use tonic::{Code, Status};
 
-use crate::{picture::visible, reconnect::is_lost, report::rollout::as_sentence};
+use crate::{
+    client::reconnect::is_lost,
+    output::{html::rollout::as_sentence, picture::visible},
+};
 
 #[derive(Debug)]
 pub(super) enum Problem {

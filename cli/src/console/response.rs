@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use switchyard_service::http1::{self, Response};
 
 use super::problem::Problem;
-use crate::report::{address::Address, page::Page};
+use crate::output::html::{address::Address, page::Page};
 
 const STYLE: &str = concat!(
     include_str!("../../templates/report.css"),

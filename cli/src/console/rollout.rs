@@ -2,17 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::{
-    connect::Executor,
-    messages::with_flags,
-    model::rollout::View,
-    report::{
-        address::Address,
-        diff::DryRunDiff,
-        page::{Live, Page},
-        rollout::RolloutReport,
-    },
-};
 use futures::future::join_all;
 use switchyard_proto::v1::{
     GetRolloutRequest, GetRolloutResponse, WatchRolloutRequest, WatchRolloutResponse,
@@ -25,6 +14,16 @@ use super::{
     problem::Problem,
     run::RunSoFar,
     viewer::{OF_STORE, Viewer},
+};
+use crate::{
+    client::{connect::Executor, messages::with_flags},
+    output::html::{
+        address::Address,
+        diff::DryRunDiff,
+        page::{Live, Page},
+        rollout::RolloutReport,
+    },
+    view::rollout::View,
 };
 
 /// A rollout as far as it has got.

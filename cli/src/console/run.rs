@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
-use crate::{
-    connect::Executor,
-    history,
-    messages::with_flags,
-    model::run::Run,
-    report::{
-        self,
-        page::{Live, Page},
-    },
-};
 use switchyard_proto::v1::{ExecuteResponse, GetRunRequest, PlanStep, WatchRunRequest};
 use tonic::{Code, Status};
 
 use super::{
     problem::Problem,
     viewer::{OF_STORE, Viewer},
+};
+use crate::{
+    client::{connect::Executor, history, messages::with_flags},
+    output::html::{
+        self,
+        page::{Live, Page},
+    },
+    view::run::Run,
 };
 
 /// A run as far as it has got.
@@ -40,7 +38,7 @@ pub(super) async fn page(viewer: &Viewer, id: &str, live: Live<'_>) -> Result<Pa
         ),
         other => other,
     })?;
-    Ok(report::run::page(&so_far.run(), &Run::default(), Some(live))?)
+    Ok(html::run::page(&so_far.run(), &Run::default(), Some(live))?)
 }
 
 impl RunSoFar {

@@ -20,9 +20,11 @@ use super::{
     readings::{Answer, Pace, Readings},
 };
 use crate::{
-    connect::{Executor, MOST_LISTED, check_release},
-    model::overview::{Cluster, Listing},
-    records,
+    client::{
+        connect::{Executor, MOST_LISTED, check_release},
+        records,
+    },
+    view::overview::{Cluster, Listing},
 };
 
 /// For what the executor has in its store.

@@ -5,12 +5,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::problems::show_findings;
 use crate::{
-    connect::{Executor, Planner},
+    client::{
+        connect::{Executor, Planner},
+        hold::Hold,
+        plan::{self, Plan},
+        run::{self, EventSource, Method, RunCall},
+    },
     error::Error,
-    hold::Hold,
-    plan::{self, Plan},
-    render::Screen,
-    run::{self, EventSource, Method, RunCall},
+    output::Screen,
 };
 
 #[derive(Clone, Copy)]

@@ -22,17 +22,17 @@ use super::{
     request::PlannerRequest,
 };
 use crate::{
+    client::plan::{Plan, default_namespace, only_report_left_overs},
     error::{Error, Exit},
-    model::{names::target_name, run::Run},
-    plan::{Plan, default_namespace, only_report_left_overs},
-    render::{self, Format},
-    sources::{
+    input::{
         chart::{
             Chart, ChartCluster, DescribedCluster, Manifests, Release, WithCrds,
             values::ReusedValues,
         },
         deployment_source::{ChartSource, ClusterGroup, FromHelm},
     },
+    output::{Format, text},
+    view::{names::target_name, run::Run},
 };
 
 /// Number of clusters that are rendered at once. Each takes a process.
@@ -284,7 +284,7 @@ impl Renderer<'_> {
 
         let described = executor.describe(context).await?;
         for warning in &described.warnings {
-            screen.note(&render::caution(&format!("cluster {context}: {warning}")));
+            screen.note(&text::caution(&format!("cluster {context}: {warning}")));
         }
 
         Ok(ChartCluster::Described(Arc::new(DescribedCluster::new(&described))))
@@ -383,7 +383,7 @@ impl Rendered<'_> {
     fn guard_dropped(&self, options: &mut v1::RunOptions) {
         let mut takeovers = self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref());
         if options.prune() == v1::Prune::Delete && takeovers.any(Takeover::has_dropped) {
-            self.calls.screen.note(&render::caution(
+            self.calls.screen.note(&text::caution(
                 "this run prunes nothing, because its preview cannot show the deletion of these \
                  objects; the next run with --prune does",
             ));
@@ -445,8 +445,8 @@ impl Rendered<'_> {
                 let masked = masked_notes(source, plan);
                 let text = format!(
                     "\nNotes of the chart for {}:\n{}",
-                    render::remark(context),
-                    render::quotation(&masked)
+                    text::remark(context),
+                    text::quotation(&masked)
                 );
                 // The other formats are for programs and pull requests.
                 if format == Format::Text {

@@ -1,8 +1,9 @@
 //! Decides whether a chart keeps the values of its last deployment. Pure.
 
-use super::history::{DeploymentHistory, InstallStage, Last};
-use crate::sources::chart::options::ChartOptions;
 use switchyard_proto::v1::RenderedChart;
+
+use super::history::{DeploymentHistory, InstallStage, Last};
+use crate::input::chart::options::ChartOptions;
 
 /// What a command says about the values on one cluster.
 pub(super) struct ValuesRequest<'a> {

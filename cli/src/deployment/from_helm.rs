@@ -21,20 +21,24 @@ use super::{
     rendering::output_digest,
 };
 use crate::{
-    connect::Executor,
+    client::{
+        connect::Executor,
+        plan::{default_namespace, with_files},
+        records,
+        run::Method,
+    },
     error::{Error, Exit},
-    model::{names::object_label, run::Run},
-    plan::{default_namespace, with_files},
-    records, render,
-    run::Method,
-    sources::{
+    input::{
         chart::{
             Release, output,
             release::{self, ReleaseRecord, Stored},
         },
         deployment_source::FromHelm,
-        home, yaml,
+        home,
     },
+    output::text,
+    view::{names::object_label, run::Run},
+    yaml,
 };
 
 /// The caller that is recorded for the revision that is made from a Helm release.
@@ -302,7 +306,7 @@ impl Takeover {
         }
 
         if !names.is_empty() {
-            calls.screen.note(&render::remark(&format!(
+            calls.screen.note(&text::remark(&format!(
                 "the {} has objects that this version lacks; they become left-overs, which \
                  --prune deletes: {}",
                 self.label,
@@ -386,7 +390,7 @@ impl Takeover {
             let is_disowned =
                 events.is_ok_and(|events| Run::read(&[], &events).exit(false) == Exit::Done);
             if !is_disowned {
-                return calls.screen.note(&render::caution(&format!(
+                return calls.screen.note(&text::caution(&format!(
                     "objects of the {} keep the deployment's label; repeat the takeover, or \
                      remove the label with `switchyard undeploy --keep-objects`",
                     self.label
@@ -427,7 +431,7 @@ impl Takeover {
                 let path = self
                     .save(yaml::write(&values).as_bytes())
                     .map_err(|error| format!("its values cannot be saved: {error}"))?;
-                screen.note(&render::remark(&format!(
+                screen.note(&text::remark(&format!(
                     "the values of the release are in {}; give them to later deployments with \
                      --values, or use --reuse-values",
                     path.display()
@@ -439,7 +443,7 @@ impl Takeover {
 
         let (text, exit) = match removed.await {
             Ok(()) => (
-                render::remark(&format!(
+                text::remark(&format!(
                     "the {} is taken over, and helm no longer lists it",
                     self.label
                 )),
@@ -451,7 +455,7 @@ impl Takeover {
                      the command, and do not run `helm uninstall`",
                     self.label
                 );
-                (render::caution(&text), Exit::Failed)
+                (text::caution(&text), Exit::Failed)
             }
         };
         screen.note(&text);

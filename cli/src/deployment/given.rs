@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     args,
-    connect::Executor,
+    client::connect::Executor,
     error::Error,
-    sources::{
+    input::{
         chart::values::Values,
         deployment_source::{ChartSource, DeploymentSource, read_manifests},
+        files,
         fleet::Fleet,
-        input, kustomize,
+        kustomize,
         sops::Sops,
     },
 };
@@ -75,7 +76,7 @@ pub(crate) async fn fleet(input: &args::Input) -> Result<Option<Fleet>, Error> {
         return Err(Error::Usage("--fleet takes a file, not standard input".into()));
     }
 
-    let file = input::one_file(path).await?;
+    let file = files::one_file(path).await?;
     let takes_values = input.is_empty() || chart_reference(input)?.is_some();
     let mut fleet = Fleet::of(file, path)?;
     fleet.takes_values = takes_values;

@@ -9,12 +9,14 @@ use tonic::Code;
 
 use super::calls::Calls;
 use crate::{
+    client::{
+        plan::{default_namespace, with_files},
+        records,
+        run::Method,
+    },
     error::Error,
-    model::run::Run,
-    plan::{default_namespace, with_files},
-    records,
-    run::Method,
-    sources::chart::release,
+    input::chart::release,
+    view::run::Run,
 };
 
 /// Number of clusters whose revisions are read at once.

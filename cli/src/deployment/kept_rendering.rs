@@ -8,8 +8,8 @@ use switchyard_proto::v1::{self, File};
 use super::calls::Calls;
 use crate::{
     digest::{self, Digest},
+    input::chart::{Chart, ChartCluster, Dependence, Release, fingerprint},
     limits::MAX_BYTES,
-    sources::chart::{Chart, ChartCluster, Dependence, Release, fingerprint},
 };
 
 /// Compressed bytes that one revision keeps. With its values, they fit into one Secret.

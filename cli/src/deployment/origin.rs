@@ -8,13 +8,15 @@ use super::{
     chart::Rendered, files, history::search_of, problems::show_findings, request::PlannerRequest,
 };
 use crate::{
+    client::{
+        hold::Hold,
+        mask,
+        plan::{self, Plan, Refusal},
+    },
     digest::Digest,
     error::{Error, Exit},
-    hold::Hold,
-    mask,
-    model::{names::target_name, run::Run},
-    plan::{self, Plan, Refusal},
-    render::{Format, Screen},
+    output::{Format, Screen},
+    view::{names::target_name, run::Run},
 };
 
 pub(crate) enum Origin<'a> {

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::v1::{ClusterInfo, DeploymentFilter, ListDeploymentsResponse};
 
-use crate::{connect::Executor, error::Error, records};
+use crate::{
+    client::{connect::Executor, records},
+    error::Error,
+};
 
 /// Why the command has to reach a cluster itself.
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{File, PlanRequest};
 use crate::{
     args,
     error::Error,
-    sources::{input, sops::Sops},
+    input::{files, sops::Sops},
 };
 
 /// Adds the patches and images of the flags to a request.
@@ -20,7 +20,7 @@ pub(crate) async fn add(
         if path == Path::new("-") {
             return Err(Error::Usage("--patch takes a file, not standard input".into()));
         }
-        let file = input::one_file(path).await?;
+        let file = files::one_file(path).await?;
         request.patches.push(File { content: sops.plain(&file.name, file.content).await?, ..file });
     }
     request.images.clone_from(&flags.images);

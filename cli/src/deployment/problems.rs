@@ -4,14 +4,17 @@ use switchyard_proto::v1::{self, PlanRequest};
 
 use crate::{
     args,
-    error::Error,
-    messages::with_flags,
-    model::names,
-    plan::{Plan, Refusal},
-    render::{
-        self, Excerpts, Screen,
-        problems::{masked, originals, show_problems},
+    client::{
+        messages::with_flags,
+        plan::{Plan, Refusal},
     },
+    error::Error,
+    output::{
+        Screen,
+        problems::{masked, originals, show_problems},
+        text::{self, Excerpts},
+    },
+    view::names,
 };
 
 /// Shows what the planner has found in a request, and returns the plan if there is one.
@@ -38,7 +41,7 @@ pub(super) fn show_findings(
             message: screen.masked(&warning.message),
             ..screen.source_map().original_warning(warning)
         };
-        screen.note_once(render::warning(&warning, &excerpts));
+        screen.note_once(text::warning(&warning, &excerpts));
     }
 
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());

@@ -10,14 +10,16 @@ use super::{
     kept_rendering::{self, Fingerprinter, Trust},
 };
 use crate::{
+    client::{
+        plan::{self, with_files},
+        run::Method,
+    },
     digest::{self, Digest},
     error::{Error, Exit},
-    model::{changes::MergedChanges, run::Run},
-    plan::{self, with_files},
-    run::Method,
-    sources::chart::{
+    input::chart::{
         Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, output, release,
     },
+    view::{changes::MergedChanges, run::Run},
 };
 
 /// The work for one cluster.

@@ -2,7 +2,7 @@
 
 use switchyard_proto::v1::{PlanRequest, PlanSource};
 
-use crate::connect::Planner;
+use crate::client::connect::Planner;
 
 pub(crate) struct PlannerRequest<'a> {
     pub(super) planner: &'a Planner,

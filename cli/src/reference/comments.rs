@@ -1,7 +1,7 @@
 //! Puts flags in place of options in the comments of the protos, for the manual's pages on the
 //! command.
 
-use crate::model::flags;
+use crate::view::flags;
 
 /// Advice that only a comment gives.
 const EXISTING: &str = "set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`";

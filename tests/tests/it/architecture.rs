@@ -292,27 +292,17 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ("executor", &["actions"], &["run", "engine", "api"]),
     // Listing needs nothing of a run.
     ("executor", &["actions::inventory::list"], &["actions::context", "actions::task"]),
+    // The command's imports point from its subcommands down to its client.
+    ("cli", &["project"], &["commands", "console"]),
+    ("cli", &["deployment"], &["commands", "console", "project"]),
+    // Calling the services and reading input need neither the flags nor the terminal.
+    ("cli", &["client"], &["args", "output"]),
+    ("cli", &["input", "project::file"], &["args", "output", "error", "client"]),
     // What is shown of a run does not depend on how it is shown, and showing it needs no service.
-    ("cli", &["model"], &["render", "report", "connect"]),
-    (
-        "cli",
-        &["render", "report", "picture"],
-        &["connect", "store", "history", "deployment", "commands"],
-    ),
-    // A deployment can come from elsewhere than a subcommand.
-    ("cli", &["deployment"], &["commands"]),
-    // Reading input is a library, without the terminal, the flags, the exit codes or a service.
-    (
-        "cli",
-        &["sources"],
-        &["args", "render", "error", "connect", "store", "deployment", "commands"],
-    ),
+    ("cli", &["view"], &["args", "output", "client"]),
+    ("cli", &["output"], &["args", "client", "input::files", "input::chart", "input::sops"]),
     // The decisions about a project need no file and no cluster.
-    (
-        "cli",
-        &["sources::project::order", "sources::project::schedule", "sources::project::records"],
-        &["sources::input", "sources::chart", "sources::sops"],
-    ),
+    ("cli", &["project::decide"], &["project::file", "input", "client", "output"]),
 ];
 
 #[test]
@@ -360,10 +350,14 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
 }
 
 #[test]
-fn library_that_reads_input_knows_neither_flags_nor_the_terminal() {
+fn libraries_of_the_command_know_neither_flags_nor_the_terminal() {
+    let libraries = ["client", "input", "view", "project::file", "project::decide"];
     let modules = modules("cli");
-    let of_library = modules.iter().filter(|(module, _)| is_within(module, "sources"));
-    for (module, paths) in of_library {
+    let in_libraries = modules
+        .iter()
+        .filter(|(module, _)| libraries.iter().any(|library| is_within(module, library)));
+
+    for (module, paths) in in_libraries {
         for banned in ["clap::", "anstream::", "indicatif::", "io::stdout", "io::stderr"] {
             assert!(
                 !paths.found.iter().any(|path| path.contains(banned)),

@@ -2,18 +2,18 @@
 
 use std::path::Path;
 
-use super::task;
 use crate::{
     args::{Command, NamedDeployment},
-    connect::Executor,
+    client::connect::Executor,
     error::Error,
-    model::names::some_of,
-    render::{self, Screen},
-    sources::{
-        listener::NoListener,
-        project::{Extent, Project, ProjectFiles, order::Selection, ownership::Ownership},
-        sops::WithoutKey,
+    input::{listener::NoListener, sops::WithoutKey},
+    output::{Screen, text},
+    project::{
+        decide::{order::Selection, ownership::Ownership},
+        file::{Extent, Project, ProjectFiles},
+        run::task,
     },
+    view::names::some_of,
 };
 
 /// Points `history`, `get`, `rollback` or `test` at the place that the project gives its
@@ -97,7 +97,7 @@ async fn check_without_project(named: &NamedDeployment<'_>, screen: &Screen) -> 
              the file, or `--context {current}` to ignore it"
         )));
     }
-    screen.note(&render::caution(&format!(
+    screen.note(&text::caution(&format!(
         "this command ignores {file}, which has {name}; add `-e {first}` to use the file"
     )));
     Ok(())

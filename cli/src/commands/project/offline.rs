@@ -3,25 +3,23 @@
 use switchyard_proto::v1::{ObjectIdentity, PlanStep};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    prepare::{Online, Preparation, Preparer, RenderTarget},
-    task::{self, DeploymentTask, Tasks},
-};
 use crate::{
     args::{self, Input, Offline, Output, PlanFormat, Render, connect},
-    commands::{plan, render::print, session::Recording},
-    connect::Executor,
+    client::{connect::Executor, plan::Plan},
+    commands::{plan, render::print},
+    deployment::session::Recording,
     error::{Error, Exit},
+    input::{deployment_source::DeploymentSource, sops::WithoutKey},
     interrupt::interruptible,
-    model::project::Planned,
-    picture,
-    plan::Plan,
-    render::{self, Screen, json},
-    sources::{
-        deployment_source::DeploymentSource,
-        project::{Extent, Project, ProjectFiles},
-        sops::WithoutKey,
+    output::{self, Screen, json, picture, text},
+    project::{
+        file::{Extent, Project, ProjectFiles},
+        run::{
+            prepare::{Online, Preparation, Preparer, RenderTarget},
+            task::{self, DeploymentTask, Tasks},
+        },
     },
+    view::project::Planned,
 };
 
 /// A command that writes nothing.
@@ -72,7 +70,7 @@ pub(super) async fn validate(
     }
 
     if !is_json {
-        screen.result(&render::project::valid(&planned(&read.tasks, &plans), &read.clusters));
+        screen.result(&text::project::valid(&planned(&read.tasks, &plans), &read.clusters));
     }
     Ok(Exit::Done)
 }
@@ -97,14 +95,14 @@ pub(super) async fn plan(
     let planned = planned(&read.tasks, &plans);
     match (format, &plans[..]) {
         (PlanFormat::Text, [only]) => {
-            screen.result(&render::plan_with_variants(&only.header, &only.steps, &only.variants))
+            screen.result(&text::plan_with_variants(&only.header, &only.steps, &only.variants))
         }
-        (PlanFormat::Text, _) => screen.result(&render::project::plan(&planned)),
+        (PlanFormat::Text, _) => screen.result(&text::project::plan(&planned)),
         (PlanFormat::Mermaid, _) => screen.result(&picture::mermaid(&as_steps(&planned))),
         (PlanFormat::Dot, _) => screen.result(&picture::dot(&as_steps(&planned))),
         (PlanFormat::Json, _) => {
             for ((task, plan), planned) in read.tasks.iter().zip(&plans).zip(&planned) {
-                screen.result(&render::json::project::planned(planned));
+                screen.result(&output::json::project::planned(planned));
                 task.screen.result(&json::line("header", &plan.header));
                 plan.steps.iter().for_each(|step| task.screen.result(&json::line("step", step)));
             }

@@ -1,19 +1,21 @@
 //! Writes the page of a project, and those of its runs and rollouts into a folder beside it.
 
 use crate::{
-    commands::rollout::write_report,
-    connect::Executor,
+    client::connect::Executor,
+    deployment::rollout::report,
     error::Error,
-    model::{project::Outcome, run::Run},
-    render::Screen,
-    report::{
-        file::{Folder, ReportFile},
-        page::Link,
-        project::html,
+    output::{
+        Screen,
+        html::{
+            file::{Folder, ReportFile},
+            page::Link,
+            project::html,
+        },
     },
+    view::{project::Outcome, run::Run},
 };
 
-pub(super) async fn write(
+pub(crate) async fn write(
     outcome: &Outcome,
     file: ReportFile,
     executor: &Executor,
@@ -25,7 +27,7 @@ pub(super) async fn write(
         if let Some(rollout) = &row.rollout {
             let id = &rollout.view.info.rollout_id;
             let (page, url) = Folder::beside(&file.path)?.page("rollout", id, screen)?;
-            write_report(executor, screen, id, page).await?;
+            report::write(executor, screen, id, page).await?;
             row_links.push(Link { text: "Rollout", url });
         }
 

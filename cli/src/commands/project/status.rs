@@ -6,22 +6,20 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::GetStatusResponse;
 use tokio_util::sync::CancellationToken;
 
-use super::task;
 use crate::{
     args::{self, DeploymentArgs, connect},
+    client::connect::Executor,
     commands::records::{PAUSE, StatusView, exit},
-    connect::Executor,
     error::{Error, Exit},
+    input::sops::WithoutKey,
     interrupt::interruptible,
-    model::project_status::Status,
-    render::{self, Screen},
-    sources::{
-        project::{
-            Extent, Project, ProjectFiles, order::Selection, ownership::Ownership,
-            records::NamespacedName,
-        },
-        sops::WithoutKey,
+    output::{self, Screen, text},
+    project::{
+        decide::{order::Selection, ownership::Ownership, records::NamespacedName},
+        file::{Extent, Project, ProjectFiles},
+        run::task,
     },
+    view::project_status::Status,
 };
 
 /// Number of deployments that are read at once.
@@ -65,10 +63,10 @@ async fn show(
         let began = Instant::now();
         let statuses = read(project, &selection, &clusters, executor).await?;
         let text = match &statuses[..] {
-            [only] if !selection.is_whole() => render::status(&only.name, &only.responses),
-            _ => render::project_status::status(&statuses),
+            [only] if !selection.is_whole() => text::status(&only.name, &only.responses),
+            _ => text::project_status::status(&statuses),
         };
-        view.show(text, statuses.iter().map(render::json::project::status));
+        view.show(text, statuses.iter().map(output::json::project::status));
 
         if !watches {
             return Ok(exit(
@@ -134,7 +132,7 @@ async fn of_one(
 
     let recorded = own.iter().find_map(|cluster| records.find(place, cluster));
     let name = recorded.map_or(place.name, |deployment| &deployment.design_id);
-    responses.extend(crate::records::status(executor, name, place.namespace, own).await?);
+    responses.extend(crate::client::records::status(executor, name, place.namespace, own).await?);
 
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {

@@ -4,19 +4,21 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, RolloutState};
 
-use super::follow::{Approvals, RolloutFollower};
 use crate::{
-    approval::{Stdin, Terminal},
     args,
-    connect::Executor,
+    client::connect::Executor,
+    deployment::{
+        approval::{Stdin, Terminal},
+        rollout::follow::{Approvals, RolloutFollower},
+    },
     error::{Error, Exit},
     interrupt::interruptible,
-    model::{
+    output::{self, Format, Screen, json, text},
+    view::{
         reversal::{self, Reversal},
         rollout::subject,
         run::Run,
     },
-    render::{self, Format, Screen, json},
 };
 
 /// Number of runs that are read at the same time.
@@ -31,7 +33,7 @@ pub(super) async fn run(
             return Err(Error::Usage("the rollout has ended, so there is nothing to abort".into()));
         }
         let reversals = interruptible(follower.stop, reversals(flags, follower)).await?;
-        render::conclude_abort(follower.screen, follower.format, &follower.view, &reversals);
+        output::conclude_abort(follower.screen, follower.format, &follower.view, &reversals);
         return Ok(Exit::Done);
     }
     if !flags.keep && !follower.view.has_ended() {
@@ -50,15 +52,16 @@ async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<
     let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
         Ok(reversals) if reversals.is_empty() => return Ok(()),
-        Ok(reversals) => screen.note(&format!("{}\n\n", render::rollout::reversals(&reversals))),
+        Ok(reversals) => screen.note(&format!("{}\n\n", text::rollout::reversals(&reversals))),
         Err(Error::Interrupted) => return Err(Error::Interrupted),
         // A run that cannot be read must not keep anybody from stopping a bad version.
-        Err(error) => screen
-            .note(&render::caution(&format!("what will be reverted cannot be shown: {error}"))),
+        Err(error) => {
+            screen.note(&text::caution(&format!("what will be reverted cannot be shown: {error}")))
+        }
     }
     if !flags.yes {
         let terminal = Terminal::open(Stdin::Free)?;
-        let question = render::rollout::question(&format!(
+        let question = text::rollout::question(&format!(
             "Abort the rollout of {} and go back?",
             subject(&view.info)
         ));
@@ -94,7 +97,7 @@ pub(super) async fn unreadable(
     screen.result(&if format == Format::Json {
         json::line("rollout", &info)
     } else {
-        render::remark(&info.message)
+        text::remark(&info.message)
     });
     Ok(Exit::Done)
 }

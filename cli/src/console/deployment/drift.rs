@@ -2,25 +2,28 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    args,
-    connect::Executor,
-    console::{problem::Problem, readings::Pace, viewer::Viewer},
-    messages::with_flags,
-    model::{
-        drift::{DriftResult, DriftVerdict},
-        run::Run,
-    },
-    report::{
-        diff::{ChangedObject, DryRunDiff},
-        page::{Live, Paged},
-    },
-    revisions::{self, ClusterRevision},
-};
 use askama::Template;
 use futures::{TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, ExecuteRequest, execute_request::Part};
 use tonic::Status;
+
+use crate::{
+    args,
+    client::{
+        connect::Executor,
+        messages::with_flags,
+        revisions::{self, ClusterRevision},
+    },
+    console::{problem::Problem, readings::Pace, viewer::Viewer},
+    output::html::{
+        diff::{ChangedObject, DryRunDiff},
+        page::{Live, Paged},
+    },
+    view::{
+        drift::{DriftResult, DriftVerdict},
+        run::Run,
+    },
+};
 
 /// A comparison reads every object, and a server stores it as a run.
 const PACE: Pace = Pace { pause: Duration::from_secs(30), patience: Duration::from_secs(1) };

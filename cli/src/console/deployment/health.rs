@@ -7,12 +7,12 @@ use switchyard_proto::v1::{GetStatusResponse, ObjectStatus};
 
 use crate::{
     console::problem::Problem,
-    model::{
+    output::html::page::{Live, Paged},
+    view::{
         deployment::{foreign_change, object_state},
         names::{LOG, object_label},
         states::StateLabel,
     },
-    report::page::{Live, Paged},
 };
 
 /// Number of objects on a page.

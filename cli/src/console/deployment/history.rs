@@ -7,23 +7,22 @@ use switchyard_proto::v1::{self, GetRevisionRequest};
 use tonic::Status;
 
 use crate::{
-    connect::Executor,
+    client::{connect::Executor, records},
     console::{
         moment::Moment,
         problem::Problem,
         viewer::{Viewer, cause},
     },
-    model::{
-        deployment::{label_of, note_on_revision},
-        names::since_1970,
-        states::StateLabel,
-    },
-    records,
-    report::{
+    output::html::{
         address::Address,
         diff::ChangedObject,
         page::{Live, Paged},
         revisions::{self, Content},
+    },
+    view::{
+        deployment::{label_of, note_on_revision},
+        names::since_1970,
+        states::StateLabel,
     },
 };
 

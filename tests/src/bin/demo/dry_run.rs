@@ -25,7 +25,7 @@ pub(crate) async fn show(
     let outcome =
         wait(screen, "asking every cluster", running).await?.map_err(|status| refused(&status))?;
 
-    screen.block(&switchyard_cli::render::changes(&plan.steps, &outcome.events))?;
+    screen.block(&switchyard_cli::output::text::changes(&plan.steps, &outcome.events))?;
     let proof = before
         .zip(world.ground.asked()?)
         .map(|(before, after)| nothing_changed(before, after))

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use switchyard_cli::render;
+use switchyard_cli::output::text;
 use tonic::Status;
 
 use super::screen::{Paint, Screen};
@@ -12,7 +12,7 @@ use switchyard_tests::client::PlanParts;
 pub(crate) fn show(plan: &PlanParts, screen: &mut Screen) -> io::Result<()> {
     let PlanParts { header, steps, .. } = plan;
     screen.heading("The plan")?;
-    screen.block(&render::plan(header, steps))?;
+    screen.block(&text::plan(header, steps))?;
     for warning in &header.warnings {
         screen.line(format!(
             "  {} {}: {}",
@@ -29,5 +29,5 @@ pub(crate) fn show(plan: &PlanParts, screen: &mut Screen) -> io::Result<()> {
 
 /// Turns a refusal into an error with all of its details.
 pub(crate) fn refused(status: &Status) -> anyhow::Error {
-    anyhow::anyhow!(render::refusal(status))
+    anyhow::anyhow!(text::refusal(status))
 }

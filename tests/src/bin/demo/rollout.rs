@@ -4,7 +4,7 @@
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
-use switchyard_cli::render::{self, LiveRollout};
+use switchyard_cli::output::{self, LiveRollout};
 use switchyard_proto::v1::{PlanRequest, RunOptions};
 use switchyard_tests::{
     client::{self, Client},
@@ -103,7 +103,7 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
         };
         let mut rollout =
             Rollout::start(&client, rollout::plan(&client, request, &fleet).await?).await?;
-        let output = render::Screen::new();
+        let output = output::Screen::new();
         let mut live = LiveRollout::new(&output);
         let shown = rollout.until(|event| {
             live.show(event);

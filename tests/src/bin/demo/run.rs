@@ -1,7 +1,7 @@
 //! A run and its summary, as the `switchyard` command shows them.
 
 use anyhow::bail;
-use switchyard_cli::render::{self, Live};
+use switchyard_cli::output::{self, Live, text};
 use switchyard_proto::v1::{ExecuteResponse, Verdict};
 
 use super::{plan::refused, screen::Screen, wait::rounded};
@@ -15,7 +15,7 @@ pub(crate) async fn show(
     screen: &mut Screen,
 ) -> anyhow::Result<Outcome> {
     screen.heading(heading)?;
-    let output = render::Screen::new();
+    let output = output::Screen::new();
     let mut live = Live::new(&plan.steps, &output);
     let mut execution =
         client.execute(plan, Vec::new()).await.map_err(|status| refused(&status))?;
@@ -37,7 +37,7 @@ pub(crate) fn summary(
     screen: &mut Screen,
 ) -> anyhow::Result<()> {
     screen.heading(heading)?;
-    Ok(screen.block(render::summary(&plan.steps, events).trim_start())?)
+    Ok(screen.block(text::summary(&plan.steps, events).trim_start())?)
 }
 
 /// Returns how long a run took.

@@ -1,0 +1,49 @@
+//! Asks the user to approve a preview.
+
+use std::{
+    fs::File,
+    io::{self, BufRead as _, BufReader, IsTerminal as _},
+    os::fd::AsFd as _,
+};
+
+use crate::{error::Error, output::Screen};
+
+/// What standard input is used for.
+#[derive(Clone, Copy)]
+pub(crate) enum Stdin {
+    Free,
+    /// It carries manifests or values, as with `-f -`.
+    HasInput,
+}
+
+/// Where the user's answer is read.
+pub(crate) struct Terminal(File);
+
+impl Terminal {
+    /// Returns the terminal, also if standard input carries the files.
+    pub(crate) fn open(stdin: Stdin) -> Result<Self, Error> {
+        let file = match stdin {
+            Stdin::HasInput => File::open("/dev/tty"),
+            Stdin::Free => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        };
+        let none = "there is no terminal to ask for approval; add --yes to go on without it, or \
+                    --dry-run for the preview";
+        let file = file.ok().filter(|file| file.is_terminal() && io::stderr().is_terminal());
+        file.map(Self).ok_or_else(|| Error::Usage(none.into()))
+    }
+
+    pub(crate) async fn ask(self, question: &str, screen: &Screen) -> Result<(), Error> {
+        screen.prompt(&format!("{question} [y/N] "));
+        let answer = tokio::task::spawn_blocking(|| BufReader::new(self.0).lines().next()).await;
+        match answer
+            .ok()
+            .flatten()
+            .and_then(Result::ok)
+            .map(|line| line.trim().to_lowercase())
+            .as_deref()
+        {
+            Some("y" | "yes") => Ok(()),
+            _ => Err(Error::Declined),
+        }
+    }
+}

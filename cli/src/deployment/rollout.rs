@@ -1,0 +1,5 @@
+//! A deployment in stages.
+
+pub(crate) mod follow;
+pub(crate) mod report;
+pub(crate) mod start;

@@ -1,0 +1,43 @@
+//! Objects, values and notes as a whole, for `render` and `get`.
+
+use serde_json::{Value, json};
+
+use super::{json, style::escape};
+use crate::yaml;
+
+/// Returns one object or the values of a chart. In YAML, each object starts a document.
+pub(crate) fn object(value: &Value, is_json: bool) -> String {
+    if is_json { json::safe(&value.to_string()) } else { format!("---\n{}", yaml::write(value)) }
+}
+
+pub(crate) fn values(values: &Value, is_json: bool) -> String {
+    if is_json { json::safe(&values.to_string()) } else { yaml::write(values) }
+}
+
+pub(crate) fn notes(notes: &str, is_json: bool) -> String {
+    if is_json {
+        return json::safe(&Value::from(notes).to_string());
+    }
+    notes.lines().map(escape_except_tabs).collect::<Vec<_>>().join("\n")
+}
+
+fn escape_except_tabs(line: &str) -> String {
+    line.split('\t').map(escape).collect::<Vec<_>>().join("\t")
+}
+
+/// Returns an object that some clusters get. In YAML, a comment names the clusters, unless all
+/// clusters get the object.
+pub(crate) fn for_clusters(
+    object: &Value,
+    clusters: &[String],
+    are_all: bool,
+    is_json: bool,
+) -> String {
+    if is_json {
+        json::safe(&json!({"clusters": clusters, "object": object}).to_string())
+    } else if are_all {
+        self::object(object, false)
+    } else {
+        format!("---\n# Clusters: {}\n{}", escape(&clusters.join(", ")), yaml::write(object))
+    }
+}

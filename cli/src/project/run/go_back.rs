@@ -1,0 +1,233 @@
+//! Takes a deployment of a project back to what it was before an atomic command.
+//!
+//! The executor reverts the deployment's run. If there is no run that it can revert, the former
+//! revision is deployed, and nothing is deleted.
+
+use std::collections::BTreeSet;
+
+use switchyard_proto::{
+    REJECTS_LABEL,
+    v1::{self, DeploymentState, FollowUpRevert, StoredPlan, follow_up::Action},
+};
+use switchyard_service::status::{ErrorReason, reason_of};
+use tokio_util::sync::CancellationToken;
+
+use super::work::ProjectContext;
+use crate::{
+    client::revisions::{self, ClusterRevision},
+    deployment::origin::Origin,
+    error::{Error, Exit},
+    project::decide::{
+        former::{self, Former},
+        records::Records,
+    },
+    view::{
+        names::{REVISION, ROLLBACK_TO},
+        project::Ending,
+    },
+};
+
+const REASON: &str = "the atomic command of its project has not succeeded";
+
+impl ProjectContext<'_> {
+    pub(super) async fn go_back(&self, position: usize) {
+        let went_back = self.try_to_go_back(position).await;
+        self.tasks[position].screen.end_activity();
+
+        let mut row = self.row(position);
+        match went_back {
+            Ok(None) => {}
+            Ok(Some(Exit::Done)) if row.has_succeeded() => row.ending = Ending::RolledBack,
+            Ok(Some(Exit::Done)) => row.notes.push("it was rolled back".into()),
+            Ok(Some(exit)) => {
+                row.ending = Ending::NotRolledBack;
+                row.exit = exit;
+            }
+            Err(error) => {
+                row.fail(error);
+                row.ending = Ending::NotRolledBack;
+            }
+        }
+    }
+
+    /// Returns the exit code of the rollback; `None` if there is nothing to go back to.
+    async fn try_to_go_back(&self, position: usize) -> Result<Option<Exit>, Error> {
+        let task = &self.tasks[position];
+        let now = self.records_after_deploying().await?;
+        let (installed, upgraded): (Vec<_>, Vec<_>) = task
+            .clusters
+            .iter()
+            .map(|cluster| (cluster.as_str(), self.former(position, cluster, now)))
+            .partition(|(_, former)| *former == Former::Nothing);
+
+        if !installed.is_empty() {
+            let clusters: Vec<_> = installed.iter().map(|(cluster, _)| *cluster).collect();
+            self.row(position).notes.push(format!(
+                "this command has installed it on {}, where it stays; `switchyard undeploy {} -e \
+                 {}` removes it",
+                clusters.join(", "),
+                task.name,
+                self.preparer.project.environment()
+            ));
+        }
+
+        // The interrupt that has caused the rollback must not end it. A second interrupt ends the
+        // process.
+        let stop = CancellationToken::new();
+        if installed.is_empty()
+            && let Some(run_id) = self.run_to_revert(position)
+        {
+            match self.revert(position, run_id, &stop).await {
+                // A command that was killed may have had another store.
+                Err(Error::Refused(status))
+                    if self.members[position].is_resumed
+                        && reason_of(&status) != Some(ErrorReason::StateChanged) => {}
+                reverted => return reverted.map(Some),
+            }
+        }
+
+        let mut chosen = Vec::new();
+        for (cluster, former) in upgraded {
+            chosen.extend(self.revision_to_restore(position, cluster, former, now)?);
+        }
+        if chosen.is_empty() {
+            return Ok(None);
+        }
+        self.restore(position, &chosen, &stop).await.map(Some)
+    }
+
+    fn former(&self, position: usize, cluster: &str, now: &Records) -> Former {
+        let place = self.tasks[position].place();
+        if let Some(record) = self.left_by_killed_command(position, cluster) {
+            return former::before_last_run(record);
+        }
+
+        match former::before_command(self.online.records.find(place, cluster)) {
+            // The run has stored the release of Helm as a revision before its own.
+            Former::Nothing if self.takeovers.borrow().contains(&position) => {
+                now.find(place, cluster).map_or(Former::Unknown, former::before_last_run)
+            }
+            former => former,
+        }
+    }
+
+    /// Returns the one run that has made all changes of the command to a deployment, if the
+    /// executor can revert it. The revert of a takeover would leave objects that belong to nobody.
+    fn run_to_revert(&self, position: usize) -> Option<String> {
+        let task = &self.tasks[position];
+        let row = self.row(position);
+        if !task.options().revertible || self.takeovers.borrow().contains(&position) {
+            return None;
+        }
+        if !self.members[position].is_resumed {
+            return row.runs.first().map(|recorded| recorded.run().started.run_id);
+        }
+
+        let record = self.left_by_killed_command(position, task.clusters.first()?)?;
+        let has_changed = record.revisions.iter().any(|revision| revision.run_id == record.run_id);
+        let has_ended = record.state() == DeploymentState::Deployed;
+        if row.runs.is_empty() && has_changed && has_ended {
+            Some(record.run_id.clone())
+        } else {
+            None
+        }
+    }
+
+    async fn revert(
+        &self,
+        position: usize,
+        run_id: String,
+        stop: &CancellationToken,
+    ) -> Result<Exit, Error> {
+        let task = &self.tasks[position];
+        task.screen.say_once(&format!("rolling back run {run_id}"));
+
+        let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
+        session.labels.push((ROLLBACK_TO.into(), "the former version".into()));
+        let action = Action::Revert(FollowUpRevert { reason: REASON.into() });
+        self.follow_up(position, &session, run_id, action).await
+    }
+
+    /// Returns `None` if the cluster has its former version already.
+    fn revision_to_restore<'r>(
+        &self,
+        position: usize,
+        cluster: &'r str,
+        former: Former,
+        now: &'r Records,
+    ) -> Result<Option<ClusterRevision<'r>>, Error> {
+        let row = self.row(position);
+        let of_rollout = row.rollout.as_ref().and_then(|rollout| rollout.view.cluster(cluster));
+        if row.rollout.is_some()
+            && of_rollout.is_none_or(|progress| progress.failed || progress.skipped)
+        {
+            return Ok(None);
+        }
+        if row.rollout.as_ref().is_some_and(|rollout| rollout.was_open) {
+            let why = "an earlier command has begun its rollout. `switchyard rollback` goes back";
+            return cannot_roll_back(cluster, why);
+        }
+        let Some(deployment) = now.find(self.tasks[position].place(), cluster) else {
+            return cannot_roll_back(cluster, "its record cannot be read");
+        };
+
+        let of_killed = self.left_by_killed_command(position, cluster);
+        let mut own_runs: Vec<_> =
+            row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
+        own_runs.extend(
+            of_rollout.iter().flat_map(|progress| &progress.runs).map(|run| run.run_id.clone()),
+        );
+        own_runs.extend(of_killed.map(|record| record.run_id.clone()));
+        if !own_runs.contains(&deployment.run_id) {
+            return cannot_roll_back(cluster, "somebody else has deployed it since");
+        }
+
+        let revision = deployment
+            .revisions
+            .iter()
+            .find(|revision| former == Former::Revision(revision.number));
+        // A run that was killed may have written some objects without becoming a revision.
+        let is_mixed = of_killed.is_some_and(|record| record.state() != DeploymentState::Deployed);
+        match revision {
+            Some(revision) if revision.number == deployment.revision && !is_mixed => Ok(None),
+            Some(revision) => Ok(Some(ClusterRevision { cluster, deployment, revision })),
+            None => cannot_roll_back(
+                cluster,
+                "no revision has what was deployed before. `switchyard history` lists the \
+                 revisions",
+            ),
+        }
+    }
+
+    async fn restore(
+        &self,
+        position: usize,
+        chosen: &[ClusterRevision<'_>],
+        stop: &CancellationToken,
+    ) -> Result<Exit, Error> {
+        let task = &self.tasks[position];
+        let numbers: BTreeSet<_> = chosen.iter().map(|chosen| chosen.revision.number).collect();
+        let (label, in_words) = match Vec::from_iter(numbers)[..] {
+            [only] => (format!("{REVISION} {only}"), format!("{REVISION} {only}")),
+            _ => (format!("{REVISION}s"), "the former revisions".into()),
+        };
+        task.screen.say(&format!("rolling back to {in_words}"));
+
+        let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
+        session.labels.extend([(ROLLBACK_TO.into(), label), (REJECTS_LABEL.into(), "true".into())]);
+        let options = StoredPlan {
+            is_rollback: Some(true),
+            wait: Some(true),
+            ..self.options_for_a_revision(position, false, v1::Prune::Report)
+        };
+
+        let (stored, header) = revisions::plan(chosen, options);
+        let mut origin = Origin::Stored(stored, header);
+        let plan = session.plan(&mut origin, false).await?;
+        self.execute(position, &session, origin, plan, None).await
+    }
+}
+
+fn cannot_roll_back<T>(cluster: &str, why: &str) -> Result<T, Error> {
+    Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")))
+}

@@ -1,0 +1,392 @@
+//! Previews all deployments of a project, each as its needs will have left its clusters.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use futures::{StreamExt as _, stream};
+use switchyard_proto::v1::{
+    Change, Failure, KeptObject, LeftOver, Outcome, Standing, TargetResult, execute_response::Event,
+};
+use tokio::sync::SetOnce;
+
+use super::{
+    delete::{found, found_in, why_spared},
+    objects::Provided,
+    prepare::{self, Assumed},
+    work::ProjectContext,
+};
+use crate::{
+    client::{
+        plan::Plan,
+        plan_sources::{by_cluster, grouped},
+        run::Method,
+    },
+    error::{Error, Exit},
+    interrupt::interruptible,
+    output::{Format, json},
+    project::decide::{
+        declarations::ClusterObject,
+        removal::{self, Decision, Findings, Found, KeepCause},
+    },
+    view::{
+        names::target_name,
+        project::{Ending, RecordedRun},
+    },
+};
+
+/// The steps that a deployment would write, each with its cluster.
+type Written = HashSet<(String, String)>;
+
+impl ProjectContext<'_> {
+    /// Gives each row its preview. With the `format` of JSON, the events are printed.
+    pub(super) async fn preview_all(
+        &self,
+        provided: &[Provided],
+        method: Method,
+        format: Format,
+    ) -> Result<(), Error> {
+        let written: Vec<_> = self.tasks.iter().map(|_| SetOnce::<Written>::new()).collect();
+
+        self.preparer.screen.begin_progress(self.tasks.len() as u64);
+        // Previews start in their order, so a preview that waits for a need never keeps the need's
+        // preview from starting.
+        stream::iter(0..self.tasks.len())
+            .for_each_concurrent(self.rules.at_once, |position| {
+                self.preview_row(position, provided, &written, method, format)
+            })
+            .await;
+        self.preparer.screen.end_progress();
+
+        if self.online.stop.is_cancelled() {
+            return Err(Error::Interrupted);
+        }
+        interruptible(self.online.stop, self.foresee_removals(format)).await
+    }
+
+    /// Previews one deployment, and fills its cell of `written`, for which the previews of its
+    /// dependents may be waiting.
+    async fn preview_row(
+        &self,
+        position: usize,
+        provided: &[Provided],
+        written: &[SetOnce<Written>],
+        method: Method,
+        format: Format,
+    ) {
+        let screen = &self.tasks[position].screen;
+        screen.show_activity("previewing");
+        let previewed = self.preview(position, provided, written, method, format).await;
+        screen.end_activity();
+
+        let results = previewed.iter().flatten().flat_map(|preview| preview.run().targets);
+        let writes = results
+            .filter(|result| would_write(result))
+            .map(|result| (result.step_id.clone(), target_name(result).to_owned()));
+        written[position].set(writes.collect()).ok();
+
+        match previewed {
+            Ok(preview) => self.row(position).preview = preview,
+            Err(error) => self.row(position).fail(error),
+        }
+    }
+
+    fn ending_of_a_change(&self, position: usize) -> Ending {
+        if self.undeploys(position) {
+            Ending::WouldBeUndeployed
+        } else if self.is_new(position) {
+            Ending::WouldBeInstalled
+        } else {
+            Ending::Differs
+        }
+    }
+
+    fn first_plan(&self, position: usize) -> Option<Plan> {
+        self.preparations.borrow()[position].as_ref().map(|prepared| prepared.plan.clone())
+    }
+
+    fn deletes(&self, position: usize) -> bool {
+        self.undeploys(position) || self.first_plan(position).is_some_and(|plan| plan.deletes())
+    }
+
+    /// Returns `None` for a deployment without a plan.
+    async fn preview(
+        &self,
+        position: usize,
+        provided: &[Provided],
+        written: &[SetOnce<Written>],
+        method: Method,
+        format: Format,
+    ) -> Result<Option<RecordedRun>, Error> {
+        let Some(mut plan) = self.plan_for_preview(position).await? else { return Ok(None) };
+
+        let mut sources = by_cluster(&plan);
+        let before = sources.clone();
+        for need in self.deployed_before(position) {
+            let of_need = &provided[need];
+            let written = if of_need.defines_a_kind_of(&plan) || of_need.has_webhooks() {
+                Some(written[need].wait().await)
+            } else {
+                None
+            };
+            for (cluster, source) in &mut sources {
+                of_need.add_to(source, &plan, cluster, &self.tasks[need].name, |step| {
+                    written.is_some_and(|steps| steps.contains(&(step.to_owned(), cluster.clone())))
+                });
+                if written.is_some_and(|steps| steps.iter().any(|(_, on)| on == cluster)) {
+                    source.provided_webhooks.extend(of_need.webhooks_on(cluster));
+                }
+            }
+        }
+
+        if sources != before {
+            plan.sources = grouped(sources);
+        }
+
+        // Whether its left-overs are deleted is known only once all deployments have a preview.
+        let format =
+            if format == Format::Json && self.deletes(position) { Format::Text } else { format };
+        // An operator that runs already has registered its kinds, so a missing one is a mistake.
+        let mut session = self.session(position, self.online.stop);
+        session.has_needs &= self
+            .deployed_before(position)
+            .into_iter()
+            .any(|need| self.is_new(need) && provided[need].has_workloads);
+
+        let events = session.preview(&plan, method, format).await?;
+        Ok(Some(RecordedRun { steps: plan.steps, events }))
+    }
+
+    async fn plan_for_preview(&self, position: usize) -> Result<Option<Plan>, Error> {
+        let Some(plan) = self.first_plan(position) else { return Ok(None) };
+
+        // A rollout goes on without a cluster that is down, whereas one dry run on all clusters
+        // would fail. So the plan is made again without such clusters.
+        let mut assumed = Assumed::default();
+        assumed.unplanned = prepare::unread(self.online.records);
+        if assumed.unplanned.iter().any(|down| plan.header.clusters.contains(&down.name)) {
+            return self
+                .preparer
+                .one(&self.tasks[position], assumed)
+                .await
+                .map(|prepared| Some(prepared.plan));
+        }
+        Ok(Some(plan))
+    }
+
+    /// Corrects what the previews say of left-overs whose fate depends on other deployments, and
+    /// ends each row as its preview does.
+    async fn foresee_removals(&self, format: Format) -> Result<(), Error> {
+        let mut previews: Vec<_> =
+            (0..self.tasks.len()).map(|position| self.row(position).preview.take()).collect();
+        self.foresee_moves(&mut previews);
+
+        let mut all = Vec::new();
+        for (position, preview) in previews.iter().enumerate() {
+            let deletes = self.deletes(position);
+            all.push(Some(match preview {
+                Some(preview) if deletes && !self.tasks[position].options().keep_objects => {
+                    found_in(&preview.run())
+                }
+                _ => Vec::new(),
+            }));
+        }
+
+        let mut decisions = BTreeMap::new();
+        if all.iter().flatten().flatten().any(|found| !found.is_kept) {
+            decisions = removal::decide(&Findings {
+                members: &self.members,
+                found: &all,
+                unsettled: BTreeSet::new(),
+                declarations: &self.declarations().await,
+                prune_at_most: self.rules.prune_at_most,
+            });
+        }
+
+        for (position, preview) in previews.into_iter().enumerate() {
+            let Some(preview) = preview else { continue };
+            self.end_preview(position, preview, decisions.get(&position), &all, format);
+        }
+        Ok(())
+    }
+
+    /// Shows the objects as kept that another deployment of the command is to take.
+    fn foresee_moves(&self, previews: &mut [Option<RecordedRun>]) {
+        if previews.iter_mut().flatten().flat_map(left_overs).next().is_none() {
+            return;
+        }
+
+        let declarations = self.own_declarations();
+        for (position, preview) in previews.iter_mut().enumerate() {
+            for left_over in preview.iter_mut().flat_map(left_overs) {
+                let object = found(left_over).object;
+                let mut declarers = declarations.of(&object);
+                if let Some(other) = declarers.find(|declarer| declarer.member != Some(position)) {
+                    keep(
+                        left_over,
+                        format!("it has moved to {other}, which takes it with --take-ownership"),
+                    );
+                }
+            }
+        }
+    }
+
+    /// `all` has what the previews of all deployments would delete.
+    fn end_preview(
+        &self,
+        position: usize,
+        mut preview: RecordedRun,
+        decision: Option<&Decision>,
+        all: &[Option<Vec<Found>>],
+        format: Format,
+    ) {
+        let refusal = match decision {
+            Some(Decision::Keep(cause)) => self.why_kept(position, cause),
+            Some(Decision::Remove(_)) | None => None,
+        };
+        // A deployment of the command may get its plan later, once its needs are deployed.
+        let is_undecided = matches!(
+            decision,
+            Some(Decision::Keep(KeepCause::Unplanned(declarer))) if declarer.member.is_some()
+        );
+        let spare: HashMap<_, _> = match decision {
+            Some(Decision::Remove(removal)) => removal.spare.iter().cloned().collect(),
+            Some(Decision::Keep(_)) | None => HashMap::new(),
+        };
+
+        for left_over in left_overs(&mut preview) {
+            let Found { object, is_kept } = found(left_over);
+            let reason = left_over.kept.as_ref().map(|kept| kept.reason.as_str());
+            let is_full = reason == Some("FOREIGN_CONTENTS");
+            let is_in_use = reason == Some("IN_USE");
+            if is_kept {
+                continue;
+            } else if is_undecided {
+                keep(left_over, "it is deleted only once all deployments have a plan".into());
+            } else if refusal.is_some() {
+                keep(left_over, "nothing of this deployment is deleted".into());
+            } else if let Some(cause) = spare.get(&object) {
+                keep(left_over, why_spared(cause));
+            } else if is_full && is_emptied_by_others(&object, position, all) {
+                delete_once_empty(left_over);
+            } else if is_in_use && may_be_freed_by_others(&object, position, all) {
+                delete_once_unused(left_over);
+            }
+        }
+
+        count_kept(&mut preview);
+        if format == Format::Json && self.deletes(position) {
+            for event in &preview.events {
+                self.tasks[position].screen.result(&json::object(event));
+            }
+        }
+
+        let of_change = self.ending_of_a_change(position);
+        let failure = match refusal {
+            Some(why) if !is_undecided => Some(why),
+            _ if self.is_dry_run => preview.run().needs_approval_to_adopt(),
+            _ => None,
+        };
+        let mut row = self.row(position);
+        row.set_preview(preview, of_change);
+        if let Some(why) = failure {
+            row.notes.push(why);
+            row.ending = Ending::WouldFail;
+            row.exit = Exit::Failed;
+        }
+    }
+}
+
+fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> {
+    preview.events.iter_mut().filter_map(|response| match &mut response.event {
+        Some(Event::LeftOver(left_over)) => Some(left_over),
+        _ => None,
+    })
+}
+
+/// Makes the summary agree with the events, some of which may have been corrected.
+fn count_kept(preview: &mut RecordedRun) {
+    let staying = left_overs(preview).filter(|left_over| left_over.kept.is_some());
+    let staying: Vec<_> =
+        staying.filter_map(|left_over| Some(left_over.object.as_ref()?.uid.clone())).collect();
+
+    let mut kept = 0;
+    for response in &mut preview.events {
+        match &mut response.event {
+            Some(Event::LeftOver(left_over)) => kept += u32::from(left_over.kept.is_some()),
+            Some(Event::TargetResult(result)) => kept += u32::from(result.kept.is_some()),
+            Some(Event::Summary(summary)) if summary.complete => {
+                summary.kept = kept;
+                let spared = summary.deleted_data.extract_if(.., |deleted| {
+                    deleted.object.as_ref().is_some_and(|object| staying.contains(&object.uid))
+                });
+                summary.deleted_data_count -= spared.count() as u32;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Reports whether other deployments delete objects in a Namespace, or of a CRD.
+fn is_emptied_by_others(
+    container: &ClusterObject,
+    position: usize,
+    all: &[Option<Vec<Found>>],
+) -> bool {
+    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
+    others
+        .flat_map(|(_, found)| found.iter().flatten())
+        .any(|found| container.contains(&found.object))
+}
+
+/// Reports whether other deployments delete objects in the namespace of an object, which may be its
+/// users.
+fn may_be_freed_by_others(
+    object: &ClusterObject,
+    position: usize,
+    all: &[Option<Vec<Found>>],
+) -> bool {
+    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
+    others.flat_map(|(_, found)| found.iter().flatten()).any(|Found { object: other, .. }| {
+        other.cluster == object.cluster
+            && (object.namespace.is_empty() || other.namespace == object.namespace)
+    })
+}
+
+fn would_write(result: &TargetResult) -> bool {
+    matches!(result.change(), Change::Created | Change::Configured)
+        || matches!(result.standing(), Standing::Absent | Standing::Differs)
+}
+
+/// Shows a left-over as kept.
+fn keep(left_over: &mut LeftOver, message: String) {
+    left_over.error = None;
+    left_over.warnings.clear();
+    left_over.kept = Some(KeptObject { message, ..KeptObject::default() });
+    left_over.set_outcome(Outcome::Unspecified);
+    left_over.set_change(Change::Unspecified);
+}
+
+/// Shows a Namespace or CRD as deleted, since its contents may belong to deployments that are
+/// undeployed first. The run that deletes it checks the contents again.
+fn delete_once_empty(left_over: &mut LeftOver) {
+    let contents = left_over.kept.take().unwrap_or_default().contents;
+    let mut message = "only if it is empty once the other deployments are done".to_owned();
+    if !contents.is_empty() {
+        message += &format!("; now it holds {contents}");
+    }
+
+    delete_on_condition(left_over, message);
+}
+
+/// Shows an object as deleted, since its users may belong to deployments that are undeployed first.
+/// The run that deletes it checks the users again.
+fn delete_once_unused(left_over: &mut LeftOver) {
+    let why = left_over.kept.take().unwrap_or_default().message;
+    let message = format!("only if it is unused once the other deployments are done; now {why}");
+    delete_on_condition(left_over, message);
+}
+
+fn delete_on_condition(left_over: &mut LeftOver, message: String) {
+    left_over.error = Some(Failure { message, ..Failure::default() });
+    left_over.set_outcome(Outcome::Succeeded);
+    left_over.set_change(Change::Removed);
+}
