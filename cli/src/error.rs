@@ -9,8 +9,9 @@ use tonic_types::StatusExt as _;
 use crate::input::error::{InputProblems, ReadError};
 
 /// Exit codes. Scripts depend on them. Of several results, the highest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
+    #[default]
     Done = 0,
     Differs = 1,
     Invalid = 2,

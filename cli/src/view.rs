@@ -1,5 +1,5 @@
 //! What the command knows of a run or a rollout. Text, Markdown and HTML are rendered from these
-//! views, and exit codes follow from it. Pure.
+//! views, and exit codes follow from them. Pure.
 
 pub(crate) mod changes;
 pub(crate) mod checks;

@@ -65,9 +65,7 @@ impl Subcommand {
             let origin = interruptible(stop, preparing).await?;
             let session = self.session(&executor, screen, stop);
             match staged {
-                Some(staged) => {
-                    Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await
-                }
+                Some(staged) => Box::pin(staged.deploy(&session, origin, report, mode)).await,
                 None => session.run_to_end(origin, report, mode).await,
             }
         };

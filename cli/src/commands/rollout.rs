@@ -12,10 +12,7 @@ use crate::{
     client::{connect::Executor, rollout},
     deployment::{
         approval::{Stdin, Terminal},
-        rollout::{
-            follow::{Approvals, RolloutFollower},
-            report,
-        },
+        rollout::{follow::RolloutFollower, report},
     },
     error::{Error, Exit},
     interrupt::interruptible,
@@ -192,14 +189,14 @@ async fn act(
                               rollout status` shows, or --yes";
                 let terminal =
                     Terminal::open(Stdin::Free).map_err(|_| Error::Usage(advice.into()))?;
-                follower.ask_for_approval(terminal).await?;
+                follower.ask_for_approval(&terminal).await?;
             }
             follower.approve(None).await?;
-            follower.follow(Approvals::Ask(Stdin::Free)).await?
+            follower.follow(Terminal::open(Stdin::Free).ok().as_ref()).await?
         }
         RolloutSubcommand::Approve { digest, .. } => {
             follower.approve(digest.clone()).await?;
-            follower.follow(Approvals::LeftToOthers).await?
+            follower.follow(None).await?
         }
         RolloutSubcommand::Resume { retry, skip, .. } => {
             let failed = if *retry {
@@ -210,7 +207,7 @@ async fn act(
                 FailedClusters::Unspecified
             };
             follower.resume(failed).await?;
-            follower.follow(Approvals::Ask(Stdin::Free)).await?
+            follower.follow(Terminal::open(Stdin::Free).ok().as_ref()).await?
         }
         RolloutSubcommand::Abort(flags) => return abort::run(flags, &mut follower).await,
     };

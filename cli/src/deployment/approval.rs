@@ -4,6 +4,7 @@ use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, IsTerminal as _},
     os::fd::AsFd as _,
+    sync::Arc,
 };
 
 use crate::{error::Error, output::Screen};
@@ -17,7 +18,14 @@ pub(crate) enum Stdin {
 }
 
 /// Where the user's answer is read.
-pub(crate) struct Terminal(File);
+#[derive(Clone)]
+pub(crate) struct Terminal(Arc<File>);
+
+impl From<File> for Terminal {
+    fn from(answers: File) -> Self {
+        Self(Arc::new(answers))
+    }
+}
 
 impl Terminal {
     /// Returns the terminal, also if standard input carries the files.
@@ -29,20 +37,19 @@ impl Terminal {
         let none = "there is no terminal to ask for approval; add --yes to go on without it, or \
                     --dry-run for the preview";
         let file = file.ok().filter(|file| file.is_terminal() && io::stderr().is_terminal());
-        file.map(Self).ok_or_else(|| Error::Usage(none.into()))
+        file.map(Self::from).ok_or_else(|| Error::Usage(none.into()))
     }
 
-    pub(crate) async fn ask(self, question: &str, screen: &Screen) -> Result<(), Error> {
+    pub(crate) async fn ask(&self, question: &str, screen: &Screen) -> Result<(), Error> {
         screen.prompt(&format!("{question} [y/N] "));
-        let answer = tokio::task::spawn_blocking(|| BufReader::new(self.0).lines().next()).await;
-        match answer
-            .ok()
-            .flatten()
-            .and_then(Result::ok)
-            .map(|line| line.trim().to_lowercase())
-            .as_deref()
-        {
-            Some("y" | "yes") => Ok(()),
+
+        // A larger buffer could take the answer to the next question with it.
+        let answers = BufReader::with_capacity(1, self.0.clone());
+        let line = tokio::task::spawn_blocking(|| answers.lines().next()).await;
+        let answer = line.ok().flatten().and_then(Result::ok).unwrap_or_default();
+
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
             _ => Err(Error::Declined),
         }
     }

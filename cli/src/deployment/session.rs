@@ -83,6 +83,11 @@ impl Mode {
         }
     }
 
+    /// Returns the terminal, if the user is asked.
+    pub(crate) fn terminal(&self) -> Option<&Terminal> {
+        if let Self::Ask(terminal) = self { Some(terminal) } else { None }
+    }
+
     pub(crate) fn only_shows(&self) -> bool {
         matches!(self, Self::Compare | Self::DryRun)
     }

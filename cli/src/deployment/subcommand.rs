@@ -112,7 +112,7 @@ impl Subcommand {
         }
     }
 
-    pub(crate) fn stdin(&self) -> Stdin {
+    fn stdin(&self) -> Stdin {
         if self.flags.input.takes_stdin() { Stdin::HasInput } else { Stdin::Free }
     }
 

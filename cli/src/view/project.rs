@@ -1,6 +1,6 @@
 //! What a command has done to each deployment of a project, or would do.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use switchyard_proto::v1::{Change, ExecuteResponse, PlanStep};
 
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::error::{Error, Exit};
 
+#[derive(Clone)]
 pub(crate) struct Outcome {
     pub(crate) project: String,
     pub(crate) environment: String,
@@ -35,6 +36,7 @@ pub(crate) enum ProjectVerb {
 }
 
 /// One deployment.
+#[derive(Clone, Default)]
 pub(crate) struct DeploymentRow {
     pub(crate) name: String,
     pub(crate) namespace: String,
@@ -46,7 +48,7 @@ pub(crate) struct DeploymentRow {
     pub(crate) exit: Exit,
     /// Sentences that explain the ending.
     pub(crate) notes: Vec<String>,
-    pub(crate) error: Option<Error>,
+    pub(crate) error: Option<Rc<Error>>,
     pub(crate) preview: Option<RecordedRun>,
     /// The deployment's run, followed by the run of a rollback or a prune, if any.
     pub(crate) runs: Vec<RecordedRun>,
@@ -60,6 +62,7 @@ pub(crate) struct RecordedRun {
     pub(crate) events: Vec<ExecuteResponse>,
 }
 
+#[derive(Clone)]
 pub(crate) struct DeploymentRollout {
     pub(crate) view: View,
     /// The diffs that somebody has to decide on, as text.
@@ -68,8 +71,9 @@ pub(crate) struct DeploymentRollout {
     pub(crate) was_open: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Ending {
+    #[default]
     NotStarted,
     Unchanged,
     WouldBeInstalled,
@@ -189,22 +193,14 @@ impl DeploymentRow {
             name: name.to_owned(),
             namespace: namespace.to_owned(),
             clusters: clusters.to_vec(),
-            needs: Vec::new(),
-            has_left_the_file: false,
-            ending: Ending::NotStarted,
-            exit: Exit::Done,
-            notes: Vec::new(),
-            error: None,
-            preview: None,
-            runs: Vec::new(),
-            rollout: None,
+            ..Self::default()
         }
     }
 
     pub(crate) fn fail(&mut self, error: Error) {
         self.exit = error.exit();
         self.ending = Ending::of(self.exit, Ending::Failed);
-        self.error = Some(error);
+        self.error = Some(error.into());
     }
 
     /// Sets the ending from a dry run or a comparison. `of_change` is the ending if the preview
@@ -234,7 +230,7 @@ impl DeploymentRow {
 
     /// Returns why the deployment has no result.
     pub(crate) fn error_text(&self) -> Option<String> {
-        self.error.as_ref().map(Error::cause)
+        self.error.as_deref().map(Error::cause)
     }
 
     pub(crate) fn has_written(&self) -> bool {

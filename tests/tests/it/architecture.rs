@@ -131,8 +131,8 @@ impl<'ast> Visit<'ast> for Paths {
     }
 }
 
-/// Returns the paths in each module of a crate, except in modules that only tests have. The root has
-/// the empty name.
+/// Returns the paths in each module of a crate, except in modules that only tests have. The root
+/// has the empty name.
 fn modules(krate: &str) -> PathsByModule {
     // Parsing takes seconds, and several tests need the same crates.
     static PARSED: Mutex<BTreeMap<String, PathsByModule>> = Mutex::new(BTreeMap::new());

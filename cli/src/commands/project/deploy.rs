@@ -82,8 +82,7 @@ pub(super) async fn run(
             stop,
         };
 
-        let tasks = interruptible(stop, command.read_tasks(&mut files)).await?;
-        let outcome = command.run_tasks(tasks, mode, report.is_some()).await?;
+        let outcome = command.run(&mut files, mode, report.is_some()).await?;
         output::conclude_project(screen, run.output.format, &outcome);
         if let Some(file) = report {
             report::write(&outcome, file, &executor, screen).await?;

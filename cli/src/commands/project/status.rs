@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     args::{self, DeploymentArgs, connect},
-    client::connect::Executor,
+    client::{connect::Executor, records},
     commands::records::{PAUSE, StatusView, exit},
     error::{Error, Exit},
     input::sops::WithoutKey,
@@ -132,7 +132,7 @@ async fn of_one(
 
     let recorded = own.iter().find_map(|cluster| records.find(place, cluster));
     let name = recorded.map_or(place.name, |deployment| &deployment.design_id);
-    responses.extend(crate::client::records::status(executor, name, place.namespace, own).await?);
+    responses.extend(records::status(executor, name, place.namespace, own).await?);
 
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {

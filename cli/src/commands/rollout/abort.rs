@@ -9,7 +9,7 @@ use crate::{
     client::connect::Executor,
     deployment::{
         approval::{Stdin, Terminal},
-        rollout::follow::{Approvals, RolloutFollower},
+        rollout::follow::RolloutFollower,
     },
     error::{Error, Exit},
     interrupt::interruptible,
@@ -40,7 +40,7 @@ pub(super) async fn run(
         confirm(flags, follower).await?;
     }
     follower.abort(flags.reason.clone().unwrap_or_default(), flags.keep).await?;
-    let exit = follower.follow(Approvals::LeftToOthers).await?;
+    let exit = follower.follow(None).await?;
     follower.conclude().await;
     let view = &follower.view;
     let is_as_asked = flags.keep || !view.has_stuck_cluster();

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     client::{connect::Executor, rollout, run},
-    deployment::approval::{Stdin, Terminal},
+    deployment::approval::Terminal,
     error::{Error, Exit},
     interrupt::interruptible,
     output::{
@@ -27,15 +27,6 @@ use crate::{
 const REDRAW: Duration = Duration::from_secs(5);
 /// Time that a line in the log waits for the executor to say whether anybody works on the rollout.
 const ASKING: Duration = Duration::from_secs(5);
-
-/// What the command does when a stage waits for its approval.
-#[derive(Clone, Copy)]
-pub(crate) enum Approvals {
-    /// It asks the user, if there is a terminal.
-    Ask(Stdin),
-    /// It exits, and the rollout waits for `rollout approve`.
-    LeftToOthers,
-}
 
 pub(crate) struct RolloutFollower<'a> {
     pub(crate) executor: &'a Executor,
@@ -90,13 +81,16 @@ impl RolloutFollower<'_> {
     }
 
     /// Follows the rollout until it ends or waits for somebody else. An interrupt pauses it.
-    pub(crate) async fn follow(&mut self, approvals: Approvals) -> Result<Exit, Error> {
+    /// With a `terminal`, the user is asked to approve each stage that waits for that.
+    pub(crate) async fn follow(&mut self, terminal: Option<&Terminal>) -> Result<Exit, Error> {
         loop {
             match self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await {
                 Some(watched) => watched?,
                 None => return self.pause_after_interrupt().await,
             }
-            let Some(terminal) = self.terminal_for(approvals) else { return Ok(self.view.exit()) };
+            let Some(terminal) = terminal.filter(|_| self.awaits_the_user()) else {
+                return Ok(self.view.exit());
+            };
             let approving = async {
                 self.ask_for_approval(terminal).await?;
                 self.approve(None).await
@@ -114,14 +108,11 @@ impl RolloutFollower<'_> {
         }
     }
 
-    /// Returns the terminal if the rollout waits for an approval that the user can give there.
-    fn terminal_for(&self, approvals: Approvals) -> Option<Terminal> {
-        let Approvals::Ask(stdin) = approvals else { return None };
-        let settings = self.view.awaited()?.settings.as_ref()?;
-        if self.view.info.state() != RolloutState::AwaitingApproval || settings.separate_approver {
-            return None;
-        }
-        Terminal::open(stdin).ok()
+    /// Reports whether the rollout waits for an approval that the user may give.
+    fn awaits_the_user(&self) -> bool {
+        let settings = self.view.awaited().and_then(|stage| stage.settings.as_ref());
+        self.view.info.state() == RolloutState::AwaitingApproval
+            && settings.is_some_and(|settings| !settings.separate_approver)
     }
 
     pub(crate) async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
@@ -138,7 +129,7 @@ impl RolloutFollower<'_> {
         Ok(Exit::Interrupted)
     }
 
-    pub(crate) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
+    pub(crate) async fn ask_for_approval(&self, terminal: &Terminal) -> Result<(), Error> {
         let _turn =
             interruptible(self.stop, async { Ok::<_, Error>(self.screen.turn().await) }).await?;
         self.screen.note(&format!(

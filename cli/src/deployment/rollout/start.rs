@@ -6,7 +6,7 @@ use switchyard_proto::v1::{
     self, FailedClusters, RolloutState, StageState, start_rollout_request::Part,
 };
 
-use super::follow::{Approvals, RolloutFollower};
+use super::follow::RolloutFollower;
 use crate::{
     client::{
         connect::Executor,
@@ -18,7 +18,7 @@ use crate::{
     },
     deployment::{
         Deployment, Inputs,
-        approval::{Stdin, Terminal},
+        approval::Terminal,
         origin::Origin,
         session::{Mode, Session},
     },
@@ -134,13 +134,13 @@ impl Staged {
         }
     }
 
-    /// Rolls out what a project's own question has covered. With `asks`, the user is asked for the
-    /// approvals of stages.
+    /// Rolls out what a project's own question has covered. With a `terminal`, the user is asked
+    /// for the approvals of stages.
     pub(crate) async fn roll_out(
         self,
         session: &Session<'_>,
         origin: Origin<'_>,
-        asks: bool,
+        terminal: Option<&Terminal>,
     ) -> Result<RolledOut, Error> {
         let &Session { executor, format, screen, stop, .. } = session;
         let (started, _) = self.start(session, origin, &Mode::Run).await?;
@@ -150,9 +150,7 @@ impl Staged {
         if started.joined {
             join(&mut follower, None).await?;
         }
-        let exit = follower
-            .follow(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers })
-            .await?;
+        let exit = follower.follow(terminal).await?;
         if format == Format::Json {
             output::conclude_rollout(screen, format, &follower.view, "");
         }
@@ -167,7 +165,6 @@ impl Staged {
         origin: Origin<'_>,
         report: Option<ReportFile>,
         mode: Mode,
-        stdin: Stdin,
     ) -> Result<Exit, Error> {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let hold = session.hold_of_flag(&origin)?;
@@ -177,34 +174,29 @@ impl Staged {
             RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
         let is_dry_run = matches!(mode, Mode::DryRun);
-        let approvals = match mode {
+        match &mode {
             Mode::Ask(terminal) if started.joined => {
                 join(&mut follower, Some(terminal)).await?;
-                Approvals::Ask(stdin)
             }
             Mode::Run if started.joined => {
                 join(&mut follower, None).await?;
-                Approvals::LeftToOthers
             }
             Mode::Ask(terminal) => {
                 let answer = ask(&mut follower, terminal).await;
                 confirm(&mut follower, answer).await?;
-                Approvals::Ask(stdin)
             }
             Mode::Run if session.digest.is_some() => {
                 let checked = check_digest(&mut follower, session, &plan, hold.clone()).await;
                 confirm(&mut follower, checked).await?;
-                Approvals::LeftToOthers
             }
             Mode::DryRun => {
                 if let Err(error) = interruptible(stop, follower.watch(View::is_at_rest)).await {
                     withdraw(&mut follower, error).await?;
                 }
-                Approvals::LeftToOthers
             }
-            Mode::Run | Mode::Compare => Approvals::LeftToOthers,
-        };
-        let exit = follower.follow(approvals).await?;
+            Mode::Run | Mode::Compare => {}
+        }
+        let exit = follower.follow(mode.terminal()).await?;
         if shows_diff && has_no_preview && format == Format::Text {
             screen.result(
                 &follower
@@ -329,7 +321,10 @@ async fn why_unreachable(cluster: &str, executor: &Executor) -> Option<String> {
 
 /// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a
 /// terminal, asks before that.
-async fn join(follower: &mut RolloutFollower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
+async fn join(
+    follower: &mut RolloutFollower<'_>,
+    terminal: Option<&Terminal>,
+) -> Result<(), Error> {
     let RolloutFollower { executor, screen, stop, .. } = *follower;
     follower.view = interruptible(stop, rollout::get(executor, &follower.id(), screen)).await?;
     let info = &follower.view.info;
@@ -385,7 +380,7 @@ async fn confirm(
 }
 
 /// Waits for the dry runs, shows them and asks.
-async fn ask(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(), Error> {
+async fn ask(follower: &mut RolloutFollower<'_>, terminal: &Terminal) -> Result<(), Error> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
     let view = &follower.view;
     if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
@@ -397,7 +392,7 @@ async fn ask(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(
 
 async fn show_and_ask(
     follower: &RolloutFollower<'_>,
-    terminal: Terminal,
+    terminal: &Terminal,
     question: &str,
 ) -> Result<(), Error> {
     let RolloutFollower { view, screen, stop, .. } = follower;

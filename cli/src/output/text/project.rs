@@ -125,7 +125,7 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
 
 /// Returns what the command itself has to say of a deployment.
 fn own_findings(row: &DeploymentRow) -> Vec<String> {
-    let failure = row.error.iter().map(error_of_part);
+    let failure = row.error.iter().map(|error| error_of_part(error));
     let has_result = row.shown().is_some() || row.error.is_some() || row.rollout.is_some();
     let notes = if has_result { &row.notes[..] } else { &[] };
     failure.chain(notes.iter().map(|note| caution(note))).collect()

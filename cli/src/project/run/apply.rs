@@ -11,13 +11,14 @@ use switchyard_service::status::{ErrorReason, reason_of};
 use tonic_types::StatusExt as _;
 
 use super::{
-    prepare::{Assumed, Prepared},
-    task::DeploymentTask,
-    work::{ProjectContext, has_passed},
+    active::{ActiveTask, has_passed},
+    approval,
+    prepare::{Assumed, Prepared, Preparer},
+    runs,
 };
 use crate::{
     client::{plan::Plan, rollout, run::Method},
-    deployment::{rollout::start::RolledOut, session::Session},
+    deployment::{approval::Terminal, rollout::start::RolledOut, session::Session},
     error::{Error, Exit},
     interrupt::interruptible,
     output::{self, Format, text},
@@ -33,15 +34,22 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(40);
 /// A run that takes longer without writing anything has waited for its objects.
 const LONGEST_IDLE_RUN: Duration = Duration::from_secs(2);
 
-impl<'a> ProjectContext<'a> {
-    /// With `prunes`, the run itself deletes the left-overs.
-    pub(super) async fn deploy(&self, position: usize, prunes: bool) -> Deployed {
-        let task = &self.tasks[position];
-        let began = Instant::now();
-        self.carry_out(position, &task.clusters, prunes).await;
+pub(super) struct Deployer<'a> {
+    pub(super) preparer: &'a Preparer<'a>,
+    pub(super) tasks: &'a [ActiveTask<'a>],
+    /// The terminal on which the user has approved the preview; `None` if nobody is asked.
+    pub(super) terminal: Option<&'a Terminal>,
+}
 
-        let passed = self.passed_clusters(position);
-        let row = self.row(position);
+impl<'a> Deployer<'a> {
+    /// With `prunes`, the run itself deletes the left-overs.
+    pub(super) async fn deploy(&self, active: &ActiveTask<'a>, prunes: bool) -> Deployed {
+        let task = active.task;
+        let began = Instant::now();
+        self.carry_out(active, &task.clusters, prunes).await;
+
+        let passed = active.passed_clusters();
+        let row = active.row();
         let has_waited =
             task.options().require_ready && (!row.runs.is_empty() || row.rollout.is_some());
         let progress = match row.exit {
@@ -62,28 +70,28 @@ impl<'a> ProjectContext<'a> {
     /// Reports whether the tasks that wait for the deployment can go on.
     pub(super) async fn carry_out(
         &self,
-        position: usize,
+        active: &ActiveTask<'a>,
         clusters: &[String],
         prunes: bool,
     ) -> bool {
-        let screen = &self.tasks[position].screen;
+        let screen = &active.task.screen;
         screen.show_activity("starting");
 
         // A deployment that was refused earlier would be refused again for the same reason.
-        if self.row(position).ending != Ending::Refused {
-            self.row(position).error = None;
-            if !self.undeploys(position) {
-                self.row(position).notes.clear();
+        if active.row().ending != Ending::Refused {
+            active.row().error = None;
+            if !active.undeploys() {
+                active.row().notes.clear();
             }
-            match self.carry_out_once_unlocked(position, clusters, prunes).await {
-                Ok(exit) => self.set_ending(position, exit),
-                Err(error) => self.row(position).fail(output::masked(error, screen)),
+            match self.carry_out_once_unlocked(active, clusters, prunes).await {
+                Ok(exit) => set_ending(active, exit),
+                Err(error) => active.row().fail(output::masked(error, screen)),
             }
         }
         screen.end_activity();
 
-        let row = self.row(position);
-        if row.ending != Ending::Unchanged && !self.preparer.is_json {
+        let row = active.row();
+        if row.ending != Ending::Unchanged && !active.command.is_json() {
             screen.note(&text::project::ended(&row));
         }
         row.has_succeeded()
@@ -93,13 +101,13 @@ impl<'a> ProjectContext<'a> {
     /// since the run that has the lock may change what a chart renders.
     async fn carry_out_once_unlocked(
         &self,
-        position: usize,
+        active: &ActiveTask<'a>,
         clusters: &[String],
         prunes: bool,
     ) -> Result<Exit, Error> {
         let began = Instant::now();
         loop {
-            let ended = Box::pin(self.try_to_carry_out(position, clusters, prunes)).await;
+            let ended = Box::pin(self.try_to_carry_out(active, clusters, prunes)).await;
             let Some((run_id, pause)) = ended.as_ref().err().and_then(lock_of) else {
                 return ended;
             };
@@ -107,178 +115,89 @@ impl<'a> ProjectContext<'a> {
                 return ended;
             }
 
-            let task = &self.tasks[position];
+            let task = active.task;
             task.screen.say_once(&format!(
                 "{} is locked by run {run_id}; waiting up to {} seconds, within which the lock of \
                  a command that was killed expires",
                 task.name,
                 LOCK_TIMEOUT.as_secs()
             ));
-            self.online.stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+            active.command.stop.run_until_cancelled(tokio::time::sleep(pause)).await;
         }
-    }
-
-    fn set_ending(&self, position: usize, exit: Exit) {
-        let mut row = self.row(position);
-        let of_success = if self.undeploys(position) {
-            if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
-        } else if !row.has_written() {
-            Ending::Unchanged
-        } else if self.is_new(position) {
-            Ending::Installed
-        } else {
-            Ending::Upgraded
-        };
-
-        row.exit = exit;
-        row.ending = Ending::of(exit, of_success);
     }
 
     async fn try_to_carry_out(
         &self,
-        position: usize,
+        active: &ActiveTask<'a>,
         clusters: &[String],
         prunes: bool,
     ) -> Result<Exit, Error> {
-        let stop = self.online.stop;
-        let session = self.session(position, stop);
+        let stop = active.command.stop;
+        let session = active.session();
         let (prepared, is_as_previewed) =
-            interruptible(stop, self.current_preparation(position, clusters)).await?;
+            interruptible(stop, self.current_preparation(active, clusters)).await?;
         let Prepared { mut origin, mut plan, staged, .. } = prepared;
         if origin.takes_over() {
-            self.takeovers.borrow_mut().insert(position);
+            active.plans.borrow_mut().takes_over = true;
         }
 
-        if !prunes && !self.undeploys(position) && origin.withhold_prune() {
-            self.prunes_later.borrow_mut().insert(position);
-            plan = session.plan(&mut origin, self.asks).await?;
+        if !prunes && !active.undeploys() && origin.withhold_prune() {
+            active.plans.borrow_mut().prunes_later = true;
+            plan = session.plan(&mut origin, self.terminal.is_some()).await?;
         }
-        self.plans.borrow_mut()[position] = Some(plan.clone());
-        if self.is_done_by_killed_command(position, &session, &plan).await {
+        active.plans.borrow_mut().latest = Some(plan.clone());
+        if is_done_by_killed_command(active, &session, &plan).await {
             return Ok(Exit::Done);
         }
 
         let mut preview = None;
-        if self.asks {
+        if let Some(terminal) = self.terminal {
             // The deployments before this one may have changed what it deletes.
             if is_as_previewed && !plan.deletes() {
-                preview.clone_from(&self.row(position).preview);
+                preview.clone_from(&active.row().preview);
             }
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
-            if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {
-                let now = self.dry_run(&session, &plan).await?;
-                self.confirm(position, &session, &now.run()).await?;
+            if preview.is_none() && (staged.is_none() || active.records.before.unread.is_empty()) {
+                let events = session.preview(&plan, Method::Execute, Format::Text).await?;
+                let now = RecordedRun { steps: plan.steps.clone(), events };
+                approval::confirm(active, terminal, &now.run()).await?;
                 preview = Some(now);
             }
         }
 
         if let Some(staged) = staged {
-            if let Some(unchanged) =
-                self.proof_of_no_change(position, &session, &plan, preview).await
-            {
-                return self.execute(position, &session, origin, plan, Some(&unchanged)).await;
+            if let Some(unchanged) = proof_of_no_change(active, &session, &plan, preview).await {
+                return runs::execute(active, &session, origin, plan, Some(&unchanged)).await;
             }
             let RolledOut { view, diffs, exit, was_open } =
-                staged.roll_out(&session, origin, self.asks).await?;
-            self.row(position).rollout = Some(DeploymentRollout { view, diffs, was_open });
+                staged.roll_out(&session, origin, self.terminal).await?;
+            active.row().rollout = Some(DeploymentRollout { view, diffs, was_open });
             return Ok(exit);
         }
 
-        self.execute(position, &session, origin, plan, preview.as_ref()).await
-    }
-
-    /// Reports whether the same command has deployed a task in full before it was killed. Another
-    /// run would change nothing, but the executor could then no longer revert the first one.
-    async fn is_done_by_killed_command(
-        &self,
-        position: usize,
-        session: &Session<'_>,
-        plan: &Plan,
-    ) -> bool {
-        let is_deployed = self.tasks[position].clusters.iter().all(|cluster| {
-            self.left_by_killed_command(position, cluster)
-                .is_some_and(|record| record.state() == DeploymentState::Deployed)
-        });
-        if !self.members[position].is_resumed || !is_deployed {
-            return false;
-        }
-
-        let Ok(events) = session.preview(plan, Method::Compare, Format::Text).await else {
-            return false;
-        };
-        let compared = RecordedRun { steps: plan.steps.clone(), events };
-        !MergedChanges::of(&compared.run()).needs_approval()
-    }
-
-    /// Returns a preview if it shows that all clusters have this version and have passed with it. A
-    /// single run then replaces the rollout, which would fill the history and notify the webhooks
-    /// for nothing. `approved` is the current dry run, if there is one.
-    async fn proof_of_no_change(
-        &self,
-        position: usize,
-        session: &Session<'_>,
-        plan: &Plan,
-        approved: Option<RecordedRun>,
-    ) -> Option<RecordedRun> {
-        let task = &self.tasks[position];
-        let options = plan.header.options.as_ref()?;
-        if options.write_always
-            || plan.header.clusters.len() < task.clusters.len()
-            || !task.clusters.iter().all(|cluster| self.has_passed(task, cluster))
-        {
-            return None;
-        }
-
-        let request = ListRolloutsRequest {
-            name: task.name.clone(),
-            open: true,
-            ..ListRolloutsRequest::default()
-        };
-        if pin!(rollout::list(self.online.executor, request)).try_next().await.ok()?.is_some() {
-            return None;
-        }
-
-        let preview = match approved {
-            Some(approved) => approved,
-            None => RecordedRun {
-                steps: Vec::new(),
-                events: session.preview(plan, Method::Compare, Format::Text).await.ok()?,
-            },
-        };
-        let needs_approval = MergedChanges::of(&preview.run()).needs_approval();
-        if needs_approval { None } else { Some(preview) }
-    }
-
-    /// Reports whether a cluster has a task's deployment in full, in a verified revision.
-    fn has_passed(&self, task: &DeploymentTask, cluster: &str) -> bool {
-        let deployment = self.online.records.find(task.place(), cluster);
-        let current = deployment.and_then(|deployment| {
-            deployment.revisions.iter().find(|revision| revision.number == deployment.revision)
-        });
-        self.online.records.is_deployed(task.place(), cluster)
-            && current.is_some_and(|revision| !revision.unverified)
+        runs::execute(active, &session, origin, plan, preview.as_ref()).await
     }
 
     /// Returns the preparation of a task whose needs have run, and whether its preview still holds.
     async fn current_preparation(
         &self,
-        position: usize,
+        active: &ActiveTask<'a>,
         clusters: &[String],
     ) -> Result<(Prepared<'a>, bool), Error> {
         let mut assumed = Assumed::default();
-        if clusters.len() < self.tasks[position].clusters.len() {
+        if clusters.len() < active.task.clusters.len() {
             assumed.clusters = Some(clusters.to_vec());
         }
 
         let mut has_changed_need = false;
-        for need in self.deployed_before(position) {
-            let task = &self.tasks[need];
-            let row = self.row(need);
+        for &need in &active.deployed_before {
+            let task = self.tasks[need].task;
+            let row = self.tasks[need].row();
             // An operator that has only now become ready may have created objects too.
             let was_deployed = task
                 .clusters
                 .iter()
-                .all(|cluster| self.online.records.is_deployed(task.place(), cluster));
+                .all(|cluster| active.records.before.is_deployed(task.place(), cluster));
             has_changed_need |= row.has_written() || !was_deployed;
 
             for cluster in row.rollout.iter().flat_map(|rollout| &rollout.view.clusters) {
@@ -289,7 +208,7 @@ impl<'a> ProjectContext<'a> {
             }
         }
 
-        let first = self.preparations.borrow_mut()[position].take();
+        let first = active.plans.borrow_mut().first.take();
         if let Some(prepared) = first {
             let may_render_differently =
                 has_changed_need && (prepared.questions.for_apis || prepared.questions.for_objects);
@@ -298,8 +217,96 @@ impl<'a> ProjectContext<'a> {
                 return Ok((prepared, !has_changed_need));
             }
         }
-        Ok((self.preparer.one(&self.tasks[position], assumed).await?, false))
+        Ok((self.preparer.one(active.task, assumed).await?, false))
     }
+}
+
+fn set_ending(active: &ActiveTask<'_>, exit: Exit) {
+    let mut row = active.row();
+    let of_success = if active.undeploys() {
+        if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
+    } else if !row.has_written() {
+        Ending::Unchanged
+    } else if active.is_new() {
+        Ending::Installed
+    } else {
+        Ending::Upgraded
+    };
+
+    row.exit = exit;
+    row.ending = Ending::of(exit, of_success);
+}
+
+/// Reports whether the same command has deployed a task in full before it was killed. Another
+/// run would change nothing, but the executor could then no longer revert the first one.
+async fn is_done_by_killed_command(
+    active: &ActiveTask<'_>,
+    session: &Session<'_>,
+    plan: &Plan,
+) -> bool {
+    let is_deployed = active.task.clusters.iter().all(|cluster| {
+        active
+            .left_by_killed_command(cluster)
+            .is_some_and(|record| record.state() == DeploymentState::Deployed)
+    });
+    if !active.member.is_resumed || !is_deployed {
+        return false;
+    }
+
+    let Ok(events) = session.preview(plan, Method::Compare, Format::Text).await else {
+        return false;
+    };
+    let compared = RecordedRun { steps: plan.steps.clone(), events };
+    !MergedChanges::of(&compared.run()).needs_approval()
+}
+
+/// Returns a preview if it shows that all clusters have this version and have passed with it. A
+/// single run then replaces the rollout, which would fill the history and notify the webhooks
+/// for nothing. `approved` is the current dry run, if there is one.
+async fn proof_of_no_change(
+    active: &ActiveTask<'_>,
+    session: &Session<'_>,
+    plan: &Plan,
+    approved: Option<RecordedRun>,
+) -> Option<RecordedRun> {
+    let task = active.task;
+    let options = plan.header.options.as_ref()?;
+    if options.write_always
+        || plan.header.clusters.len() < task.clusters.len()
+        || !task.clusters.iter().all(|cluster| has_verified_revision(active, cluster))
+    {
+        return None;
+    }
+
+    let request = ListRolloutsRequest {
+        name: task.name.clone(),
+        open: true,
+        ..ListRolloutsRequest::default()
+    };
+    if pin!(rollout::list(active.command.executor, request)).try_next().await.ok()?.is_some() {
+        return None;
+    }
+
+    let preview = match approved {
+        Some(approved) => approved,
+        None => RecordedRun {
+            steps: Vec::new(),
+            events: session.preview(plan, Method::Compare, Format::Text).await.ok()?,
+        },
+    };
+    let needs_approval = MergedChanges::of(&preview.run()).needs_approval();
+    if needs_approval { None } else { Some(preview) }
+}
+
+/// Reports whether a cluster has a task's deployment in full, in a verified revision.
+fn has_verified_revision(active: &ActiveTask<'_>, cluster: &str) -> bool {
+    let task = active.task;
+    let deployment = active.records.before.find(task.place(), cluster);
+    let current = deployment.and_then(|deployment| {
+        deployment.revisions.iter().find(|revision| revision.number == deployment.revision)
+    });
+    active.records.before.is_deployed(task.place(), cluster)
+        && current.is_some_and(|revision| !revision.unverified)
 }
 
 /// Returns the run that has the lock and the time after which to try again, if an error says so.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use switchyard_proto::v1::Operation;
 use tokio_util::sync::CancellationToken;
 
-use super::task::Tasks;
+use super::{others::OtherDeployments, task::Tasks};
 use crate::{
     args,
     client::connect::{Executor, Planner},
@@ -37,7 +37,21 @@ impl ProjectCommand<'_> {
     }
 
     pub(super) fn tasks(&self) -> Tasks<'_> {
+        Tasks { input: &self.subcommand.flags.input, screen: self.screen, is_json: self.is_json() }
+    }
+
+    pub(super) fn others(&self) -> OtherDeployments<'_> {
         let flags = &self.subcommand.flags;
-        Tasks { input: &flags.input, screen: self.screen, is_json: flags.output.is_json() }
+        OtherDeployments {
+            flags: self.flags,
+            input: &flags.input,
+            planner: self.planner,
+            helm: flags.executor.helm.as_deref(),
+            kubeconfig: flags.executor.kubeconfig.as_deref(),
+        }
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.subcommand.flags.output.is_json()
     }
 }

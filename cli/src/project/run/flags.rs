@@ -1,4 +1,4 @@
-//! What the flags choose of a project.
+//! The environment and the deployments of a project that the flags choose.
 
 use crate::{
     args::{Input, ProjectArgs},

@@ -9,10 +9,13 @@ use switchyard_proto::v1::{
 use tokio::sync::SetOnce;
 
 use super::{
-    delete::{found, found_in, why_spared},
+    active::ActiveTask,
+    command::ProjectCommand,
+    declared::DeclarationReader,
+    kept::{why_kept, why_spared},
     objects::Provided,
-    prepare::{self, Assumed},
-    work::ProjectContext,
+    prepare::{self, Assumed, Preparer},
+    search::{found, found_in},
 };
 use crate::{
     client::{
@@ -20,11 +23,13 @@ use crate::{
         plan_sources::{by_cluster, grouped},
         run::Method,
     },
+    deployment::session::Mode,
     error::{Error, Exit},
     interrupt::interruptible,
     output::{Format, json},
     project::decide::{
         declarations::ClusterObject,
+        member::Member,
         removal::{self, Decision, Findings, Found, KeepCause},
     },
     view::{
@@ -36,45 +41,51 @@ use crate::{
 /// The steps that a deployment would write, each with its cluster.
 type Written = HashSet<(String, String)>;
 
-impl ProjectContext<'_> {
-    /// Gives each row its preview. With the `format` of JSON, the events are printed.
-    pub(super) async fn preview_all(
-        &self,
-        provided: &[Provided],
-        method: Method,
-        format: Format,
-    ) -> Result<(), Error> {
+pub(super) struct Previewer<'a> {
+    pub(super) command: &'a ProjectCommand<'a>,
+    pub(super) mode: &'a Mode,
+    pub(super) preparer: &'a Preparer<'a>,
+    pub(super) declarations: &'a DeclarationReader<'a>,
+    pub(super) tasks: &'a [ActiveTask<'a>],
+    pub(super) members: &'a [Member],
+    /// What each task provides for the others.
+    pub(super) provided: &'a [Provided],
+}
+
+impl<'a> Previewer<'a> {
+    /// Gives each row its preview. If the command only shows the previews, as JSON, their events
+    /// are printed.
+    pub(super) async fn preview_all(&self) -> Result<(), Error> {
+        let &ProjectCommand { flags, screen, stop, .. } = self.command;
         let written: Vec<_> = self.tasks.iter().map(|_| SetOnce::<Written>::new()).collect();
 
-        self.preparer.screen.begin_progress(self.tasks.len() as u64);
+        screen.begin_progress(self.tasks.len() as u64);
         // Previews start in their order, so a preview that waits for a need never keeps the need's
         // preview from starting.
         stream::iter(0..self.tasks.len())
-            .for_each_concurrent(self.rules.at_once, |position| {
-                self.preview_row(position, provided, &written, method, format)
+            .for_each_concurrent(flags.concurrency(), |position| {
+                self.preview_row(position, &written)
             })
             .await;
-        self.preparer.screen.end_progress();
+        screen.end_progress();
 
-        if self.online.stop.is_cancelled() {
+        if stop.is_cancelled() {
             return Err(Error::Interrupted);
         }
-        interruptible(self.online.stop, self.foresee_removals(format)).await
+        interruptible(stop, self.foresee_removals()).await
+    }
+
+    fn prints_events(&self) -> bool {
+        self.mode.only_shows() && self.command.is_json()
     }
 
     /// Previews one deployment, and fills its cell of `written`, for which the previews of its
     /// dependents may be waiting.
-    async fn preview_row(
-        &self,
-        position: usize,
-        provided: &[Provided],
-        written: &[SetOnce<Written>],
-        method: Method,
-        format: Format,
-    ) {
-        let screen = &self.tasks[position].screen;
+    async fn preview_row(&self, position: usize, written: &[SetOnce<Written>]) {
+        let active = &self.tasks[position];
+        let screen = &active.task.screen;
         screen.show_activity("previewing");
-        let previewed = self.preview(position, provided, written, method, format).await;
+        let previewed = self.preview(active, written).await;
         screen.end_activity();
 
         let results = previewed.iter().flatten().flat_map(|preview| preview.run().targets);
@@ -84,51 +95,31 @@ impl ProjectContext<'_> {
         written[position].set(writes.collect()).ok();
 
         match previewed {
-            Ok(preview) => self.row(position).preview = preview,
-            Err(error) => self.row(position).fail(error),
+            Ok(preview) => active.row().preview = preview,
+            Err(error) => active.row().fail(error),
         }
-    }
-
-    fn ending_of_a_change(&self, position: usize) -> Ending {
-        if self.undeploys(position) {
-            Ending::WouldBeUndeployed
-        } else if self.is_new(position) {
-            Ending::WouldBeInstalled
-        } else {
-            Ending::Differs
-        }
-    }
-
-    fn first_plan(&self, position: usize) -> Option<Plan> {
-        self.preparations.borrow()[position].as_ref().map(|prepared| prepared.plan.clone())
-    }
-
-    fn deletes(&self, position: usize) -> bool {
-        self.undeploys(position) || self.first_plan(position).is_some_and(|plan| plan.deletes())
     }
 
     /// Returns `None` for a deployment without a plan.
     async fn preview(
         &self,
-        position: usize,
-        provided: &[Provided],
+        active: &ActiveTask<'a>,
         written: &[SetOnce<Written>],
-        method: Method,
-        format: Format,
     ) -> Result<Option<RecordedRun>, Error> {
-        let Some(mut plan) = self.plan_for_preview(position).await? else { return Ok(None) };
+        let Some(mut plan) = self.plan_for_preview(active).await? else { return Ok(None) };
 
         let mut sources = by_cluster(&plan);
         let before = sources.clone();
-        for need in self.deployed_before(position) {
-            let of_need = &provided[need];
+        let needs = &active.deployed_before;
+        for &need in needs {
+            let of_need = &self.provided[need];
             let written = if of_need.defines_a_kind_of(&plan) || of_need.has_webhooks() {
                 Some(written[need].wait().await)
             } else {
                 None
             };
             for (cluster, source) in &mut sources {
-                of_need.add_to(source, &plan, cluster, &self.tasks[need].name, |step| {
+                of_need.add_to(source, &plan, cluster, &self.tasks[need].task.name, |step| {
                     written.is_some_and(|steps| steps.contains(&(step.to_owned(), cluster.clone())))
                 });
                 if written.is_some_and(|steps| steps.iter().any(|(_, on)| on == cluster)) {
@@ -142,30 +133,32 @@ impl ProjectContext<'_> {
         }
 
         // Whether its left-overs are deleted is known only once all deployments have a preview.
-        let format =
-            if format == Format::Json && self.deletes(position) { Format::Text } else { format };
+        let prints_now = self.prints_events() && !deletes(active);
+        let format = if prints_now { Format::Json } else { Format::Text };
+        let method =
+            if matches!(self.mode, Mode::Compare) { Method::Compare } else { Method::Execute };
+
         // An operator that runs already has registered its kinds, so a missing one is a mistake.
-        let mut session = self.session(position, self.online.stop);
-        session.has_needs &= self
-            .deployed_before(position)
-            .into_iter()
-            .any(|need| self.is_new(need) && provided[need].has_workloads);
+        let mut session = active.session();
+        session.has_needs &= needs
+            .iter()
+            .any(|&need| self.tasks[need].is_new() && self.provided[need].has_workloads);
 
         let events = session.preview(&plan, method, format).await?;
         Ok(Some(RecordedRun { steps: plan.steps, events }))
     }
 
-    async fn plan_for_preview(&self, position: usize) -> Result<Option<Plan>, Error> {
-        let Some(plan) = self.first_plan(position) else { return Ok(None) };
+    async fn plan_for_preview(&self, active: &ActiveTask<'a>) -> Result<Option<Plan>, Error> {
+        let Some(plan) = active.latest_plan() else { return Ok(None) };
 
         // A rollout goes on without a cluster that is down, whereas one dry run on all clusters
         // would fail. So the plan is made again without such clusters.
         let mut assumed = Assumed::default();
-        assumed.unplanned = prepare::unread(self.online.records);
+        assumed.unplanned = prepare::unread(&active.records.before);
         if assumed.unplanned.iter().any(|down| plan.header.clusters.contains(&down.name)) {
             return self
                 .preparer
-                .one(&self.tasks[position], assumed)
+                .one(active.task, assumed)
                 .await
                 .map(|prepared| Some(prepared.plan));
         }
@@ -174,16 +167,15 @@ impl ProjectContext<'_> {
 
     /// Corrects what the previews say of left-overs whose fate depends on other deployments, and
     /// ends each row as its preview does.
-    async fn foresee_removals(&self, format: Format) -> Result<(), Error> {
+    async fn foresee_removals(&self) -> Result<(), Error> {
         let mut previews: Vec<_> =
-            (0..self.tasks.len()).map(|position| self.row(position).preview.take()).collect();
+            self.tasks.iter().map(|active| active.row().preview.take()).collect();
         self.foresee_moves(&mut previews);
 
         let mut all = Vec::new();
-        for (position, preview) in previews.iter().enumerate() {
-            let deletes = self.deletes(position);
+        for (active, preview) in self.tasks.iter().zip(&previews) {
             all.push(Some(match preview {
-                Some(preview) if deletes && !self.tasks[position].options().keep_objects => {
+                Some(preview) if deletes(active) && !active.task.options().keep_objects => {
                     found_in(&preview.run())
                 }
                 _ => Vec::new(),
@@ -193,17 +185,17 @@ impl ProjectContext<'_> {
         let mut decisions = BTreeMap::new();
         if all.iter().flatten().flatten().any(|found| !found.is_kept) {
             decisions = removal::decide(&Findings {
-                members: &self.members,
+                members: self.members,
                 found: &all,
                 unsettled: BTreeSet::new(),
-                declarations: &self.declarations().await,
-                prune_at_most: self.rules.prune_at_most,
+                declarations: &self.declarations.all().await,
+                prune_at_most: self.command.subcommand.flags.prune_at_most,
             });
         }
 
         for (position, preview) in previews.into_iter().enumerate() {
             let Some(preview) = preview else { continue };
-            self.end_preview(position, preview, decisions.get(&position), &all, format);
+            self.end_preview(position, preview, decisions.get(&position), &all);
         }
         Ok(())
     }
@@ -214,7 +206,7 @@ impl ProjectContext<'_> {
             return;
         }
 
-        let declarations = self.own_declarations();
+        let declarations = self.declarations.own();
         for (position, preview) in previews.iter_mut().enumerate() {
             for left_over in preview.iter_mut().flat_map(left_overs) {
                 let object = found(left_over).object;
@@ -236,10 +228,10 @@ impl ProjectContext<'_> {
         mut preview: RecordedRun,
         decision: Option<&Decision>,
         all: &[Option<Vec<Found>>],
-        format: Format,
     ) {
+        let active = &self.tasks[position];
         let refusal = match decision {
-            Some(Decision::Keep(cause)) => self.why_kept(position, cause),
+            Some(Decision::Keep(cause)) => why_kept(active, cause),
             Some(Decision::Remove(_)) | None => None,
         };
         // A deployment of the command may get its plan later, once its needs are deployed.
@@ -273,19 +265,19 @@ impl ProjectContext<'_> {
         }
 
         count_kept(&mut preview);
-        if format == Format::Json && self.deletes(position) {
+        if self.prints_events() && deletes(active) {
             for event in &preview.events {
-                self.tasks[position].screen.result(&json::object(event));
+                active.task.screen.result(&json::object(event));
             }
         }
 
-        let of_change = self.ending_of_a_change(position);
+        let of_change = ending_of_a_change(active);
         let failure = match refusal {
             Some(why) if !is_undecided => Some(why),
-            _ if self.is_dry_run => preview.run().needs_approval_to_adopt(),
+            _ if matches!(self.mode, Mode::DryRun) => preview.run().needs_approval_to_adopt(),
             _ => None,
         };
-        let mut row = self.row(position);
+        let mut row = active.row();
         row.set_preview(preview, of_change);
         if let Some(why) = failure {
             row.notes.push(why);
@@ -293,6 +285,20 @@ impl ProjectContext<'_> {
             row.exit = Exit::Failed;
         }
     }
+}
+
+fn ending_of_a_change(active: &ActiveTask<'_>) -> Ending {
+    if active.undeploys() {
+        Ending::WouldBeUndeployed
+    } else if active.is_new() {
+        Ending::WouldBeInstalled
+    } else {
+        Ending::Differs
+    }
+}
+
+fn deletes(active: &ActiveTask<'_>) -> bool {
+    active.undeploys() || active.latest_plan().is_some_and(|plan| plan.deletes())
 }
 
 fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> {

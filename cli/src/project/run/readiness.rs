@@ -6,7 +6,7 @@ use std::{collections::HashSet, time::Duration};
 use switchyard_proto::v1::{GetStatusResponse, Health, ObjectRef, ObjectStatus, Readiness};
 use tokio::time::{Instant, sleep};
 
-use super::work::ProjectContext;
+use super::active::ActiveTask;
 use crate::{
     client::records,
     error::{Error, Exit},
@@ -37,76 +37,71 @@ enum Look {
     Unreadable(String),
 }
 
-impl ProjectContext<'_> {
-    /// Reports whether the deployment is ready within its timeout. If not, its row says why.
-    pub(super) async fn await_ready(&self, position: usize) -> bool {
-        let screen = &self.tasks[position].screen;
-        screen.show_activity("checking that it is ready");
-        let look = interruptible(self.online.stop, self.look_until_ready(position)).await;
-        screen.end_activity();
+/// Reports whether the deployment is ready within its timeout. If not, its row says why.
+pub(super) async fn await_ready(active: &ActiveTask<'_>) -> bool {
+    let screen = &active.task.screen;
+    screen.show_activity("checking that it is ready");
+    let look = interruptible(active.command.stop, look_until_ready(active)).await;
+    screen.end_activity();
 
-        let (exit, note) = match look {
-            Ok(Look::Ready) => return true,
-            Ok(Look::Unready { objects, .. }) => {
-                let objects = some_of(&objects, MOST_NAMED);
-                (Exit::Failed, format!("it is deployed, but is not ready: {objects}"))
-            }
-            Ok(Look::Unreadable(why)) => {
-                (Exit::Indeterminate, format!("it is deployed, but may not be ready: {why}"))
-            }
-            Err(error) => (
-                error.exit().max(Exit::Indeterminate),
-                format!("it is deployed, but may not be ready: {}", error.cause()),
-            ),
-        };
-
-        let mut row = self.row(position);
-        row.exit = exit;
-        row.ending = Ending::of(exit, Ending::Failed);
-        row.notes.push(note);
-        false
-    }
-
-    async fn look_until_ready(&self, position: usize) -> Result<Look, Error> {
-        let task = &self.tasks[position];
-        let timeout = task.options().step_timeout.and_then(|timeout| timeout.try_into().ok());
-        let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
-        let not_waited_for = self.not_waited_for(position);
-        let clusters = self.passed_clusters(position);
-        let design_id = self.design_id(position);
-
-        loop {
-            let responses = records::status(
-                self.online.executor,
-                &design_id,
-                &task.namespace,
-                clusters.clone(),
-            )
-            .await?;
-            let look = judge(&responses, &not_waited_for);
-            if matches!(look, Look::Ready | Look::Unready { is_final: true, .. })
-                || Instant::now() >= deadline
-            {
-                return Ok(look);
-            }
-            sleep(BETWEEN_LOOKS).await;
+    let (exit, note) = match look {
+        Ok(Look::Ready) => return true,
+        Ok(Look::Unready { objects, .. }) => {
+            let objects = some_of(&objects, MOST_NAMED);
+            (Exit::Failed, format!("it is deployed, but is not ready: {objects}"))
         }
-    }
-
-    /// Returns the objects without which a run that waits has succeeded.
-    fn not_waited_for(&self, position: usize) -> HashSet<ObjectName> {
-        let row = self.row(position);
-        let Some(recorded) = row.runs.first() else { return HashSet::new() };
-        if !self.tasks[position].options().require_ready {
-            return HashSet::new();
+        Ok(Look::Unreadable(why)) => {
+            (Exit::Indeterminate, format!("it is deployed, but may not be ready: {why}"))
         }
+        Err(error) => (
+            error.exit().max(Exit::Indeterminate),
+            format!("it is deployed, but may not be ready: {}", error.cause()),
+        ),
+    };
 
-        let run = recorded.run();
-        run.results()
-            .filter(|result| result.readiness() != Readiness::Ready)
-            .filter_map(|result| Some(name_of(target_name(result), result.object.as_ref()?)))
-            .collect()
+    let mut row = active.row();
+    row.exit = exit;
+    row.ending = Ending::of(exit, Ending::Failed);
+    row.notes.push(note);
+    false
+}
+
+async fn look_until_ready(active: &ActiveTask<'_>) -> Result<Look, Error> {
+    let task = active.task;
+    let timeout = task.options().step_timeout.and_then(|timeout| timeout.try_into().ok());
+    let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
+    let not_waited_for = not_waited_for(active);
+    let clusters = active.passed_clusters();
+    let design = active.latest_plan().and_then(|plan| plan.header.design);
+    let design_id = design.map_or_else(|| task.name.clone(), |design| design.id);
+
+    loop {
+        let responses =
+            records::status(active.command.executor, &design_id, &task.namespace, clusters.clone())
+                .await?;
+        let look = judge(&responses, &not_waited_for);
+        if matches!(look, Look::Ready | Look::Unready { is_final: true, .. })
+            || Instant::now() >= deadline
+        {
+            return Ok(look);
+        }
+        sleep(BETWEEN_LOOKS).await;
     }
+}
+
+/// Returns the objects without which a run that waits has succeeded.
+fn not_waited_for(active: &ActiveTask<'_>) -> HashSet<ObjectName> {
+    let row = active.row();
+    let Some(recorded) = row.runs.first() else { return HashSet::new() };
+    if !active.task.options().require_ready {
+        return HashSet::new();
+    }
+
+    let run = recorded.run();
+    run.results()
+        .filter(|result| result.readiness() != Readiness::Ready)
+        .filter_map(|result| Some(name_of(target_name(result), result.object.as_ref()?)))
+        .collect()
 }
 
 fn name_of(cluster: &str, object: &ObjectRef) -> ObjectName {
