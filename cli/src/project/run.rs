@@ -29,6 +29,8 @@ mod runs;
 mod scope;
 mod search;
 pub(crate) mod task;
+#[cfg(test)]
+mod tests;
 
 use std::{collections::BTreeSet, time::Duration};
 
