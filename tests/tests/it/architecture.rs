@@ -386,13 +386,18 @@ fn phases_of_a_run_do_not_use_the_engine() {
     assert_eq!(users.map(|(module, _)| module).collect::<Vec<_>>(), [""; 0]);
 }
 
-/// Returns the modules that are in a cycle, in a crate with these modules and their code.
+/// Returns the imports that form cycles, in a crate with these modules and their code.
 fn cycles_in(sources: &[(&str, &str)]) -> Vec<String> {
     let mut modules = PathsByModule::from([(String::new(), Paths::default())]);
     for (module, code) in sources {
         modules.insert(module.to_string(), Paths::of(&syn::parse_file(code).unwrap()));
     }
-    cycles(&uses(&modules)).into_keys().collect()
+
+    let mut imports = Vec::new();
+    for (module, used) in cycles(&uses(&modules)) {
+        imports.extend(used.iter().map(|used| format!("{module} uses {used}")));
+    }
+    imports
 }
 
 #[test]
@@ -405,7 +410,7 @@ fn cycle_between_nested_modules_is_found() {
         ("d", "use std::fmt;"),
     ]);
 
-    assert_eq!(found, ["a::b", "a::c"]);
+    assert_eq!(found, ["a::b uses a::c", "a::c uses a::b"]);
 }
 
 #[test]
@@ -415,7 +420,7 @@ fn cycle_through_the_arguments_of_a_macro_is_found() {
         ("b", r#"fn f() { lines.push(format!("{}", Some(super::a::name()))) }"#),
     ]);
 
-    assert_eq!(found, ["a", "b"]);
+    assert_eq!(found, ["a uses b", "b uses a"]);
 }
 
 #[test]
@@ -426,5 +431,5 @@ fn cycle_through_an_import_of_the_parent_is_found() {
         ("a::c", "use super::Renamed;"),
     ]);
 
-    assert_eq!(found, ["a::b", "a::c"]);
+    assert_eq!(found, ["a::b uses a::c", "a::c uses a::b"]);
 }
