@@ -71,6 +71,12 @@ impl<'a> ActiveTask<'a> {
         self.plans.borrow().latest.clone()
     }
 
+    pub(super) fn design_id(&self) -> String {
+        let plans = self.plans.borrow();
+        let design = plans.latest.as_ref().and_then(|plan| plan.header.design.as_ref());
+        design.map_or(&self.task.name, |design| &design.id).clone()
+    }
+
     pub(super) fn undeploys(&self) -> bool {
         self.member.role == Role::Undeploy
     }

@@ -298,7 +298,7 @@ fn ending_of_a_change(active: &ActiveTask<'_>) -> Ending {
 }
 
 fn deletes(active: &ActiveTask<'_>) -> bool {
-    active.undeploys() || active.latest_plan().is_some_and(|plan| plan.deletes())
+    active.undeploys() || active.plans.borrow().latest.as_ref().is_some_and(Plan::deletes)
 }
 
 fn left_overs(preview: &mut RecordedRun) -> impl Iterator<Item = &mut LeftOver> {

@@ -72,8 +72,7 @@ async fn look_until_ready(active: &ActiveTask<'_>) -> Result<Look, Error> {
     let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
     let not_waited_for = not_waited_for(active);
     let clusters = active.passed_clusters();
-    let design = active.latest_plan().and_then(|plan| plan.header.design);
-    let design_id = design.map_or_else(|| task.name.clone(), |design| design.id);
+    let design_id = active.design_id();
 
     loop {
         let responses =
