@@ -4,12 +4,13 @@ use std::{cell::RefCell, time::Duration};
 
 use switchyard_proto::v1::{
     self, FailedClusters, RolloutCluster, RolloutClusterState, RolloutState,
+    rollout_service_client::RolloutServiceClient,
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    client::{connect::Executor, rollout, run},
+    client::{connect::Executor, dial::Transport, rollout, run},
     deployment::approval::Terminal,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -42,6 +43,10 @@ pub(crate) struct RolloutFollower<'a> {
 impl RolloutFollower<'_> {
     pub(crate) fn id(&self) -> String {
         self.view.info.rollout_id.clone()
+    }
+
+    fn client(&self) -> RolloutServiceClient<Transport> {
+        self.executor.rollouts.clone()
     }
 
     pub(crate) async fn watch(&mut self, is_done: fn(&View) -> bool) -> Result<(), Error> {
@@ -151,13 +156,7 @@ impl RolloutFollower<'_> {
         let digest =
             digest.or_else(|| Some(self.view.awaited()?.digest.clone())).unwrap_or_default();
         let request = v1::ApproveRolloutRequest { rollout_id: self.id(), digest };
-        self.executor
-            .rollouts
-            .clone()
-            .approve_rollout(request)
-            .await
-            .map(drop)
-            .map_err(Error::Refused)
+        self.client().approve_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     pub(crate) async fn pause(&self, reason: String) -> Result<(), Error> {
@@ -166,13 +165,7 @@ impl RolloutFollower<'_> {
             reason,
             interrupted: self.is_of_deploy,
         };
-        self.executor
-            .rollouts
-            .clone()
-            .pause_rollout(request)
-            .await
-            .map(drop)
-            .map_err(Error::Refused)
+        self.client().pause_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     pub(crate) async fn resume(&self, failed: FailedClusters) -> Result<(), Error> {
@@ -181,13 +174,7 @@ impl RolloutFollower<'_> {
             failed: failed.into(),
             only_interrupted: false,
         };
-        self.executor
-            .rollouts
-            .clone()
-            .resume_rollout(request)
-            .await
-            .map(drop)
-            .map_err(Error::Refused)
+        self.client().resume_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     /// Also has an executor in this process take over the work of a command that was killed.
@@ -197,24 +184,12 @@ impl RolloutFollower<'_> {
             only_interrupted: true,
             ..Default::default()
         };
-        self.executor
-            .rollouts
-            .clone()
-            .resume_rollout(request)
-            .await
-            .map(drop)
-            .map_err(Error::Refused)
+        self.client().resume_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     pub(crate) async fn abort(&self, reason: String, keep: bool) -> Result<(), Error> {
         let request = v1::AbortRolloutRequest { rollout_id: self.id(), reason, keep };
-        self.executor
-            .rollouts
-            .clone()
-            .abort_rollout(request)
-            .await
-            .map(drop)
-            .map_err(Error::Refused)
+        self.client().abort_rollout(request).await.map(drop).map_err(Error::Refused)
     }
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal
