@@ -43,8 +43,11 @@ pub(crate) async fn planner(input: &Input) -> Result<Planner, Error> {
 }
 
 pub(crate) async fn registry(flags: &Models) -> Result<RegistryServiceClient<Transport>, Error> {
-    let url = flags.planner.as_ref().filter(|_| flags.registry.is_none());
-    connect::registry(url.map(|url| flags.credentials.at(url)), flags.registry.clone()).await
+    let server = match &flags.planner {
+        Some(url) if flags.registry.is_none() => Some(flags.credentials.at(url)),
+        _ => None,
+    };
+    connect::registry(server, flags.registry.clone()).await
 }
 
 /// Returns an executor for reading and cancelling runs. It reads no kubeconfig, and sends the

@@ -18,7 +18,6 @@ pub(crate) enum Stdin {
 }
 
 /// Where the user's answer is read.
-#[derive(Clone)]
 pub(crate) struct Terminal(Arc<File>);
 
 impl From<File> for Terminal {

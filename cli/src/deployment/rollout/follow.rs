@@ -93,9 +93,12 @@ impl RolloutFollower<'_> {
                 Some(watched) => watched?,
                 None => return self.pause_after_interrupt().await,
             }
-            let Some(terminal) = terminal.filter(|_| self.awaits_the_user()) else {
+
+            let Some(terminal) = terminal else { return Ok(self.view.exit()) };
+            if !self.awaits_the_user() {
                 return Ok(self.view.exit());
-            };
+            }
+
             let approving = async {
                 self.ask_for_approval(terminal).await?;
                 self.approve(None).await

@@ -6,7 +6,7 @@ mod executor;
 use std::{fs, time::Instant};
 
 use clap::Parser as _;
-use switchyard_proto::v1::{self, Change};
+use switchyard_proto::v1::Change;
 use tokio_util::sync::CancellationToken;
 
 use self::executor::{Script, ScriptedExecutor};
@@ -37,9 +37,9 @@ deployments:
 ";
 const PREVIEWS: [&str; 3] = ["dry run of db", "dry run of web", "dry run of docs"];
 
-const CREATED: (v1::Outcome, Change) = (v1::Outcome::Succeeded, Change::Created);
-const UNCHANGED: (v1::Outcome, Change) = (v1::Outcome::Succeeded, Change::Unchanged);
-const FAILED: (v1::Outcome, Change) = (v1::Outcome::Failed, Change::Unspecified);
+const CREATED: Option<Change> = Some(Change::Created);
+const UNCHANGED: Option<Change> = Some(Change::Unchanged);
+const FAILED: Option<Change> = None;
 
 /// Deploys the project, one deployment at a time, and returns the outcome and the executor's calls.
 /// With `answers`, the command asks for approval, and reads these lines.

@@ -18,14 +18,14 @@ use tower::service_fn;
 
 use crate::client::connect::Executor;
 
-/// Takes a call, such as `dry run of db`, and the calls before it. Returns what happens to the one
-/// object of that deployment.
+/// Takes a call, such as `dry run of db`, and the calls before it. Returns the change of the
+/// deployment's one object, or `None` if the object fails.
 pub(super) trait Script:
-    Fn(&str, &[String]) -> (Outcome, Change) + Send + Sync + 'static
+    Fn(&str, &[String]) -> Option<Change> + Send + Sync + 'static
 {
 }
 
-impl<F: Fn(&str, &[String]) -> (Outcome, Change) + Send + Sync + 'static> Script for F {}
+impl<F: Fn(&str, &[String]) -> Option<Change> + Send + Sync + 'static> Script for F {}
 
 #[derive(Clone)]
 pub(super) struct ScriptedExecutor {
@@ -92,25 +92,22 @@ impl ScriptedExecutor {
 
         let kind = if header.dry_run { "dry run" } else { "run" };
         let call = format!("{kind} of {}", header.design.unwrap_or_default().name);
-        let (outcome, change) = (self.script)(&call, &self.calls());
+        let change = (self.script)(&call, &self.calls());
         self.calls.lock().unwrap().push(call.clone());
         // A real run takes time, in which the command can notice an interrupt.
         tokio::task::yield_now().await;
 
         let started =
             v1::RunStarted { run_id: call, dry_run: header.dry_run, ..Default::default() };
+        let outcome = if change.is_some() { Outcome::Succeeded } else { Outcome::Failed };
         let result = v1::TargetResult {
             step_id: step.id,
             target: Some(v1::target_result::Target::Cluster("east".into())),
             outcome: outcome.into(),
-            change: change.into(),
+            change: change.unwrap_or_default().into(),
             ..Default::default()
         };
-        let verdict = if outcome == Outcome::Succeeded {
-            v1::Verdict::Succeeded
-        } else {
-            v1::Verdict::Failed
-        };
+        let verdict = if change.is_some() { v1::Verdict::Succeeded } else { v1::Verdict::Failed };
         let summary =
             v1::RunSummary { verdict: verdict.into(), complete: true, ..Default::default() };
 
