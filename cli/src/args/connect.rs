@@ -119,7 +119,7 @@ pub(crate) async fn executor(
     Executor::embed(settings).await
 }
 
-/// Ends an executor that may have events for webhooks, and warns of those that it cannot send.
+/// Sends the pending events to the webhooks, warns of unsent events, and ends the executor.
 pub(crate) async fn finish_with_webhooks<T>(
     executor: Executor,
     ended: Result<T, Error>,

@@ -62,20 +62,20 @@ pub(super) fn configure(
         (None, Need::HistoryIfAny) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {
-                let text =
+                let warning =
                     format!("runs and rollouts are not shown: {why}. Name a store with --store");
-                screen.note(&text::caution(&text));
+                screen.note(&text::caution(&warning));
                 return Ok(());
             }
         },
         (None, Need::Record) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {
-                let text = format!(
+                let warning = format!(
                     "this run is not recorded: {why}. Name a store with --store, or use --store \
                      none"
                 );
-                screen.note(&text::caution(&text));
+                screen.note(&text::caution(&warning));
                 return Ok(());
             }
         },

@@ -85,7 +85,7 @@ impl Planner {
     }
 }
 
-/// Returns the model registry of a server, or else that of a planner in this process.
+/// Returns a client for the model registry. Without a server, a planner in this process serves it.
 pub(crate) async fn registry(
     server: Option<Server<'_>>,
     registry: Option<PathBuf>,

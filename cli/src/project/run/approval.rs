@@ -1,4 +1,4 @@
-//! Asks the user once more if a task would do what the approved preview has not shown.
+//! Asks the user once more if the changes of a task differ from the approved preview.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ async fn ask_again(
     let screen = session.screen;
     let asking = async {
         let _turn = screen.turn().await;
-        screen.note(&text::caution("what it would do is no longer what the preview has shown:"));
+        screen.note(&text::caution("its changes now differ from the preview:"));
         session.show_before_question(changes);
         let question = text::rollout::question(&format!("Go on with {}?", active.task.name));
         terminal.ask(&question, screen).await

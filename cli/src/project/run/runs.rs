@@ -20,8 +20,7 @@ use crate::{
 };
 
 /// Carries a plan out, adds the run to the row of its deployment, and returns its exit code.
-/// With a `preview`, the plan is made again, and the run is limited to what the preview has
-/// shown.
+/// With a `preview`, the plan is made again, and the run may make only the previewed changes.
 pub(super) async fn execute(
     active: &ActiveTask<'_>,
     session: &Session<'_>,

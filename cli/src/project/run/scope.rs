@@ -65,10 +65,10 @@ impl ProjectCommand<'_> {
         }
 
         for (cluster, why) in records.unread.iter().chain(&records.limited) {
-            let text = format!(
+            let warning = format!(
                 "on cluster {cluster}, deployments that have left the file may not be found: {why}"
             );
-            self.screen.note(&text::caution(&text));
+            self.screen.note(&text::caution(&warning));
         }
         // A rollout has a budget for clusters that are down.
         if !records.unread.is_empty() && !self.rolls_out {

@@ -63,7 +63,7 @@ async fn deploy(
     });
     let line = Args::parse_from(["switchyard", "deploy", "--yes", "--concurrency=1"]);
     let Command::Deploy { run, project: flags, apply, approval, webhooks } = line.command else {
-        panic!("the line is that of a deploy");
+        panic!("the subcommand is `deploy`");
     };
     let verb = DeployVerb::Deploy(approval, webhooks);
 
