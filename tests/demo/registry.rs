@@ -12,7 +12,7 @@ use super::{
 };
 
 /// The registry file of the repository, by which the executor carries out everything itself.
-const TEXT: &str = include_str!("../../../examples/registry.yaml");
+const TEXT: &str = include_str!("../examples/registry.yaml");
 
 /// With an adapter, the planner knows only the model `kubernetes` until the adapter has registered
 /// its own.

@@ -15,7 +15,7 @@ use switchyard_tests::client;
 /// Path of the design in the repository.
 pub(crate) const PATH: &str = "tests/examples/shop.yaml";
 /// Text of the design.
-pub(crate) const TEXT: &str = include_str!("../../../examples/shop.yaml");
+pub(crate) const TEXT: &str = include_str!("../examples/shop.yaml");
 
 /// The parts of a design that the demo itself reads. The planner gets the text.
 #[derive(Debug, Deserialize)]
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn request_file_holds_the_design_as_it_is() {
         let file: serde_json::Value =
-            serde_json::from_str(include_str!("../../../examples/shop-request.json")).unwrap();
+            serde_json::from_str(include_str!("../examples/shop-request.json")).unwrap();
         let expected =
             serde_json::json!({"design": {"document": TEXT}, "clusters": ["east", "west"]});
         let how = "regenerate it: jq -Rs '{design: {document: .}, clusters: [\"east\", \

@@ -71,7 +71,7 @@ pub(super) async fn measure() -> anyhow::Result<String> {
         while !adapter.is_finished() {
             let sent = Instant::now();
             client
-                .plan(client::deploy(include_str!("../../../examples/shop.yaml"), &["east"]))
+                .plan(client::deploy(include_str!("../../examples/shop.yaml"), &["east"]))
                 .await?;
             times.push(sent.elapsed().as_secs_f64() * 1e3);
             tokio::time::sleep(Duration::from_millis(20)).await;
