@@ -28,7 +28,7 @@ use switchyard_tests::{
     sandbox::Cluster,
 };
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{self, Pair, SHOP, ScriptedPair},
 };
@@ -64,24 +64,6 @@ fn policy(namespace: &str) -> String {
         "{{metadata: {{namespace: {namespace}}}, spec: {{podSelector: {{}}, policyTypes: \
          [Egress]}}}}"
     )
-}
-
-/// Extension for designs with components that an adapter carries out.
-pub(crate) trait ThroughAdapter {
-    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str)
-    -> Self;
-}
-
-impl ThroughAdapter for Design {
-    fn mesh(
-        self,
-        name: &str,
-        kind: (&str, &str),
-        depends_on: &[&str],
-        configuration: &str,
-    ) -> Self {
-        self.of_model("mesh", name, kind, depends_on, configuration)
-    }
 }
 
 /// Returns a request to deploy to both clusters.

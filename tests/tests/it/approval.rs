@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use switchyard_proto::v1::{
     self, Change, PlanRequest, Verdict, execute_request::Part, execute_response::Event,
 };
@@ -14,52 +14,23 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use crate::{
-    dice::Dice,
+use crate::harness::{
+    objects::config_map,
+    random::Dice,
+    request::with_options,
     seeds::seeds,
-    stage::{Stage, config_map},
-    world::within,
+    stage::{
+        Stage,
+        runs::{by_name, execute, request},
+    },
+    wait::within,
 };
 
 const OBJECTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const KEEP: &str = "switchyard.dev/keep";
 
-/// Returns the request to deploy a ConfigMap for each name and value, on both clusters.
-pub(crate) fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
-    let manifests = objects.iter().map(|(name, value)| {
-        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
-        format!("---\n{map}\n")
-    });
-    let options =
-        v1::RunOptions { default_namespace: stage.namespace.clone(), ..Default::default() };
-    PlanRequest {
-        name: stage.namespace.clone(),
-        options: Some(options),
-        ..client::deploy(manifests.collect::<String>(), &["east", "west"])
-    }
-}
-
-pub(crate) fn with_options(
-    mut request: PlanRequest,
-    change: impl FnOnce(&mut v1::RunOptions),
-) -> PlanRequest {
-    change(request.options.get_or_insert_default());
-    request
-}
-
 fn pruning(request: PlanRequest) -> PlanRequest {
     with_options(request, |options| options.set_prune(v1::Prune::Delete))
-}
-
-pub(crate) fn by_name(stage: &Stage, name: &str) -> PlanRequest {
-    let operation = v1::Operation::Undeploy.into();
-    PlanRequest { name: name.into(), design: None, operation, ..request(stage, &[]) }
-}
-
-/// Calls Execute with the stage's kubeconfigs and these parts.
-pub(crate) async fn execute(stage: &Stage, parts: Vec<Part>) -> Result<Outcome, Status> {
-    let parts = stage.access().into_iter().map(Part::Cluster).chain(parts).collect();
-    within(async { stage.client.open(parts).await?.finish().await }).await
 }
 
 async fn run_held(stage: &Stage, request: PlanRequest, hold: Vec<Part>) -> Result<Outcome, Status> {

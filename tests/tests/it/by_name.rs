@@ -10,9 +10,15 @@ use switchyard_tests::{
 };
 
 use crate::{
-    approval::{by_name, left_overs, request, with_options},
-    stage::Stage,
-    world::within,
+    approval::left_overs,
+    harness::{
+        request::with_options,
+        stage::{
+            Stage,
+            runs::{by_name, deployments, request},
+        },
+        wait::within,
+    },
 };
 
 const ID: &str = "0b1f6c3e-58f3-4c0e-9d5b-1c2a3b4c5d6e";
@@ -42,19 +48,6 @@ fn design(stage: &Stage, id: &str, object: &str) -> PlanRequest {
     in_namespace(client::deploy(design.to_string(), &["east", "west"]), &stage.namespace)
 }
 
-/// Lists the deployments on both clusters, with kubeconfigs that the executor does not have.
-pub(crate) async fn deployments(stage: &Stage, name: &str) -> Vec<v1::Deployment> {
-    let filter = Some(v1::DeploymentFilter { name: name.into(), ..Default::default() });
-    let request = v1::ListDeploymentsRequest { filter, access: stage.access() };
-    let responses = stage.client.deployments().list_deployments(request).await.unwrap();
-
-    let responses: Vec<_> = responses.into_inner().try_collect().await.unwrap();
-    responses
-        .into_iter()
-        .map(|response| response.deployment.expect("the cluster is read"))
-        .collect()
-}
-
 #[tokio::test(start_paused = true)]
 async fn design_is_undeployed_by_its_name_or_its_id() {
     let stage = Stage::in_memory().await;
@@ -76,7 +69,9 @@ async fn name_of_two_designs_undeploys_neither() {
     stage.run_design(design(&stage, &ID.replace('0', "f"), "b")).await;
 
     let plan = client::plan_in_process(by_name(&stage, "My Shop")).await.unwrap();
-    let status = crate::approval::execute(&stage, plan.into_parts().collect()).await.unwrap_err();
+    let status = crate::harness::stage::runs::execute(&stage, plan.into_parts().collect())
+        .await
+        .unwrap_err();
 
     assert!(status.message().contains(ID), "{status:?}");
     assert!(exists(&stage, "a") && exists(&stage, "b"));
@@ -120,7 +115,7 @@ async fn deployments_of_one_name_in_two_namespaces_do_not_meet() {
     let meanwhile = async {
         stage.east.wait_for(1, |seen| seen.is_apply_of("/other/configmaps/a")).await.unwrap();
         let plan = client::plan_in_process(other.clone()).await.unwrap();
-        let same = crate::approval::execute(&stage, plan.into_parts().collect()).await;
+        let same = crate::harness::stage::runs::execute(&stage, plan.into_parts().collect()).await;
         let outcome = stage.run_design(own.clone()).await;
         gate.open();
         (same.unwrap_err(), outcome)

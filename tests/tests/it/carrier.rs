@@ -6,7 +6,7 @@ use switchyard_tests::client;
 use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{SHOP, ScriptedPair},
 };

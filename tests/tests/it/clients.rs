@@ -19,7 +19,7 @@ use switchyard_tests::{
 };
 use uuid::Uuid;
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{SHOP, ScriptedPair},
 };

@@ -3,7 +3,6 @@
 mod applications;
 mod approval;
 mod ci;
-mod clusters;
 mod completion;
 mod contents;
 mod deployments;
@@ -24,30 +23,12 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use switchyard_tests::sandbox::Cluster;
 
-pub(crate) use self::clusters::TestCluster;
-pub(crate) use crate::user::{Going, Ran, User};
-use crate::world::World;
-
-pub(crate) fn config_map(name: &str, value: &str) -> String {
-    format!(
-        "---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n\
-         data:\n  mode: \"{value}\"\n"
-    )
-}
-
-/// A Deployment whose pods find no node, so that it never becomes ready.
-pub(crate) const NEVER_READY: &str = "---
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      nodeSelector: {has: nothing}
-      containers: [{name: web, image: nginx}]
-";
+use crate::harness::{
+    clusters::TestCluster,
+    manifests::{NEVER_READY, config_map},
+    user::User,
+    world::World,
+};
 
 async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(cluster.client().await.unwrap(), namespace)

@@ -21,11 +21,8 @@ use switchyard_tests::{
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use crate::{
-    design::Design,
-    dice::Dice,
-    seeds::seeds,
-    world::{LIMIT, World, heavy},
+use crate::harness::{
+    control_planes::heavy, design::Design, random::Dice, seeds::seeds, wait::LIMIT, world::World,
 };
 
 /// Number of concurrent trials, each with its own design.

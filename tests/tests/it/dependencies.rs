@@ -44,10 +44,10 @@ use switchyard_tests::{
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{Pair, SHOP, ScriptedPair},
-    world::{LIMIT, eventually},
+    wait::{LIMIT, eventually},
 };
 
 const BOTH: [&str; 2] = ["east", "west"];

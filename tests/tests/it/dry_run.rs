@@ -7,11 +7,7 @@ use kube::{Api, api::ListParams};
 use switchyard_proto::v1::{Change, Operation, Outcome, PlanRequest};
 use switchyard_tests::{client, sandbox::Cluster};
 
-use crate::{
-    design::Design,
-    pair::Pair,
-    stage::{Stage, assert_failed},
-};
+use crate::harness::{design::Design, outcomes::assert_failed, pair::Pair, stage::Stage};
 
 fn dry(design: &Design, clusters: &[&str]) -> PlanRequest {
     PlanRequest { dry_run: true, ..client::deploy(design.text(), clusters) }

@@ -17,11 +17,14 @@ use switchyard_tests::{
 };
 
 use self::versions::{KINDS, Version};
-use crate::{
-    deletion::{Api, Request, design, object, text, with},
-    dice::Dice,
+use crate::harness::{
+    api::Api,
+    control_planes::heavy,
+    design::design,
+    objects::{object, text, with},
+    random::Dice,
+    request::Request,
     seeds::{has_fixed_seeds, seeds},
-    world::heavy,
 };
 
 const RUNS: usize = 6;

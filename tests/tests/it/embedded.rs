@@ -14,7 +14,7 @@ use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
 use switchyard_tests::{client::Outcome, fault::Proxy, plan::Draft};
 use tonic::{Streaming, service::Routes};
 
-use crate::{pair::SHOP, stage::scripted_cluster, world::World};
+use crate::harness::{clusters::scripted_cluster, pair::SHOP, world::World};
 
 async fn start(kubeconfig: &str, lock_namespace: &str) -> Embedded {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -8,8 +8,11 @@ mod migrating;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Evidence, Existing, RunOptions, TargetResult, Verdict};
 
-use crate::{
-    deletion::{Request, design, object, text, until, with},
+use crate::harness::{
+    design::design,
+    objects::{object, text, with},
+    request::Request,
+    wait::until,
     world::World,
 };
 

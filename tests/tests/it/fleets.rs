@@ -19,11 +19,7 @@ use switchyard_tests::{
     sandbox::{Sandbox, Tool},
 };
 
-use crate::{
-    command::{User, config_map},
-    readme::examples,
-    trace::scripted,
-};
+use crate::harness::{clusters::scripted, manifests::config_map, repository::examples, user::User};
 
 const WEB: &str = "apiVersion: apps/v1
 kind: Deployment

@@ -12,10 +12,16 @@ use switchyard_tests::{
 use tonic::Status;
 
 use crate::{
-    approval::{changes, execute, left_overs, request, with_options},
-    by_name::deployments,
-    deletion::{design, with},
-    stage::Stage,
+    approval::{changes, left_overs},
+    harness::{
+        design::design,
+        objects::with,
+        request::with_options,
+        stage::{
+            Stage,
+            runs::{deployments, execute, request},
+        },
+    },
 };
 
 fn store_in(folder: &Folder) -> String {
@@ -223,9 +229,10 @@ async fn revert_keeps_a_bound_claim_and_restores_the_hooks_of_each_cluster() {
     assert_eq!(claim["metadata"]["deletionTimestamp"], json!(null));
 
     // The delete hook that an undeploy by name runs is the recorded one.
-    let undeploy = with_options(crate::approval::by_name(&stage, &stage.namespace), |options| {
-        options.step_timeout = Some(prost_types::Duration { seconds: 1, nanos: 0 })
-    });
+    let undeploy =
+        with_options(crate::harness::stage::runs::by_name(&stage, &stage.namespace), |options| {
+            options.step_timeout = Some(prost_types::Duration { seconds: 1, nanos: 0 })
+        });
     stage.run_design(undeploy).await;
     for cluster in [&stage.east, &stage.west] {
         let applies: Vec<_> = cluster

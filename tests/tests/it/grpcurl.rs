@@ -6,7 +6,7 @@ use switchyard_proto::v1;
 use switchyard_tests::sandbox::{Tool, Toolbox};
 use tokio::{io::AsyncWriteExt as _, process::Command};
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{SHOP, ScriptedPair, planner},
 };

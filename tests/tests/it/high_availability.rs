@@ -24,11 +24,13 @@ use switchyard_tests::{
 };
 
 use crate::{
-    design::Design,
+    harness::{
+        design::Design,
+        metrics::{address, assert_listed, get},
+        repository::read,
+        wait::LIMIT,
+    },
     manifests::apply,
-    metrics::{address, assert_listed, get},
-    readme::read,
-    world::LIMIT,
 };
 
 /// The Secret that docs/services/kubernetes.md tells users to create.

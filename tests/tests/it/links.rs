@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::readme::root;
+use crate::harness::repository::root;
 
 /// All links between pages work, those to a heading too.
 #[test]

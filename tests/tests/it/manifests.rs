@@ -18,7 +18,7 @@ use switchyard_tests::{
 };
 use tokio::sync::OnceCell;
 
-use crate::{design::Design, pair::Pair};
+use crate::harness::{design::Design, pair::Pair};
 
 /// The executor's service account in the base.
 const EXECUTOR: &str = "system:serviceaccount:switchyard:switchyard-executor";

@@ -6,11 +6,7 @@ use switchyard_proto::v1::{Failure, NamedOption, Operation, PlanRequest, execute
 use switchyard_service::status::named_options;
 use switchyard_tests::{client, programs::Program};
 
-use crate::{
-    approval::with_options,
-    command::{User, config_map},
-    stage::Stage,
-};
+use crate::harness::{manifests::config_map, request::with_options, stage::Stage, user::User};
 
 fn manifests(name: &str) -> PlanRequest {
     let hook = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: hook, annotations: \

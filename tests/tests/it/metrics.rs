@@ -1,14 +1,8 @@
 //! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names.
 
-use std::{
-    collections::BTreeSet,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use switchyard_proto::v1::Verdict;
-use switchyard_service::instruments::{self, Metric};
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
@@ -16,42 +10,15 @@ use switchyard_tests::{
     sandbox::{Folder, closed_address},
 };
 
-use crate::{
+use crate::harness::{
+    clusters::{access, scripted},
     design::Design,
-    trace::{access, scripted},
-    world::LIMIT,
+    metrics::{address, assert_listed, get},
+    wait::LIMIT,
 };
 
 async fn start(program: Program) -> Running {
     program.prepare().arg("--metrics-listen").arg("127.0.0.1:0").start().await.unwrap()
-}
-
-/// Returns the address of the metrics, from the program's log.
-pub(crate) fn address(program: &Running) -> String {
-    // The log line comes with a delay.
-    let began = std::time::Instant::now();
-    let log = loop {
-        let log = program.log();
-        if log.contains("metrics are served") || began.elapsed() > LIMIT {
-            break log;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    };
-    let line = log
-        .lines()
-        .find(|line| line.contains("metrics are served"))
-        .unwrap_or_else(|| panic!("{log}"));
-    let line: serde_json::Value = serde_json::from_str(line).unwrap();
-    line["address"].as_str().unwrap().to_owned()
-}
-
-pub(crate) fn get(address: &str, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response
 }
 
 /// Returns the series without their values.
@@ -60,30 +27,6 @@ fn series(text: &str) -> BTreeSet<String> {
         line.starts_with("switchyard_") || line.starts_with("rpc_") || line.starts_with("http_")
     });
     lines.filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned())).collect()
-}
-
-/// Asserts that each series and its labels are as the manual's list says.
-pub(crate) fn assert_listed(text: &str) {
-    let listed =
-        [instruments::OF_BOTH, instruments::OF_THE_EXECUTOR, instruments::OF_THE_STORE].concat();
-    let label = regex::Regex::new(r#"[{,](\w+)=""#).unwrap();
-    let is_ours = |line: &&str| {
-        ["switchyard_", "rpc_", "http_", "process_"].iter().any(|start| line.starts_with(start))
-    };
-    for line in text.lines().filter(is_ours) {
-        let name = line.split(['{', ' ']).next().unwrap();
-        let has_name = |metric: &&Metric| {
-            name.strip_prefix(&metric.exported_name())
-                .is_some_and(|end| ["", "_bucket", "_sum", "_count"].contains(&end))
-        };
-        let metric = listed.iter().find(has_name).unwrap_or_else(|| panic!("{name} is not listed"));
-        for (_, [found]) in label.captures_iter(line).map(|captures| captures.extract()) {
-            let is_known = found == "le"
-                || found.starts_with("otel_")
-                || metric.labels.split(' ').any(|known| known == found);
-            assert!(is_known, "{name} has the label {found}");
-        }
-    }
 }
 
 /// Returns the value of one series.

@@ -13,7 +13,10 @@ use switchyard_tests::{
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 
-use crate::{command::User, design::Design, manifests::apply, readme::read};
+use crate::{
+    harness::{design::Design, repository::read, user::User},
+    manifests::apply,
+};
 
 const TEAM_A: &str = "system:serviceaccount:team-a:deployer";
 

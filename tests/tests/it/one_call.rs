@@ -10,18 +10,18 @@ use switchyard_proto::v1::{
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client, TraceParent},
-    fault::{Proxy, Seen},
-    programs::{self, Program, Running},
-    sandbox::{Collector, Folder},
-    scripted::ScriptedCluster,
+    fault::Seen,
+    programs::Program,
+    sandbox::Collector,
 };
 use tonic::Status;
 
-use crate::{
+use crate::harness::{
+    clusters::scripted_cluster,
     design::Design,
     pair::{SHOP, ScriptedPair},
-    stage::scripted_cluster,
-    world::{LIMIT, eventually},
+    serve::Served,
+    wait::{LIMIT, eventually},
 };
 
 /// East is the canary, and west needs an approval.
@@ -57,36 +57,6 @@ async fn responses(client: &Client, request: DeployRequest) -> Result<Vec<Respon
 fn assert_refused<T: std::fmt::Debug>(response: Result<T, Status>, reason: &str, words: &str) {
     let (found, message) = reason_and_message(&response.unwrap_err());
     assert!(found == reason && message.contains(words), "{found}: {message}");
-}
-
-/// `switchyard serve` without flags, for a user with two scripted clusters.
-pub(crate) struct Served {
-    pub(crate) clusters: [Proxy; 2],
-    pub(crate) home: Folder,
-}
-
-impl Served {
-    /// `cluster` makes the cluster of a name.
-    pub(crate) async fn prepare(cluster: fn(&str) -> ScriptedCluster) -> Self {
-        let east = Proxy::before_scripted(&cluster("east")).await.unwrap();
-        let west = Proxy::before_scripted(&cluster("west")).await.unwrap();
-        let home = Folder::new("serve").unwrap();
-        std::fs::create_dir(home.path().join(".kube")).unwrap();
-        home.write(".kube/config", &east.kubeconfig().merge(west.kubeconfig()).to_string())
-            .unwrap();
-        Self { clusters: [east, west], home }
-    }
-
-    pub(crate) fn server(&self) -> programs::Preparation {
-        programs::serve(self.home.path())
-    }
-
-    async fn start(&self) -> (Running, Client) {
-        // Users of the other subcommands may have this variable.
-        let server = self.server().env("SWITCHYARD_PLANNER", "127.0.0.1:1").start().await.unwrap();
-        let client = Client::connect(&server.url(), &server.url()).await.unwrap();
-        (server, client)
-    }
 }
 
 #[tokio::test]

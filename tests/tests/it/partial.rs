@@ -5,7 +5,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::client;
 
-use crate::{design::Design, pair::Pair};
+use crate::harness::{design::Design, pair::Pair};
 
 fn texts(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()

@@ -17,8 +17,9 @@ mod variables;
 use futures::future::join_all;
 use switchyard_tests::sandbox::{Cluster, Kubeconfig, Sandbox, Tool};
 
-use crate::{
-    command::{Going, Ran, TestCluster, User},
+use crate::harness::{
+    clusters::TestCluster,
+    user::{Going, Ran, User},
     world::World,
 };
 

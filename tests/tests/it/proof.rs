@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use switchyard_executor::proof::{DESIGN_VERSION, Stamp, Stamped, Unproven, Wanted, prove};
 use switchyard_tests::sandbox::ControlPlane;
 
-use crate::{dice::Dice, seeds::seed, world::heavy};
+use crate::harness::{control_planes::heavy, random::Dice, seeds::seed};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 300;

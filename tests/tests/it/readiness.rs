@@ -22,11 +22,8 @@ use switchyard_tests::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    design::Design,
-    relations::reconcile,
-    stage::Stage,
-    world::{World, within},
+use crate::harness::{
+    controllers::reconcile, design::Design, stage::Stage, wait::within, world::World,
 };
 
 /// Deploys and waits for each object, up to this number of seconds.

@@ -1,6 +1,6 @@
 //! Checks the instructions of the README, and the examples of the manual.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use serde_json::Value;
 use switchyard_planner::{
@@ -14,21 +14,16 @@ use switchyard_tests::{
     scripted::ScriptedCluster,
 };
 
-use crate::{
-    command::{TestCluster, User},
-    deletion::{design, object, path},
-    one_call::Served,
+use crate::harness::{
+    clusters::TestCluster,
+    design::design,
+    objects::{object, path},
     pair::Pair,
+    repository::{examples, read, root},
+    serve::Served,
+    user::User,
     world::World,
 };
-
-pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the repository")
-}
-
-pub(crate) fn read(path: &str) -> String {
-    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
-}
 
 /// An executor whose contexts are the scripted clusters `east` and `west`.
 struct ExecutorWithContexts {
@@ -278,16 +273,6 @@ fn example_adapter_gets_the_declaration_that_is_printed() {
     assert!(matches!(step.route, Route::Adapter { .. }), "{step:?}");
     let json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
     assert_eq!(json(&step.payload.0), json(&examples(page, "json")[0]));
-}
-
-/// Returns a page's code blocks in one language. There must be at least one.
-pub(crate) fn examples(page: &str, language: &str) -> Vec<String> {
-    let text = read(page);
-    let blocks = text.split("```").skip(1).step_by(2);
-    let found: Vec<_> =
-        blocks.filter_map(|block| block.strip_prefix(language)).map(str::to_owned).collect();
-    assert!(!found.is_empty(), "{page} has no example in {language}");
-    found
 }
 
 /// Loads a registry as `--registry` does.

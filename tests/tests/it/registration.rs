@@ -17,7 +17,9 @@ use switchyard_tests::{
     sandbox::Folder,
 };
 
-use crate::{command::User, design::Design, pair::SHOP, stage::scripted_cluster, world::RUNS_OUT};
+use crate::harness::{
+    clusters::scripted_cluster, design::Design, pair::SHOP, user::User, wait::RUNS_OUT,
+};
 
 fn planner(registry: &Folder) -> Preparation {
     let planner = Program::Planner.prepare().arg("--registry").arg(registry.path());

@@ -5,7 +5,6 @@ mod command;
 mod follow_ups;
 mod mixed;
 mod project;
-pub(crate) mod recorded;
 mod records;
 mod registry;
 mod rollouts;

@@ -25,7 +25,7 @@ use switchyard_tests::sandbox::{
     ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite,
 };
 
-use crate::world::World;
+use crate::harness::world::World;
 
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);

@@ -7,9 +7,9 @@ use std::{collections::BTreeMap, env, fs};
 
 use serde_json::{Map, Value, json};
 
-use crate::{
-    deletion::Api,
-    readme::{read, root},
+use crate::harness::{
+    api::Api,
+    repository::{read, root},
     world::World,
 };
 

@@ -4,7 +4,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;
 use switchyard_tests::client::{self, TraceParent};
 
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::harness::{design::Design, pair::Pair, wait::LIMIT};
 
 /// Values that must not appear anywhere; each one is in another place of the design.
 const CANARIES: [&str; 6] = [

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, process::Output};
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::{Folder, Tool, Toolbox};
 
-use crate::readme::{examples, read, root};
+use crate::harness::repository::{examples, read, root};
 
 /// Objects by kind, namespace and name.
 type Objects = BTreeMap<String, Value>;

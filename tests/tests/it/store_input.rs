@@ -28,7 +28,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use crate::world::LIMIT;
+use crate::harness::wait::LIMIT;
 
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;

@@ -11,10 +11,12 @@ use switchyard_tests::{
 };
 
 use crate::{
-    adapter::ThroughAdapter,
-    design::Design,
-    trace::{Traced, access, scripted},
-    world::{LIMIT, eventually},
+    harness::{
+        clusters::{access, scripted},
+        design::{Design, ThroughAdapter},
+        wait::{LIMIT, eventually},
+    },
+    trace::programs::Traced,
 };
 
 /// Returns the lines of the executor's log that belong to a trace, once it has the message `last`.

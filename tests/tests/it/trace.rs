@@ -1,11 +1,11 @@
 //! One run, one trace, read back from the collector.
 
 mod failures;
-mod programs;
+pub(crate) mod programs;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use switchyard_proto::v1::{AdapterProtocol, ClusterAccess, RunOptions};
+use switchyard_proto::v1::{AdapterProtocol, RunOptions};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
@@ -14,24 +14,16 @@ use switchyard_tests::{
     sandbox::{Span, Trace},
 };
 
-pub(crate) use self::programs::Traced;
-use crate::{
-    adapter::ThroughAdapter, design::Design, pair::Pair, stage::scripted_cluster,
-    world::RUNS_OUT_MS,
+use self::programs::Traced;
+use crate::harness::{
+    clusters::{access, scripted},
+    design::{Design, ThroughAdapter},
+    pair::Pair,
+    wait::RUNS_OUT_MS,
 };
 
 /// API servers and etcd export their spans in batches, every five seconds.
 const LIMIT: Duration = Duration::from_secs(120);
-
-/// Starts a proxy on loopback for a new scripted cluster.
-pub(crate) async fn scripted(name: &str) -> Proxy {
-    Proxy::before_scripted(&scripted_cluster(name)).await.unwrap()
-}
-
-/// Returns access to a cluster of this name through a proxy.
-pub(crate) fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
-    vec![client::kubeconfig(name, proxy.kubeconfig().to_string())]
-}
 
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {

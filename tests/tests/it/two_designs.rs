@@ -3,10 +3,7 @@
 use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::client;
 
-use crate::{
-    design::Design,
-    world::{LIMIT, World},
-};
+use crate::harness::{design::Design, wait::LIMIT, world::World};
 
 #[tokio::test]
 async fn designs_that_share_a_namespace_keep_what_is_theirs() {

@@ -11,10 +11,11 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::client;
 
-use crate::{
+use crate::harness::{
     design::Design,
-    stage::{Stage, within},
-    world::{LIMIT, RUNS_OUT, World},
+    stage::Stage,
+    wait::{LIMIT, RUNS_OUT, within},
+    world::World,
 };
 
 pub(crate) async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {

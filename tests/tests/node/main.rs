@@ -5,19 +5,19 @@
 
 mod causes;
 mod checks;
-#[path = "../it/dice.rs"]
-mod dice;
 mod dist;
 mod helm;
 mod k8s;
 mod objects;
 mod operator;
 mod output;
-#[path = "../it/seeds.rs"]
+#[path = "../it/harness/random.rs"]
+mod random;
+#[path = "../it/harness/seeds.rs"]
 #[expect(dead_code, reason = "the other end-to-end tests use the rest")]
 mod seeds;
 mod team;
-#[path = "../it/user.rs"]
+#[path = "../it/harness/user.rs"]
 #[expect(dead_code, reason = "the other end-to-end tests use the rest")]
 mod user;
 mod waiting;

@@ -8,15 +8,15 @@ use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, 
 use switchyard_tests::{chart, client, fault::Proxy, sandbox::Cluster};
 
 use super::{
-    CONFIG_MAP, MESH, POLICY, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure,
-    namespace, of, policy, run, seen, stored, undeploy, up_and_down, within,
+    CONFIG_MAP, MESH, POLICY, adapter, by_adapter, config_map, deploy, failure, namespace, of,
+    policy, run, seen, stored, undeploy, up_and_down, within,
 };
-use crate::{
-    design::Design,
+use crate::harness::{
+    clusters::scripted_cluster,
+    design::{Design, ThroughAdapter},
     pair::{Pair, SHOP, ScriptedPair},
-    stage::scripted_cluster,
     user::User,
-    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
+    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
 };
 
 fn routes_and_front(namespace: &str) -> Design {

@@ -13,10 +13,14 @@ use switchyard_proto::v1::{Change, Existing, Outcome, PlanRequest, RunOptions, V
 use switchyard_tests::{client, sandbox::Cluster};
 
 use super::{
-    CONFIG_MAP, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace,
-    of, run, seen, undeploy, up_and_down, within,
+    CONFIG_MAP, adapter, by_adapter, config_map, deploy, failure, get, namespace, of, run, seen,
+    undeploy, up_and_down, within,
 };
-use crate::{design::Design, pair::Pair, world::RUNS_OUT};
+use crate::harness::{
+    design::{Design, ThroughAdapter},
+    pair::Pair,
+    wait::RUNS_OUT,
+};
 
 fn routes_and_front(namespace: &str) -> Design {
     Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace)).config_map(

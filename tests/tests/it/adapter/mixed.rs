@@ -12,13 +12,13 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, MESH, ThroughAdapter, by_adapter, config_map, deploy, failure, foreign, get,
-    namespace, of, planning_client, run, stored, undeploy, up_and_down,
+    CONFIG_MAP, MESH, by_adapter, config_map, deploy, failure, foreign, get, namespace, of,
+    planning_client, run, stored, undeploy, up_and_down,
 };
-use crate::{
-    design::Design,
+use crate::harness::{
+    design::{Design, ThroughAdapter},
     pair::{Pair, SHOP, ScriptedPair},
-    world::LIMIT,
+    wait::LIMIT,
 };
 
 const ADAPTER: &str = "reference-adapter";

@@ -20,11 +20,11 @@ use tokio::{
 };
 use tonic::Code;
 
-use super::{CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, of, planning_client, within};
-use crate::{
-    design::Design,
+use super::{CONFIG_MAP, config_map, deploy, failure, of, planning_client, within};
+use crate::harness::{
+    design::{Design, ThroughAdapter},
     pair::{SHOP, ScriptedPair, log_with},
-    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
+    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
 };
 
 /// Many components of an unreachable adapter fail at once, and the run goes on.

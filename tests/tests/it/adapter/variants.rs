@@ -7,11 +7,10 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    CONFIG_MAP, ThroughAdapter as _, adapter, by_adapter, config_map, deploy, namespace, of, run,
-    seen, stored, undeploy,
+    CONFIG_MAP, adapter, by_adapter, config_map, deploy, namespace, of, run, seen, stored, undeploy,
 };
-use crate::{
-    design::Design,
+use crate::harness::{
+    design::{Design, ThroughAdapter as _},
     pair::{SHOP, ScriptedPair},
 };
 

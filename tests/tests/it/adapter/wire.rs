@@ -12,13 +12,12 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy,
-    undeploy, up_and_down,
+    CONFIG_MAP, POLICY, config_map, deploy, failure, namespace, of, policy, undeploy, up_and_down,
 };
-use crate::{
-    design::Design,
+use crate::harness::{
+    design::{Design, ThroughAdapter},
     pair::{Pair, SHOP, ScriptedPair},
-    world::LIMIT,
+    wait::LIMIT,
 };
 
 /// Returns the methods of the calls that reached an adapter, including unknown ones.

@@ -10,8 +10,11 @@ use switchyard_tests::{
     tenants::Tenant,
 };
 
-use super::stage::{Stage, connect, parts, run, within};
-use crate::console::{digest_on, page_with};
+use super::stage::{Stage, connect, parts, run};
+use crate::harness::{
+    console::{digest_on, page_with},
+    wait::within,
+};
 
 const PROXY: &str = "https://console.example";
 

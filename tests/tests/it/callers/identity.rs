@@ -23,7 +23,7 @@ use super::{
     stage::{DENIED, Refusal, Stage, UNAUTHENTICATED, connect, get, missing, parts, refused, run},
     wire::{Call, Protocol, WEB},
 };
-use crate::world::LIMIT;
+use crate::harness::wait::LIMIT;
 
 const UNAVAILABLE: Refusal = (Code::Unavailable, "AUTH_UNAVAILABLE");
 

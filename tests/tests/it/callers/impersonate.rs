@@ -21,7 +21,7 @@ use switchyard_tests::{
     tenants::Tenants,
 };
 
-use crate::{design::Design, world::LIMIT};
+use crate::harness::{design::Design, wait::LIMIT};
 
 const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 

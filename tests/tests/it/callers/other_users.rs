@@ -14,7 +14,7 @@ use tokio::{
     process::Command,
 };
 
-use crate::command::User;
+use crate::harness::user::User;
 
 const NOBODY: u32 = 65534;
 const LIST_RUNS: &str = "switchyard.v1.ExecutorService/ListRuns";
@@ -107,7 +107,7 @@ async fn console_refuses_another_user_who_has_seen_its_code() {
     let user = User::new(&switchyard_tests::sandbox::Kubeconfig::new().to_string());
     let executor = Program::Executor.prepare().start_serving().await.unwrap();
     let (_console, url) =
-        crate::console::start(&user, &format!("--executor {}", executor.url())).await;
+        crate::harness::console::start(&user, &format!("--executor {}", executor.url())).await;
 
     assert!(get(NOBODY, &url).await.contains(REFUSAL));
     assert!(get(0, &url).await.contains("set-cookie"));

@@ -10,7 +10,8 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{Stage, UNKNOWN, connect, get, missing, parts, refused, run, within};
+use super::stage::{Stage, UNKNOWN, connect, get, missing, parts, refused, run};
+use crate::harness::wait::within;
 
 #[tokio::test]
 async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {

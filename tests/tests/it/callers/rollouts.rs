@@ -13,10 +13,10 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    stage::{DENIED, Stage, connect, get, parts, refused, rollout_of, within},
+    stage::{DENIED, Stage, connect, get, parts, refused, rollout_of},
     wire::{Call, Protocol, WEB},
 };
-use crate::world::eventually;
+use crate::harness::wait::{eventually, within};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

@@ -13,11 +13,8 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{Stage, connect, ended, parts, refused, run, within};
-use crate::{
-    command::User,
-    deletion::{Api, lease},
-};
+use super::stage::{Stage, connect, ended, parts, refused, run};
+use crate::harness::{api::Api, objects::lease, user::User, wait::within};
 
 struct Teams {
     stage: Stage,

@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
 
-pub(super) use crate::world::within;
+use crate::harness::wait::within;
 
 /// The code and the reason of a refusal.
 pub(super) type Refusal = (Code, &'static str);

@@ -24,7 +24,7 @@ use super::{
     stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
     wire::{Call, Protocol, WEB},
 };
-use crate::design::Design;
+use crate::harness::design::Design;
 
 const NOBODY: &str = "nobody";
 const TEAM_EAST: &str = "team-east";

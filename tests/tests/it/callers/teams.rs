@@ -16,8 +16,9 @@ use switchyard_tests::{
 
 use super::{
     identity::has_token,
-    stage::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run, within},
+    stage::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run},
 };
+use crate::harness::wait::within;
 
 #[tokio::test]
 async fn teams_are_apart_without_a_store() {

@@ -9,10 +9,8 @@ use switchyard_tests::{
     sandbox::Postgres,
 };
 
-use super::stage::{
-    DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run, within,
-};
-use crate::command::User;
+use super::stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run};
+use crate::harness::{user::User, wait::within};
 
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {

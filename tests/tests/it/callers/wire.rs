@@ -11,7 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
-use super::stage::within;
+use crate::harness::wait::within;
 
 /// The flag that lets a service accept these calls over gRPC-Web.
 pub(super) const WEB: &str = "--grpc-web-origins=https://deploy.example.com";

@@ -3,9 +3,10 @@
 use serde_json::Value;
 use switchyard_tests::{fault::Proxy, sandbox::Tool};
 
-use crate::{
-    command::{Ran, TestCluster, User},
-    deletion::{object, path, with},
+use crate::harness::{
+    clusters::TestCluster,
+    objects::{object, path, with},
+    user::{Ran, User},
     world::World,
 };
 
@@ -22,9 +23,9 @@ spec:
 
 /// A user with helm, whose deployment and namespace have the name `id`.
 pub(super) struct Case {
-    pub(super) user: User,
-    pub(super) cluster: TestCluster,
-    pub(super) id: String,
+    pub(crate) user: User,
+    pub(crate) cluster: TestCluster,
+    pub(crate) id: String,
 }
 
 impl Case {

@@ -7,7 +7,7 @@ use switchyard_tests::{
 };
 
 use super::case::{Case, WEB, hook};
-use crate::command::config_map;
+use crate::harness::manifests::config_map;
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const EDIT: &str = r#"kubectl patch configmap settings -p '{"data": {"mode": "by-hand"}}'"#;

@@ -5,7 +5,7 @@ use switchyard_tests::{
     sandbox::{Tool, certs::Authority},
 };
 
-use crate::command::{User, config_map};
+use crate::harness::{manifests::config_map, user::User};
 
 const RENDER: &str = "switchyard render shop --offline";
 

@@ -8,10 +8,13 @@ use switchyard_tests::{
 };
 
 use super::case::{Case, WEB};
-use crate::{
-    command::{User, config_map},
-    deletion::{Api, object, path, with},
-    world::{World, eventually},
+use crate::harness::{
+    api::Api,
+    manifests::config_map,
+    objects::{object, path, with},
+    user::User,
+    wait::eventually,
+    world::World,
 };
 
 pub(super) const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}

@@ -6,13 +6,15 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::{Cluster, ControlPlane, Tool};
 
-use super::end_job;
-use crate::{
-    command::User,
-    deletion::{Api, text, with},
-    dice::Dice,
+use crate::harness::{
+    api::Api,
+    control_planes::heavy,
+    controllers::end_job,
+    objects::{text, with},
+    random::Dice,
     seeds::seeds,
-    world::{LIMIT, heavy},
+    user::User,
+    wait::LIMIT,
 };
 
 const EVENTS: [&str; 9] = [

@@ -10,12 +10,8 @@ use super::{
     case::when,
     judge::{list, run_jobs},
 };
-use crate::{
-    command::User,
-    deletion::{Api, text},
-    dice::Dice,
-    seeds::seeds,
-    world::heavy,
+use crate::harness::{
+    api::Api, control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User,
 };
 
 const DEPLOY: &str = "deploy shop -y --prune --chart chart";

@@ -4,7 +4,7 @@ use serde_json::json;
 use switchyard_tests::{chart::widget_crd, sandbox::Tool};
 
 use super::case::{Case, WEB, hook, when};
-use crate::{command::config_map, deletion::with};
+use crate::harness::{manifests::config_map, objects::with};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 

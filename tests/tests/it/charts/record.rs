@@ -4,7 +4,7 @@ use serde_json::json;
 use switchyard_tests::{chart::widget_crd, sandbox::Tool};
 
 use super::case::{Case, WEB, hook, when};
-use crate::{command::config_map, deletion::object};
+use crate::harness::{manifests::config_map, objects::object};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\

@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 use switchyard_tests::sandbox::Tool;
 
 use super::case::Case;
-use crate::{
+use crate::harness::{
     console::{all_pages, visit},
-    dice::Dice,
+    random::Dice,
     seeds::seeds,
 };
 

@@ -13,7 +13,11 @@ use super::{
     case::{Case, WEB, hook, when},
     input::PASSWORD,
 };
-use crate::command::{Ran, TestCluster, User, config_map};
+use crate::harness::{
+    clusters::TestCluster,
+    manifests::config_map,
+    user::{Ran, User},
+};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const RELEASE: &str = "{{ .Release.IsInstall }} {{ .Release.Revision }} {{ .Values.mode }}";

@@ -6,9 +6,9 @@ use switchyard_tests::{
 };
 
 use super::case::Case;
-use crate::{
-    command::{NEVER_READY, config_map},
-    world::{LIMIT, eventually},
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    wait::{LIMIT, eventually},
 };
 
 const SECRET: &str =

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use switchyard_tests::{chart::widget_crd, sandbox::Tool};
 
 use super::case::Case;
-use crate::{command::config_map, dice::Dice, seeds::seeds};
+use crate::harness::{manifests::config_map, random::Dice, seeds::seeds};
 
 const DEPLOY: &str = "deploy -y --chart chart --helm ./logging --values values.yaml";
 const OUTSIDE: &str = "/api/v1/namespaces/default/configmaps/outside";

@@ -3,7 +3,7 @@
 use switchyard_tests::sandbox::Tool;
 
 use super::case::{Case, WEB, hook, when};
-use crate::command::config_map;
+use crate::harness::manifests::config_map;
 
 const DEPLOY: &str = "deploy -y --chart chart";
 

@@ -16,10 +16,10 @@ use switchyard_tests::{
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
+use crate::harness::{
     design::Design,
     pair::{SHOP, ScriptedPair},
-    world::within,
+    wait::within,
 };
 
 /// Submits the form once for each of `designs`, and posts the text of each output to the page's

@@ -14,9 +14,9 @@ use switchyard_tests::{
 };
 
 use super::{ended, says};
-use crate::{
-    one_call::Served,
-    readme::{examples, read, root},
+use crate::harness::{
+    repository::{examples, read, root},
+    serve::Served,
 };
 
 const PAGE: &str = "docs/services/clients.md";

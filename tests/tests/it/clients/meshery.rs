@@ -11,7 +11,7 @@ use switchyard_tests::{
 use tokio::io::AsyncWriteExt as _;
 use uuid::Uuid;
 
-use crate::pair::Pair;
+use crate::harness::pair::Pair;
 
 async fn stage(input: &Value, options: Value) -> Value {
     let Client::Ready(client) = Language::Go.client().await.unwrap() else { panic!("no Go") };

@@ -4,11 +4,7 @@ use std::{path::PathBuf, process::Command};
 
 use switchyard_tests::sandbox::{ControlPlane, Tool, Toolbox};
 
-use super::User;
-use crate::{
-    deletion::{Api, object},
-    world::heavy,
-};
+use crate::harness::{api::Api, control_planes::heavy, objects::object, user::User};
 
 #[tokio::test]
 #[ignore = "needs the corpus: SWITCHYARD_CORPUS names its folder"]

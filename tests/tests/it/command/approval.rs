@@ -1,6 +1,6 @@
 //! The preview and the question, on a terminal.
 
-use super::{User, config_map};
+use crate::harness::{manifests::config_map, user::User};
 
 const ASKS: &str = "[y/N]";
 

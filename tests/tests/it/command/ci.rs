@@ -4,9 +4,11 @@
 use serde_json::Value;
 use switchyard_tests::{programs, sandbox::Tool};
 
-use super::{NEVER_READY, User, config_map, records};
-use crate::{
-    readme::{examples, read, root},
+use super::records;
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    repository::{examples, read, root},
+    user::User,
     world::World,
 };
 

@@ -2,7 +2,7 @@
 
 use switchyard_tests::fault::{Canned, Fault, Loss, Rule};
 
-use super::{TestCluster, User, config_map};
+use crate::harness::{clusters::TestCluster, manifests::config_map, user::User};
 
 /// A timeout that is waited for in full, and suffices for all else on a busy machine.
 const ENOUGH: &str = "15s";

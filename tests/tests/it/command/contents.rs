@@ -1,6 +1,6 @@
 //! What a preview shows of the objects that it would create.
 
-use super::{TestCluster, User, config_map};
+use crate::harness::{clusters::TestCluster, manifests::config_map, user::User};
 
 const WITH_SECRETS: &str = r#"
 apiVersion: v1

@@ -4,8 +4,13 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::derived;
 
-use super::{NEVER_READY, TestCluster, User, config_map, config_maps};
-use crate::world::World;
+use super::config_maps;
+use crate::harness::{
+    clusters::TestCluster,
+    manifests::{NEVER_READY, config_map},
+    user::User,
+    world::World,
+};
 
 impl User {
     /// Returns the deployments with this name as JSON.
@@ -164,7 +169,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     user.run(list).await.ends(0, &["shop shop - - in progress"]);
 
     going.kill().await;
-    crate::world::eventually("the Lease to expire", async || {
+    crate::harness::wait::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         user.found("shop").await[0]["inProgress"].is_null()
     })
@@ -182,7 +187,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
         found.len()
     };
     assert_eq!(revisions().await, 1);
-    user.write("a.yaml", &super::config_map("one", "a"));
+    user.write("a.yaml", &crate::harness::manifests::config_map("one", "a"));
     user.run("switchyard deploy -f a.yaml --name shop -y").await.ends(0, &[]);
     assert_eq!(revisions().await, 1);
 }

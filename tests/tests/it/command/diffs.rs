@@ -3,8 +3,7 @@
 use serde_json::json;
 use switchyard_tests::sandbox::Credential;
 
-use super::{User, config_map};
-use crate::world::World;
+use crate::harness::{manifests::config_map, user::User, world::World};
 
 fn role(resources: &[&str]) -> String {
     let rules: Vec<_> = resources

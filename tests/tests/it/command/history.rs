@@ -12,9 +12,13 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_tests::programs::Program;
 
-use super::{NEVER_READY, User, config_map, config_maps};
-use crate::world::LIMIT;
-use crate::world::{World, eventually};
+use super::config_maps;
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    user::User,
+    wait::{LIMIT, eventually},
+    world::World,
+};
 
 impl User {
     fn state(&self) -> PathBuf {

@@ -8,13 +8,11 @@
 use regex::Regex;
 use switchyard_tests::sandbox::{ControlPlane, Tool};
 
-use super::{
-    User,
-    snapshots::{entry, without_varying},
-};
-use crate::{
-    readme::{read, root},
-    world::heavy,
+use super::snapshots::{entry, without_varying};
+use crate::harness::{
+    control_planes::heavy,
+    repository::{read, root},
+    user::User,
 };
 
 const FOLDER: &str = "tests/tests/it/command/mistakes";

@@ -4,8 +4,15 @@ use serde_json::json;
 use switchyard_proto::v1::{self, execute_request::Part, follow_up::Action};
 use switchyard_tests::{client, sandbox::Folder};
 
-use super::{User, config_map};
-use crate::{approval::execute, by_name::deployments, stage::Stage, world::World};
+use crate::harness::{
+    manifests::config_map,
+    stage::{
+        Stage,
+        runs::{deployments, execute},
+    },
+    user::User,
+    world::World,
+};
 
 fn workload(name: &str, image: &str) -> String {
     let labels = json!({"app": name});

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::{chart, registration, sandbox::Sandbox};
 
-use super::{User, config_map};
+use crate::harness::{manifests::config_map, user::User};
 
 fn model(name: &str, version: &str, registrant: &str) -> Value {
     json!({

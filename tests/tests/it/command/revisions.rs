@@ -6,9 +6,13 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::derived;
 use switchyard_tests::sandbox::Sandbox;
 
-use super::{NEVER_READY, TestCluster, User, config_map, mode, records};
-use crate::{
-    deletion::{Api, lease},
+use super::{mode, records};
+use crate::harness::{
+    api::Api,
+    clusters::TestCluster,
+    manifests::{NEVER_READY, config_map},
+    objects::lease,
+    user::User,
     world::World,
 };
 

@@ -2,8 +2,12 @@
 
 use switchyard_tests::sandbox::Cluster;
 
-use super::{NEVER_READY, User, config_map, mode, records};
-use crate::world::World;
+use super::{mode, records};
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    user::User,
+    world::World,
+};
 
 async fn member(
     cluster: &Cluster,

@@ -2,7 +2,10 @@
 
 use switchyard_tests::{programs::Program, relay::Relay, sandbox::certs::Authority};
 
-use super::{NEVER_READY, User, config_map};
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    user::User,
+};
 
 #[tokio::test]
 async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {

@@ -5,8 +5,12 @@
 
 use regex::Regex;
 
-use super::{Ran, TestCluster, User, config_map};
-use crate::releases::recorded;
+use crate::harness::{
+    clusters::TestCluster,
+    manifests::config_map,
+    recordings,
+    user::{Ran, User},
+};
 
 /// What differs between two runs of the same command, and what stands for it.
 const VARYING: [(&str, &str); 4] = [
@@ -59,15 +63,15 @@ fn body_of(user: &User, file: &str) -> String {
 /// Returns a user whose store has the runs and rollouts of a release, so that their ids and times
 /// are always the same.
 async fn user_with_store(file: &str) -> User {
-    let user = recorded::user("snapshots", &[]).await;
-    recorded::copy_store(&user, &format!("tests/releases/a56267d/{file}"));
+    let user = recordings::user("snapshots", &[]).await;
+    recordings::copy_store(&user, &format!("tests/releases/a56267d/{file}"));
     user
 }
 
 #[tokio::test]
 async fn files_are_validated_and_planned() {
     let user = User::new("");
-    user.write("app.yaml", &(config_map("one", "a") + super::NEVER_READY));
+    user.write("app.yaml", &(config_map("one", "a") + crate::harness::manifests::NEVER_READY));
     user.write("broken.yaml", &(config_map("one", "a") + &config_map("one", "b")));
     user.write("fleet.yaml", "clusters:\n- name: east\n- name: west\n");
     let lines = [
@@ -88,7 +92,7 @@ async fn deployment_is_changed_rolled_back_and_removed() {
     let cluster = TestCluster::scripted("main").await;
     let kubeconfig = cluster.proxy().kubeconfig().to_string();
     let user = User::new(
-        &recorded::at_recorded_address(&kubeconfig, "main", &cluster.proxy().url()).await,
+        &recordings::at_recorded_address(&kubeconfig, "main", &cluster.proxy().url()).await,
     );
 
     let unknown_kind = "---\napiVersion: example.com/v1\nkind: Absent\nmetadata: {name: last}\n";

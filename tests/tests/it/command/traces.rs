@@ -3,8 +3,7 @@
 use switchyard_tests::{programs::Program, sandbox::Collector};
 use tokio::net::TcpSocket;
 
-use super::{User, config_map};
-use crate::world::LIMIT;
+use crate::harness::{manifests::config_map, user::User, wait::LIMIT};
 
 #[tokio::test]
 async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() {

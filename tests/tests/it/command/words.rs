@@ -3,7 +3,10 @@
 use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::{NEVER_READY, User, config_map};
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    user::User,
+};
 
 #[tokio::test]
 async fn help_fits_a_terminal_and_has_examples() {
@@ -26,7 +29,8 @@ async fn short_help_has_only_the_usual_flags_and_the_version_names_a_commit() {
 
     let version = user.run("switchyard --version").await;
     let mut git = std::process::Command::new("git");
-    git.args(["ls-files", "--error-unmatch", "Cargo.toml"]).current_dir(crate::readme::root());
+    git.args(["ls-files", "--error-unmatch", "Cargo.toml"])
+        .current_dir(crate::harness::repository::root());
     let is_in_git = git.output().is_ok_and(|output| output.status.success());
     let pattern = if is_in_git {
         r"^switchyard [\d.]+ \([0-9a-f]{7,}(-modified)?\)\n$"

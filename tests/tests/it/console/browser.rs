@@ -7,9 +7,9 @@ use switchyard_tests::{
     prerequisites::{Prerequisite, chromium},
 };
 
-use super::start;
-use crate::{
-    command::config_map,
+use crate::harness::{
+    console::start,
+    manifests::config_map,
     rollouts::{Site, fleet, web},
 };
 

@@ -4,10 +4,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use switchyard_tests::sandbox::Sandbox;
 
-use super::{all_pages, link, page_with, visit};
-use crate::{
-    command::{NEVER_READY, User, config_map},
+use crate::harness::{
+    console::{all_pages, link, page_with, visit},
+    manifests::{NEVER_READY, config_map},
     rollouts::{Site, fleet},
+    user::User,
 };
 
 const MARKUP: &str = r#""><img src=x>"#;

@@ -7,11 +7,12 @@ use switchyard_tests::{
     programs,
 };
 
-use super::{digest_on, link, page_with, start, visit};
-use crate::{
-    command::{User, config_map},
+use crate::harness::{
+    console::{digest_on, link, page_with, start, visit},
+    manifests::config_map,
     rollouts::{Site, fleet},
-    world::eventually,
+    user::User,
+    wait::eventually,
 };
 
 fn is_list_of_records(request: &Seen) -> bool {

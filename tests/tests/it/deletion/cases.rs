@@ -10,8 +10,15 @@ use switchyard_tests::{
     fault::{Canned, Fault, Loss, Proxy, Rule},
 };
 
-use super::{Api, Request, design, fates, lease, object, until, with};
-use crate::world::{RUNS_OUT, World};
+use crate::harness::{
+    api::Api,
+    design::design,
+    objects::{lease, object, with},
+    outcomes::fates,
+    request::Request,
+    wait::{RUNS_OUT, until},
+    world::World,
+};
 
 const PVC: &str = "PersistentVolumeClaim";
 const CRD: &str = "CustomResourceDefinition";
@@ -19,8 +26,8 @@ const LABEL: &str = "design.meshery.io/id";
 
 /// A design, a namespace and an API group that no other test has, all with the same name.
 struct Case {
-    api: Api,
-    id: String,
+    pub(crate) api: Api,
+    pub(crate) id: String,
 }
 
 impl Case {
@@ -474,7 +481,7 @@ async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole() {
-    let _turn = crate::world::heavy().await;
+    let _turn = crate::harness::control_planes::heavy().await;
     let control_plane = switchyard_tests::sandbox::ControlPlane::builder()
         .controller_manager()
         .start()

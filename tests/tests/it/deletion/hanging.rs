@@ -6,9 +6,8 @@ use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::json;
 
 use crate::{
-    design::Design,
+    harness::{design::Design, wait::RUNS_OUT, world::World},
     undeploy::{config_maps, deploy, undeploy},
-    world::{RUNS_OUT, World},
 };
 
 /// A namespace whose deletion hangs fails at the timeout, with the controller's message about the

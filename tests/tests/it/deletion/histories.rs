@@ -18,16 +18,19 @@ use switchyard_tests::{
 };
 
 use super::{
-    Api, HISTORY_TIMEOUT, Request, design, left_overs,
     model::Run,
-    object,
     site::{COMPONENTS, Site, namespace, placed},
-    with,
 };
-use crate::{
-    dice::Dice,
+use crate::harness::{
+    api::Api,
+    control_planes::heavy,
+    design::design,
+    objects::{object, with},
+    outcomes::left_overs,
+    random::Dice,
+    request::Request,
     seeds::{has_fixed_seeds, seeds},
-    world::heavy,
+    wait::HISTORY_TIMEOUT,
 };
 
 const RUNS: usize = 7;
@@ -248,7 +251,7 @@ impl History<'_> {
         self.log.push(format!(
             "  {what}: {:?} {:?} {notes:?}",
             outcome.verdict(),
-            super::fates(outcome)
+            crate::harness::outcomes::fates(outcome)
         ));
     }
 }

@@ -13,12 +13,16 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Proxy, Rule},
 };
 
-use super::{Api, Request, left_overs, object, path, text, until, with};
-use crate::{
-    dice::Dice,
-    relations::{CRD, documents, workload},
+use crate::harness::{
+    api::Api,
+    control_planes::heavy,
+    objects::{CRD, documents, object, path, text, with, workload},
+    outcomes::left_overs,
+    random::Dice,
+    request::Request,
     seeds::{has_fixed_seeds, seeds},
-    world::{World, heavy},
+    wait::until,
+    world::World,
 };
 
 const RUNS: usize = 5;

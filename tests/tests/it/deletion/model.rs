@@ -8,7 +8,10 @@ use serde_json::Value;
 use switchyard_proto::v1::{self, Change, Verdict, target_result::Target};
 use switchyard_tests::client::Outcome;
 
-use super::{fate, left_overs, path, text};
+use crate::harness::{
+    objects::{path, text},
+    outcomes::{fate, left_overs},
+};
 
 /// The objects of a history, by path.
 pub(super) type Snapshot = BTreeMap<String, Value>;

@@ -7,12 +7,13 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Cluster;
 
-use super::{
-    Api, lease,
-    model::{KEEP, Model, Snapshot, holds, is_terminating},
-    object, path, text, until, with,
+use super::model::{KEEP, Model, Snapshot, holds, is_terminating};
+use crate::harness::{
+    api::Api,
+    objects::{lease, object, path, text, with},
+    random::Dice,
+    wait::until,
 };
-use crate::dice::Dice;
 
 const FINALIZER: &str = "example.com/hold";
 /// The kind of each component, and the component that it depends on. From [`NAMESPACED`] on they

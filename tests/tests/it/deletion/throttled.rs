@@ -9,9 +9,10 @@ use switchyard_tests::{
     sandbox::{Cluster, ControlPlane},
 };
 
-use super::{Request, design, fates, object};
-use crate::seeds::seeds;
-use crate::world::{World, heavy};
+use crate::harness::{
+    control_planes::heavy, design::design, objects::object, outcomes::fates, request::Request,
+    seeds::seeds, world::World,
+};
 
 /// Returns what a run reports, without times and attempts.
 fn results(outcome: &Outcome) -> BTreeSet<String> {

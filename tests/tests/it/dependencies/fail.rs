@@ -1,12 +1,12 @@
 //! Failures of helm: they are reported, and nothing is withheld because of them.
 
 use std::collections::HashMap;
-use switchyard_tests::sandbox::closed_address;
 
 use switchyard_proto::v1::{Outcome, Verdict};
+use switchyard_tests::sandbox::closed_address;
 
 use super::{install::install_by_hand, *};
-use crate::world::heavy;
+use crate::harness::control_planes::heavy;
 
 /// A failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]

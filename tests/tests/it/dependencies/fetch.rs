@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
-use switchyard_tests::chart::{Archive, Serving};
-use switchyard_tests::sandbox::closed_address;
+use switchyard_tests::{
+    chart::{Archive, Serving},
+    sandbox::closed_address,
+};
 
 use super::*;
-use crate::world::heavy;
+use crate::harness::control_planes::heavy;
 
 /// A host that is silent, slow, redirects in a circle or has no chart is reported within the time,
 /// and the component is applied.

@@ -7,7 +7,7 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::chart::Serving;
 
 use super::*;
-use crate::world::heavy;
+use crate::harness::control_planes::heavy;
 
 const PASSWORD: &str = "canary-P4ss:w0rd";
 /// The credentials as they are written in a URL.

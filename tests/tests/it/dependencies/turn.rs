@@ -3,7 +3,7 @@
 use switchyard_proto::v1::{Change, Outcome, execute_response::Event};
 
 use super::*;
-use crate::world::heavy;
+use crate::harness::control_planes::heavy;
 
 /// A run whose charts all hang leaves slots for others.
 #[tokio::test]

@@ -166,12 +166,12 @@ async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
     let east = stand.pair.world.east();
 
     // This cluster has no controller that binds the PVC, or that clears its finalizer.
-    let api = crate::deletion::Api::of(east).await;
+    let api = crate::harness::api::Api::of(east).await;
     let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data");
     let binding = async {
         let patch =
             serde_json::json!({"metadata": {"finalizers": null}, "status": {"phase": "Bound"}});
-        crate::deletion::until(async || api.send("PATCH", &path, &patch).await.is_ok()).await;
+        crate::harness::wait::until(async || api.send("PATCH", &path, &patch).await.is_ok()).await;
         api.send("PATCH", &format!("{path}/status"), &patch).await.unwrap();
     };
     tokio::join!(stand.run(request.clone()), binding);

@@ -3,7 +3,7 @@
 use switchyard_proto::v1::Change;
 
 use super::{secret::watched, *};
-use crate::{command::User, world::heavy};
+use crate::harness::{control_planes::heavy, user::User};
 
 /// Returns a chart that writes its values as JSON into the ConfigMap `settings`. It fails with the
 /// value `fails` as its message, and uses the value `key` as a key, which the API server quotes if

@@ -6,9 +6,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Readiness, SummaryRow, Verdict};
 use switchyard_tests::{client, plan::Draft};
 
-use crate::{
-    deletion::{Api, Request, design, object, with},
-    world::{LIMIT, RUNS_OUT, World, within},
+use crate::harness::{
+    api::Api,
+    design::design,
+    objects::{object, with},
+    request::Request,
+    wait::{LIMIT, RUNS_OUT, within},
+    world::World,
 };
 
 /// Returns a request for these objects that requires readiness and rolls back.

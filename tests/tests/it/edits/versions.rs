@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::dice::Dice;
+use crate::harness::random::Dice;
 
 pub(super) const KINDS: [&str; 5] =
     ["Deployment", "StatefulSet", "Service", "Job", "HorizontalPodAutoscaler"];

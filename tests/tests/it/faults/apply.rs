@@ -7,8 +7,12 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed, config_map, failure};
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{
+    objects::config_map,
+    outcomes::{assert_applied, assert_failed, failure},
+    stage::Stage,
+    wait::RUNS_OUT_MS,
+};
 
 fn deployment(stage: &Stage, name: &str, spec: &Value) -> Value {
     let labels = json!({"app": name});

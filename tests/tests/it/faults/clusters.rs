@@ -12,8 +12,13 @@ use switchyard_tests::{
     sandbox::{ControlPlane, Credential, Kubeconfig, Sandbox},
 };
 
-use crate::stage::{Stage, assert_applied, config_map, eventually, failure, unusable, within};
-use crate::world::{RUNS_OUT_MS, heavy};
+use crate::harness::{
+    control_planes::heavy,
+    objects::config_map,
+    outcomes::{assert_applied, failure, unusable},
+    stage::Stage,
+    wait::{RUNS_OUT_MS, eventually, within},
+};
 
 /// Adds many objects, each as an independent component.
 fn many(stage: &Stage, clusters: &[&str], number: usize) -> Draft {

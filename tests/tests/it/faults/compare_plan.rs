@@ -11,7 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, check, within};
+use crate::harness::{outcomes::check, stage::Stage, wait::within};
 
 /// A stage with a design of ConfigMaps.
 struct Shop {

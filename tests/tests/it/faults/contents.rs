@@ -11,7 +11,12 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed, config_map, eventually};
+use crate::harness::{
+    objects::config_map,
+    outcomes::{assert_applied, assert_failed},
+    stage::Stage,
+    wait::eventually,
+};
 
 fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});

@@ -10,8 +10,11 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{
+    outcomes::{assert_applied, assert_failed, failure, waits_reported},
+    stage::Stage,
+    wait::{RUNS_OUT_MS, eventually},
+};
 
 /// Returns a group that no other test uses.
 fn own_group(stage: &Stage) -> String {

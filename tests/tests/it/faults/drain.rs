@@ -13,8 +13,15 @@ use switchyard_tests::{
 };
 use tokio::time::Instant;
 
-use crate::stage::{Stage, chain, check, eventually, refused, run_id, watch, within};
-use crate::world::{LIMIT, heavy};
+use crate::harness::{
+    control_planes::heavy,
+    outcomes::{check, refused},
+    stage::{
+        Stage,
+        runs::{chain, run_id, watch},
+    },
+    wait::{LIMIT, eventually, within},
+};
 
 /// A client that does not read blocks nothing, costs little memory, and misses nothing when it
 /// reads again.

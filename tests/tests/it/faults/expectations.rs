@@ -10,7 +10,7 @@ use switchyard_tests::{
 };
 use tonic::{Code, Status};
 
-use crate::stage::{Stage, assert_failed, within};
+use crate::harness::{outcomes::assert_failed, stage::Stage, wait::within};
 
 /// Returns what a dry run or a comparison observed.
 fn observed(outcome: &client::Outcome) -> Vec<Expectation> {

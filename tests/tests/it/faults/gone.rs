@@ -9,7 +9,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_failed, eventually};
+use crate::harness::{outcomes::assert_failed, stage::Stage, wait::eventually};
 
 /// Most requests of a run in addition to its DELETEs, for example for version, discovery, the lists
 /// and the Lease.

@@ -12,7 +12,7 @@ use switchyard_tests::{
 };
 
 use super::contents::delete_during_restart;
-use crate::stage::Stage;
+use crate::harness::stage::Stage;
 
 /// A design whose components can be dropped.
 struct Design {

@@ -21,7 +21,14 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::stage::{Stage, chain, eventually, refused, run_id, unusable, within};
+use crate::harness::{
+    outcomes::{refused, unusable},
+    stage::{
+        Stage,
+        runs::{chain, run_id},
+    },
+    wait::{eventually, within},
+};
 
 /// Returns the executor's Leases of a design on the clusters east or west.
 async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {

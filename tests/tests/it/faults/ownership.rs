@@ -8,7 +8,10 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed};
+use crate::harness::{
+    outcomes::{assert_applied, assert_failed},
+    stage::Stage,
+};
 
 /// The two designs of a test.
 struct Two {

@@ -9,12 +9,15 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule},
     plan::Draft,
     programs::{Program, Running},
-    sandbox::Folder,
-    sandbox::Sandbox,
+    sandbox::{Folder, Sandbox},
 };
 use tonic::Status;
 
-use crate::stage::{Stage, assert_applied, eventually, unusable, within};
+use crate::harness::{
+    outcomes::{assert_applied, unusable},
+    stage::Stage,
+    wait::{eventually, within},
+};
 
 /// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each
 /// with a plugin of its own. A plugin runs a line of shell.

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use switchyard_tests::{client, plan::Draft};
 
-use crate::stage::{Stage, unusable};
+use crate::harness::{outcomes::unusable, stage::Stage};
 
 const DENIED: &str = "this address is not allowed (--deny-private-addresses)";
 

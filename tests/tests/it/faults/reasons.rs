@@ -7,8 +7,11 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed, failure};
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{
+    outcomes::{assert_applied, assert_failed, failure},
+    stage::Stage,
+    wait::RUNS_OUT_MS,
+};
 
 /// A 500 without details about the object is the server's own problem: it is retried a few times,
 /// and reported as such.

@@ -13,7 +13,11 @@ use switchyard_tests::{
 };
 use tokio::time::sleep;
 
-use crate::stage::{Stage, refused, run_id, within};
+use crate::harness::{
+    outcomes::refused,
+    stage::{Stage, runs::run_id},
+    wait::within,
+};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 

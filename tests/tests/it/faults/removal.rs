@@ -11,8 +11,11 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_failed, check, eventually, failure, within};
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{
+    outcomes::{assert_failed, check, failure},
+    stage::Stage,
+    wait::{RUNS_OUT_MS, eventually, within},
+};
 
 fn owned_config_map(stage: &Stage, name: &str) -> Value {
     let mut object = stage.config_map(name);

@@ -18,10 +18,15 @@ use tonic::Status;
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
 
-use crate::stage::{
-    Stage, chain, check, eventually, refused, run_id, wait_for_results, watch, within,
+use crate::harness::{
+    control_planes::heavy,
+    outcomes::{check, refused},
+    stage::{
+        Stage,
+        runs::{chain, run_id, wait_for_results, watch},
+    },
+    wait::{eventually, within},
 };
-use crate::world::heavy;
 
 fn start(request_id: &str, labels: &[(&str, &str)]) -> Start {
     let labels = labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();

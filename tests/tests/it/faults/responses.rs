@@ -11,8 +11,11 @@ use switchyard_tests::{
     sandbox::closed_address,
 };
 
-use crate::stage::{Stage, assert_applied, assert_failed, failure, waits_reported};
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{
+    outcomes::{assert_applied, assert_failed, failure, waits_reported},
+    stage::Stage,
+    wait::RUNS_OUT_MS,
+};
 
 /// The result of a write whose response is lost in any way is found out, and the object is stored
 /// once.

@@ -15,7 +15,11 @@ use switchyard_tests::{
     programs::Program,
 };
 
-use crate::stage::{Stage, check, eventually, run_id, within};
+use crate::harness::{
+    outcomes::check,
+    stage::{Stage, runs::run_id},
+    wait::{eventually, within},
+};
 
 /// A design with several versions.
 struct Design {

@@ -14,8 +14,13 @@ use switchyard_tests::{
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
-use crate::stage::{
-    Stage, chain, check, eventually, refused, run_id, wait_for_results, watch, within,
+use crate::harness::{
+    outcomes::{check, refused},
+    stage::{
+        Stage,
+        runs::{chain, run_id, wait_for_results, watch},
+    },
+    wait::{eventually, within},
 };
 
 /// If a client disconnects, nothing more is started; requests in flight end and are recorded.

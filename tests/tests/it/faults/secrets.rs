@@ -13,12 +13,15 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule, Seen},
     plan::Draft,
     programs::Program,
-    sandbox::Folder,
-    sandbox::Sandbox,
+    sandbox::{Folder, Sandbox},
 };
 use tokio::net::TcpListener;
 
-use crate::stage::{Stage, assert_applied, assert_failed, eventually, failure, unusable};
+use crate::harness::{
+    outcomes::{assert_applied, assert_failed, failure, unusable},
+    stage::Stage,
+    wait::eventually,
+};
 
 /// A server that counts connections, and never answers on them.
 struct Trap {

@@ -16,8 +16,14 @@ use switchyard_tests::{
 use tonic::{Request, codec::CompressionEncoding};
 use tonic_types::StatusExt as _;
 
-use crate::stage::{Stage, chain, check, refused, run_id, watch, within};
-use crate::world::RUNS_OUT;
+use crate::harness::{
+    outcomes::{check, refused},
+    stage::{
+        Stage,
+        runs::{chain, run_id, watch},
+    },
+    wait::{RUNS_OUT, within},
+};
 
 /// Returns all parts for a plan.
 fn parts(draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {

@@ -11,7 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_applied};
+use crate::harness::{outcomes::assert_applied, stage::Stage};
 
 fn is_patch(seen: &Seen) -> bool {
     seen.method == Method::PATCH && !seen.path.contains("/leases/")

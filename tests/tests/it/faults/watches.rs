@@ -6,8 +6,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::Stage;
-use crate::world::RUNS_OUT_MS;
+use crate::harness::{stage::Stage, wait::RUNS_OUT_MS};
 
 /// More than are watched individually.
 const NAMESPACES: usize = 14;

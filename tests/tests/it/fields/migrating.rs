@@ -3,7 +3,7 @@
 use switchyard_tests::sandbox::Tool;
 
 use super::*;
-use crate::{command::User, readme::read};
+use crate::harness::{repository::read, user::User};
 
 /// Returns a Deployment with these variables, as a file.
 fn web(variables: &[&str]) -> String {

@@ -14,13 +14,14 @@ use switchyard_tests::{
 };
 
 use super::{TWO, modes, on_scripted};
-use crate::{
-    command::config_map,
-    deletion::{Api, left_overs, object, path, with},
+use crate::harness::{
+    api::Api,
+    manifests::config_map,
+    objects::{CRD, documents, object, path, with},
+    outcomes::left_overs,
     pair::Pair,
-    relations::{CRD, documents},
     stage::Stage,
-    world::within,
+    wait::within,
 };
 
 const CLUSTERS: [&str; 2] = ["east", "west"];
@@ -371,7 +372,7 @@ async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all()
 
 #[tokio::test]
 async fn chart_is_planned_with_the_values_of_each_cluster_and_a_problem_names_its_cluster() {
-    let user = crate::command::User::new("");
+    let user = crate::harness::user::User::new("");
     user.install(Tool::Helm, "helm").await;
     let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\n\
                data: {mode: '{{ .Values.mode }}'}\n{{ .Values.more }}\n";

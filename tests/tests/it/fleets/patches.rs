@@ -12,12 +12,9 @@ use switchyard_proto::v1::{
 use switchyard_tests::{client, sandbox::Tool};
 
 use super::{TWO, WEB, modes, on_scripted};
-use crate::{
-    command::{User, config_map},
-    dice::Dice,
-    readme::examples,
-    relations::documents,
-    trace::scripted,
+use crate::harness::{
+    clusters::scripted, manifests::config_map, objects::documents, random::Dice,
+    repository::examples, user::User,
 };
 
 /// Number of objects that each get a random patch.

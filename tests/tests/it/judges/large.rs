@@ -14,7 +14,7 @@ use switchyard_tests::{
 use tokio::time::Instant;
 
 use super::kinds::{self, Names};
-use crate::{pair::Pair, world::heavy};
+use crate::harness::{control_planes::heavy, pair::Pair};
 
 /// Limit for several hundred objects on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);

@@ -1,9 +1,7 @@
 //! Admission control of an installation: policies that deny, and service accounts and priority
 //! classes that appear with a delay.
 
-use std::sync::Arc;
-
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Failure, Outcome, PlanRequest, RunOptions, Verdict};
@@ -13,11 +11,7 @@ use switchyard_tests::{
 };
 use tokio::time::Instant;
 
-use crate::{
-    design::Design,
-    pair::Pair,
-    world::{LIMIT, SharedPlane},
-};
+use crate::harness::{control_planes::SharedPlane, design::Design, pair::Pair, wait::LIMIT};
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 

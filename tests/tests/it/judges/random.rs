@@ -15,12 +15,8 @@ use switchyard_tests::{
 };
 
 use super::model::{self, Ending, Fate};
-use crate::{
-    design::Design,
-    dice::Dice,
-    pair::Pair,
-    seeds::seeds,
-    world::{LIMIT, heavy},
+use crate::harness::{
+    control_planes::heavy, design::Design, pair::Pair, random::Dice, seeds::seeds, wait::LIMIT,
 };
 
 const CLUSTERS: [&str; 3] = ["east", "west", "north"];

@@ -9,10 +9,8 @@ use switchyard_tests::{
 };
 
 use crate::{
-    design::Design,
+    harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT},
     manifests::{apply, cluster_with_base},
-    pair::Pair,
-    world::{LIMIT, heavy},
 };
 
 const ACCOUNT: &str = "switchyard-executor";

@@ -8,11 +8,7 @@ use switchyard_proto::v1::{AdapterProtocol, Operation, PlanRequest, RunOptions, 
 use switchyard_tests::{adapter, client, sandbox::audit};
 use tokio::sync::mpsc;
 
-use crate::{
-    design::Design,
-    pair::Pair,
-    world::{LIMIT, World},
-};
+use crate::harness::{design::Design, pair::Pair, wait::LIMIT, world::World};
 
 /// Writes, reads, watches, discovery and the Lease: all requests of a run name program and run.
 #[tokio::test]

@@ -9,11 +9,7 @@ use switchyard_tests::{
     sandbox::{Builder, Cluster, ControlPlane, Tool, Toolbox},
 };
 
-use crate::{
-    design::Design,
-    pair::Pair,
-    world::{LIMIT, heavy},
-};
+use crate::harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT};
 
 /// Returns a namespace, a CRD, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {

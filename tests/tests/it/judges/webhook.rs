@@ -10,11 +10,7 @@ use switchyard_tests::{
 use tonic_types::StatusExt as _;
 
 use super::policies::{deploy, eventually, post};
-use crate::{
-    design::Design,
-    pair::Pair,
-    world::{LIMIT, heavy},
-};
+use crate::harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT};
 
 fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), ..deploy(design) }

@@ -10,7 +10,7 @@ use switchyard_tests::{
 };
 
 use super::layout::pages_in;
-use crate::{command::User, readme::read, world::heavy};
+use crate::harness::{control_planes::heavy, repository::read, user::User};
 
 /// Pages whose examples need more than two empty clusters. `tests/dist` runs the first;
 /// `command::ci` and `rollouts::ci` the second; `fields::migrating` and `charts::way_back` the

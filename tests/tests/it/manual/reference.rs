@@ -15,7 +15,7 @@ use clap::CommandFactory as _;
 use switchyard_service::instruments::{self, Metric};
 
 use self::markdown::{code, table, text};
-use crate::readme::{self, root};
+use crate::harness::repository::{self, root};
 
 fn assert_current(name: &str, page: &str) {
     let notice = "<!-- Generated from the code by `SWITCHYARD_UPDATE=1 cargo test --workspace \
@@ -38,10 +38,10 @@ fn assert_file_is(name: &str, content: &str) {
 #[test]
 fn options_of_projects_are_current() {
     let page = "docs/reference/project-file.md";
-    assert_file_is(page, &project::with_current_keys(&readme::read(page)));
+    assert_file_is(page, &project::with_current_keys(&repository::read(page)));
 
     let schema = "docs/schemas/project.json";
-    assert_file_is(schema, &project::with_current_switches(&readme::read(schema)));
+    assert_file_is(schema, &project::with_current_switches(&repository::read(schema)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use crate::readme::read;
+use crate::harness::repository::read;
 
 #[test]
 fn each_rule_names_a_test_that_always_runs() {

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use prost::Message as _;
 use switchyard_proto::{
     Kept,
@@ -24,7 +27,7 @@ use tonic::{
 };
 
 use super::{assert_refused, request};
-use crate::pair::ScriptedPair;
+use crate::harness::pair::ScriptedPair;
 
 #[derive(Clone, Copy)]
 enum Behaviour {

@@ -6,11 +6,7 @@ use serde_json::{Value, json};
 use switchyard_tests::sandbox::ControlPlane;
 
 use super::{INVALID, Team};
-use crate::{
-    command::{TestCluster, User},
-    deletion::object,
-    world::heavy,
-};
+use crate::harness::{clusters::TestCluster, control_planes::heavy, objects::object, user::User};
 
 const APPLICATIONS: [(&str, &str); 4] = [
     ("ingress-nginx", "nginx"),

@@ -1,7 +1,7 @@
 //! One question for a project, and another if what was approved has changed.
 
 use super::{Team, crd, issuer};
-use crate::command::config_map;
+use crate::harness::manifests::config_map;
 
 const ASKS: &str = "[y/N]";
 

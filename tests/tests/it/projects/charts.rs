@@ -10,7 +10,7 @@ use std::{
 use switchyard_tests::sandbox::Tool;
 
 use super::variables::project;
-use crate::command::{User, config_map};
+use crate::harness::{manifests::config_map, user::User};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

@@ -7,10 +7,7 @@ use switchyard_tests::{
 };
 
 use super::Team;
-use crate::{
-    command::{User, config_map},
-    readme,
-};
+use crate::harness::{manifests::config_map, repository, user::User};
 
 const PROJECT: &str = "\
 name: platform
@@ -109,7 +106,7 @@ async fn problems_have_their_line_and_column() {
 
 #[tokio::test]
 async fn example_project_is_valid() {
-    let example = readme::root().join("tests/examples/project");
+    let example = repository::root().join("tests/examples/project");
     let user = User::new("");
     user.install(Tool::Helm, "helm").await;
     let run = async |line: &str| {

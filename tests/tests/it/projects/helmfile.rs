@@ -8,7 +8,7 @@ use switchyard_tests::{
     sandbox::{Tool, helmfile},
 };
 
-use crate::{command::User, dice::Dice, seeds::seeds};
+use crate::harness::{random::Dice, seeds::seeds, user::User};
 
 /// Stands for a variable of the environment until the files are written.
 const VARIABLE: &str = "VARIABLE";

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::Value;
 
 use super::{INVALID, Team};
-use crate::{command::config_map, seeds::seeds};
+use crate::harness::{manifests::config_map, seeds::seeds};
 
 const ENVIRONMENTS: [&str; 2] = ["staging", "prod"];
 const COMMANDS: usize = 6;

@@ -8,9 +8,10 @@ use switchyard_tests::{
 };
 
 use super::{INVALID, Team, crd, issuer};
-use crate::{
-    command::{NEVER_READY, config_map},
-    world::{LIMIT, World},
+use crate::harness::{
+    manifests::{NEVER_READY, config_map},
+    wait::LIMIT,
+    world::World,
 };
 
 const CHAIN: [&str; 3] = [

@@ -4,7 +4,7 @@ use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
 use super::{INVALID, Team, crd, issuer};
-use crate::command::{NEVER_READY, config_map};
+use crate::harness::manifests::{NEVER_READY, config_map};
 
 const TWO: [&str; 2] = ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml"];
 

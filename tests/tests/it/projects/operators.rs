@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
 use super::{Team, crd, issuer};
-use crate::{command::config_map, deletion::object, world::eventually};
+use crate::harness::{manifests::config_map, objects::object, wait::eventually};
 
 const NEED_AND_USER: [&str; 2] =
     ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"];

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Tool;
 
-use crate::{command::User, readme};
+use crate::harness::{repository, user::User};
 
 const WEB: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web, labels: {a: b}}\n\
                    spec: {containers: [{name: web, image: web}]}\n";
@@ -150,7 +150,7 @@ fn add_keys(schema: &Value, all: &mut BTreeSet<BTreeSet<String>>) {
 /// `line` reads the file `file.yaml`.
 async fn assert_agree(schema: &str, example: Value, line: &str) {
     let schema: Value =
-        serde_json::from_str(&readme::read(&format!("docs/schemas/{schema}.json"))).unwrap();
+        serde_json::from_str(&repository::read(&format!("docs/schemas/{schema}.json"))).unwrap();
     let validator = jsonschema::validator_for(&schema).unwrap();
     let user = User::new("");
     user.install(Tool::Helm, "helm").await;

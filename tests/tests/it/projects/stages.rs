@@ -1,7 +1,7 @@
 //! Environments with stages.
 
 use super::{INVALID, Team};
-use crate::command::config_map;
+use crate::harness::manifests::config_map;
 
 const BOTH: [&str; 2] =
     ["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"];

@@ -3,7 +3,10 @@
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Tool;
 
-use crate::command::{Ran, User, config_map};
+use crate::harness::{
+    manifests::config_map,
+    user::{Ran, User},
+};
 
 const APP: &str =
     "{apiVersion: a.example/v1, kind: App, metadata: {name: a}, spec: '${{ vars.all }}'}";

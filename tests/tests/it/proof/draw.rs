@@ -4,9 +4,9 @@
 use serde_json::{Map, Value, json};
 
 use super::Server;
-use crate::{
-    dice::Dice,
-    world::{eventually, until_schema_is_published},
+use crate::harness::{
+    random::Dice,
+    wait::{eventually, until_schema_is_published},
 };
 
 /// An object and its path.

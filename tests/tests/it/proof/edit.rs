@@ -6,7 +6,7 @@ use super::{
     Server,
     draw::{Drawn, fields},
 };
-use crate::dice::Dice;
+use crate::harness::random::Dice;
 
 const MERGE: &str = "application/merge-patch+json";
 const APPLY: &str = "application/apply-patch+yaml";

@@ -10,12 +10,7 @@ use super::{
     GROUP, IN_SHOP, Patch, PatchParams, Value, api, json, requiring, run, says, set_status, start,
     target, waiting,
 };
-use crate::{
-    command::User,
-    design::Design,
-    stage::Stage,
-    world::{World, within},
-};
+use crate::harness::{design::Design, stage::Stage, user::User, wait::within, world::World};
 
 /// Returns the CRD of a kind. `more` replaces fields of its version.
 fn crd(group: &str, kind: &str, more: Value) -> Value {

@@ -16,11 +16,8 @@ use super::{
     PODS, Patch, PatchParams, Value, api, json, readiness, requiring, says, start, target, waiting,
     workload,
 };
-use crate::{
-    design::Design,
-    relations::reconcile,
-    stage::Stage,
-    world::{World, within},
+use crate::harness::{
+    controllers::reconcile, design::Design, stage::Stage, wait::within, world::World,
 };
 
 /// Makes the pods of a workload unschedulable.

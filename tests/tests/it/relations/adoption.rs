@@ -2,8 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, RBAC, ScriptedCase, documents};
-use crate::deletion::{text, with};
+use crate::harness::{
+    objects::{RBAC, documents, text, with},
+    workspace::{Case, ScriptedCase},
+};
 
 const LABEL: &str = "design.meshery.io/id";
 
@@ -19,7 +21,7 @@ impl Case {
     }
 
     /// Runs the command with the file of the last run, and without `--yes`.
-    async fn run_again(&self, arguments: &str) -> crate::command::Ran {
+    async fn run_again(&self, arguments: &str) -> crate::harness::user::Ran {
         self.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", self.id)).await
     }
 }
@@ -89,7 +91,7 @@ async fn existing_namespace_is_used_and_never_deleted() {
     let namespace = with(&case.cluster_scoped("Namespace"), "metadata labels team", "shop");
     let account = with(&case.object("ServiceAccount", "default"), "metadata labels team", "shop");
     let settings = case.object("ConfigMap", "settings");
-    crate::deletion::until(async || case.api.get(&account).await.is_some()).await;
+    crate::harness::wait::until(async || case.api.get(&account).await.is_some()).await;
 
     for flags in ["", "--existing adopt", "--take-ownership"] {
         let all = [&namespace, &account, &settings];
@@ -102,7 +104,7 @@ async fn existing_namespace_is_used_and_never_deleted() {
         assert!(metadata["deletionTimestamp"].is_null());
         assert!(!metadata["labels"].to_string().contains("switchyard.dev"), "{metadata}");
         assert!(case.is_unowned(&namespace).await && case.api.get(&settings).await.is_none());
-        crate::deletion::until(async || case.api.get(&account).await.is_some()).await;
+        crate::harness::wait::until(async || case.api.get(&account).await.is_some()).await;
     }
 }
 
@@ -162,7 +164,11 @@ async fn secret_that_may_be_patched_but_not_read_is_not_adopted() {
 #[tokio::test]
 async fn claim_keeps_the_fields_that_its_manifest_leaves_to_the_cluster() {
     let case = Case::new("assigned-fields").await;
-    let claim = with(&case.object(super::PVC, "data"), "spec storageClassName", Value::Null);
+    let claim = with(
+        &case.object(crate::harness::objects::PVC, "data"),
+        "spec storageClassName",
+        Value::Null,
+    );
     let assigned = with(&with(&claim, "spec volumeName", "disk"), "spec storageClassName", "fast");
     case.create_by_hand(&[&assigned]).await;
 

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, documents, in_shop};
-use crate::{
-    command::User,
-    deletion::{until, with},
+use crate::harness::{
+    objects::{documents, in_shop, with},
+    user::User,
+    wait::until,
+    workspace::Case,
 };
 
 fn hook(object: &Value, event: &str, policy: &str) -> Value {

@@ -8,16 +8,14 @@ use switchyard_tests::{
 };
 use tokio::time::{Duration, sleep};
 
-use super::{
-    CRD, Case, PVC, RBAC, ScriptedCase, controlled_stage, in_shop, manifests,
-    owners::{
-        bound, create_owned, define_widgets, deleted_data, exists, owned_by, removals, warnings,
-    },
-    workload,
-};
-use crate::{
-    deletion::{Request, left_overs, object, path, until, with},
-    stage::Stage,
+use super::owners::removals;
+use crate::harness::{
+    objects::{CRD, PVC, RBAC, bound, in_shop, object, owned_by, path, with, workload},
+    outcomes::{deleted_data, left_overs, warnings},
+    request::{Request, manifests},
+    stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+    wait::until,
+    workspace::{Case, ScriptedCase},
 };
 
 fn with_data(request: PlanRequest) -> PlanRequest {
@@ -528,7 +526,8 @@ async fn claims_get_the_volumes_that_are_reserved_for_them() {
     case.run("deploy", &all).await.ends(0, &[]);
 
     for claim in &claims {
-        crate::deletion::until(async || case.live(claim).await["status"]["phase"] == "Bound").await;
+        crate::harness::wait::until(async || case.live(claim).await["status"]["phase"] == "Bound")
+            .await;
         let annotations = &case.live(claim).await["metadata"]["annotations"];
         assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
     }

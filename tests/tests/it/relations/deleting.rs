@@ -8,10 +8,14 @@ use switchyard_tests::{
     sandbox::Cluster,
 };
 
-use super::{
-    CRD, Case, FINALIZER, PVC, RBAC, changed, controlled_stage, in_shop, manifests, workload,
+use crate::harness::{
+    objects::{CRD, FINALIZER, PVC, RBAC, in_shop, object, path, with, workload},
+    outcomes::{changed, left_overs},
+    request::manifests,
+    stage::controlled_stage,
+    wait::until,
+    workspace::Case,
 };
-use crate::deletion::{left_overs, object, path, until, with};
 
 #[tokio::test]
 async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {

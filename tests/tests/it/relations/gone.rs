@@ -7,14 +7,11 @@ use switchyard_proto::v1::{DeploymentState, PlanRequest, Verdict};
 use switchyard_tests::fault::{Canned, Fault, Rule};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    CRD, FINALIZER, controlled_stage, in_shop, manifests,
-    owners::{create_owned, define_widgets, exists, warnings},
-    workload,
-};
-use crate::{
-    deletion::{object, path, with},
-    stage::Stage,
+use crate::harness::{
+    objects::{CRD, FINALIZER, in_shop, object, path, pod, with, workload},
+    outcomes::warnings,
+    request::manifests,
+    stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
 };
 
 const A_WHILE: Duration = Duration::from_secs(5);
@@ -40,22 +37,6 @@ async fn finalize(stage: &Stage, object: &Value) {
     if exists(stage, object) {
         stage.delete(&stage.east, &path(object)).await;
     }
-}
-
-/// Returns a pod of the Deployment `web`.
-pub(super) fn pod() -> Value {
-    let owner =
-        json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d", "uid": "1"});
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": "web-5d-a",
-            "namespace": "shop",
-            "labels": {"pod-template-hash": "5d"},
-            "ownerReferences": [owner],
-        },
-    })
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,16 +16,14 @@ use switchyard_tests::{
     sandbox::{Cluster, ControlPlane},
 };
 
-use super::{
-    CRD, FINALIZER, PVC, documents,
-    model::{Run, Snapshot, lives},
-    set_image, workload,
-};
-use crate::{
-    deletion::{Api, HISTORY_TIMEOUT, lease, object, path, text, until, with},
-    dice::Dice,
+use super::model::{Run, Snapshot, lives};
+use crate::harness::{
+    api::{Api, set_image},
+    control_planes::heavy,
+    objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
+    random::Dice,
     seeds::{has_fixed_seeds, seeds},
-    world::heavy,
+    wait::{HISTORY_TIMEOUT, until},
 };
 
 const RUNS: usize = 4;

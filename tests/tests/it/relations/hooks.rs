@@ -8,10 +8,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::{Case, ScriptedCase, changed, controlled_stage, image, in_shop, manifests, workload};
-use crate::{
-    deletion::{path, until, with},
-    stage::assert_failed,
+use crate::harness::{
+    objects::{image, in_shop, path, with, workload},
+    outcomes::{assert_failed, changed},
+    request::manifests,
+    stage::controlled_stage,
+    wait::until,
+    workspace::{Case, ScriptedCase},
 };
 
 const PRE: &str = "pre-install,pre-upgrade";

@@ -8,14 +8,14 @@ use switchyard_proto::v1::{Change, OnFailure, RunOptions, Verdict, execute_respo
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule, Seen};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    ScriptedCase, changed, controlled_stage, in_shop, manifests, owners::create_owned, reconcile,
-    workload,
-};
-use crate::{
-    deletion::{path, with},
-    stage::Stage,
-    world::eventually,
+use crate::harness::{
+    controllers::reconcile,
+    objects::{in_shop, path, with, workload},
+    outcomes::changed,
+    request::manifests,
+    stage::{Stage, controlled_stage, create_owned},
+    wait::eventually,
+    workspace::ScriptedCase,
 };
 
 /// Sets the options of `--atomic`.

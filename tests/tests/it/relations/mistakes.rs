@@ -3,8 +3,7 @@
 use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::ScriptedCase;
-use crate::deletion::with;
+use crate::harness::{objects::with, workspace::ScriptedCase};
 
 #[tokio::test]
 async fn misspelled_annotation_is_refused() {

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use switchyard_proto::v1::DeploymentState;
 
-use crate::deletion::text;
+use crate::harness::objects::text;
 
 /// The objects of a history on one cluster, and its pods.
 #[derive(Clone, Default)]

@@ -2,65 +2,15 @@
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
-use switchyard_tests::{
-    client::Outcome,
-    fault::{Canned, Fault, Rule},
-};
+use switchyard_tests::fault::{Canned, Fault, Rule};
 use tokio::time::{Duration, sleep};
 
-use super::{CRD, PVC, controlled_stage, in_shop, manifests, workload};
-use crate::{
-    deletion::{Request, left_overs, object, path, with},
-    stage::Stage,
+use crate::harness::{
+    objects::{CRD, PVC, bound, in_shop, object, with, workload},
+    outcomes::{deleted_data, left_overs, warnings},
+    request::{Request, manifests},
+    stage::{controlled_stage, create_owned, define_widgets, exists},
 };
-
-/// Creates an object as a controller does for its owner, and returns it.
-pub(super) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
-    let cluster = stage.east.scripted();
-    cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
-}
-
-pub(super) fn owned_by(owner: &Value, object: &Value) -> Value {
-    let reference = json!({
-        "apiVersion": owner["apiVersion"],
-        "kind": owner["kind"],
-        "name": owner["metadata"]["name"],
-        "uid": owner["metadata"]["uid"],
-    });
-    with(object, "metadata ownerReferences", json!([reference]))
-}
-
-pub(super) fn exists(stage: &Stage, object: &Value) -> bool {
-    stage.east.scripted().get(&path(object)).is_some()
-}
-
-/// Creates the CRD of Widgets, which then belongs to no deployment.
-pub(super) fn define_widgets(stage: &Stage) {
-    stage.east.scripted().create(&object(CRD, "shop", "shop"));
-}
-
-/// Returns all warnings of a run.
-pub(super) fn warnings(outcome: &Outcome) -> String {
-    let of_targets = outcome.targets().flat_map(|target| &target.warnings);
-    let of_left_overs = left_overs(outcome).flat_map(|left_over| &left_over.warnings);
-    of_targets
-        .chain(of_left_overs)
-        .chain(&outcome.summary.warnings)
-        .cloned()
-        .collect::<Vec<_>>()
-        .join("\n")
-}
-
-/// Returns a PVC that counts as bound on a scripted cluster.
-pub(super) fn bound(claim: &Value) -> Value {
-    with(claim, "spec volumeName", "disk")
-}
-
-/// Returns the names of the objects whose data a run has deleted.
-pub(super) fn deleted_data(outcome: &Outcome) -> Vec<&str> {
-    let objects = outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
-    objects.map(|object| object.name.as_str()).collect()
-}
 
 fn kept(object: &Value) -> Value {
     with(object, "metadata annotations", json!({"switchyard.dev/keep": "true"}))

@@ -4,8 +4,11 @@
 use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
 
-use super::{controlled_stage, in_shop, manifests, owners::exists, workload};
-use crate::deletion::with;
+use crate::harness::{
+    objects::{in_shop, with, workload},
+    request::manifests,
+    stage::{controlled_stage, exists},
+};
 
 fn annotated(object: &Value, annotations: Value) -> Value {
     with(object, "metadata annotations", annotations)

@@ -3,10 +3,11 @@
 use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 
-use super::{Case, PVC, image, set_image, workload};
-use crate::{
-    deletion::{until, with},
-    world::RUNS_OUT,
+use crate::harness::{
+    api::set_image,
+    objects::{PVC, image, with, workload},
+    wait::{RUNS_OUT, until},
+    workspace::Case,
 };
 
 #[tokio::test]

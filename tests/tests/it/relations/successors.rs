@@ -4,8 +4,12 @@ use serde_json::json;
 use switchyard_proto::v1::{Prune, Verdict};
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::{controlled_stage, in_shop, manifests, owners::exists, workload};
-use crate::deletion::left_overs;
+use crate::harness::{
+    objects::{in_shop, workload},
+    outcomes::left_overs,
+    request::manifests,
+    stage::{controlled_stage, exists},
+};
 
 #[tokio::test(start_paused = true)]
 async fn old_workload_stays_with_its_objects_until_its_successor_is_ready() {

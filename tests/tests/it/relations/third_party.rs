@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::{Case, workload};
-use crate::{
-    deletion::{until, with},
-    dice::Dice,
+use crate::harness::{
+    objects::{with, workload},
+    random::Dice,
     seeds::seeds,
+    wait::until,
+    workspace::Case,
 };
 
 /// A field that a version may declare: the kind of its object, its keys, and its values. A key such
@@ -153,7 +154,8 @@ async fn play(seed: u64) -> Vec<String> {
             format!("seed {seed}: {} is {}, not {}", field.1, after[field], expected(field))
         })
         .collect();
-    if !ran.out.contains("cancelled, rolled back in") || super::image(&case.live(web).await) != "v1"
+    if !ran.out.contains("cancelled, rolled back in")
+        || crate::harness::objects::image(&case.live(web).await) != "v1"
     {
         wrong.push(format!("seed {seed}: {}", ran.out));
     }

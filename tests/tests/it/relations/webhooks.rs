@@ -10,16 +10,11 @@ use switchyard_tests::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{
-    CRD, controlled_stage,
-    gone::pod,
-    image, in_shop, manifests,
-    owners::{define_widgets, exists, warnings},
-    workload,
-};
-use crate::{
-    deletion::{Request, object, path, with},
-    stage::Stage,
+use crate::harness::{
+    objects::{CRD, image, in_shop, object, path, pod, with, workload},
+    outcomes::warnings,
+    request::{Request, manifests},
+    stage::{Stage, controlled_stage, define_widgets, exists},
 };
 
 const DOWN: &str = "Internal error occurred: failed calling webhook \"check.example.com\": failed to \
@@ -300,7 +295,7 @@ async fn resource_that_is_not_ready_gets_its_cause_from_what_it_owns_and_from_it
             .scripted()
             .edit(&path(&widget), |live| live["status"] = not_ready("it is ordered"));
         let request = with(&in_shop("Widget", "request"), "status", not_ready("no such issuer"));
-        super::owners::create_owned(&stage, &widget, &request);
+        crate::harness::stage::create_owned(&stage, &widget, &request);
         stage.east.add(Rule::patch("/widgets/", refusal(DENIED)));
     };
     let request = manifests(&[&widget]).timeout(10).options(|options| options.require_ready = true);

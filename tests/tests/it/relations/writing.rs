@@ -10,13 +10,15 @@ use switchyard_tests::{
 };
 use tokio::time::sleep;
 
-use super::{
-    Case, PVC, ScriptedCase, changed, controlled_stage, image, in_shop, manifests, object,
-    reconcile, workload,
-};
-use crate::{
-    deletion::{design, left_overs, path, until, with},
-    stage::Stage,
+use crate::harness::{
+    controllers::reconcile,
+    design::design,
+    objects::{PVC, image, in_shop, object, path, with, workload},
+    outcomes::{changed, left_overs},
+    request::manifests,
+    stage::{Stage, controlled_stage},
+    wait::until,
+    workspace::{Case, ScriptedCase},
 };
 
 /// Returns a rule by which the API server refuses the ConfigMap `settings` as invalid.

@@ -3,13 +3,12 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-use super::{
-    recorded::{self, VARYING, replay},
-    since,
-};
-use crate::{
-    command::User,
-    deletion::{Api, object, with},
+use super::since;
+use crate::harness::{
+    api::Api,
+    objects::{object, with},
+    recordings::{self, VARYING, replay},
+    user::User,
     world::World,
 };
 
@@ -17,8 +16,8 @@ use crate::{
 const FIRST: &str = "b525fc5";
 
 async fn user(name: &str) -> User {
-    let user = recorded::user(name, &[("main", World::shared().await.cluster())]).await;
-    recorded::install_programs(&user).await;
+    let user = recordings::user(name, &[("main", World::shared().await.cluster())]).await;
+    recordings::install_programs(&user).await;
     user
 }
 
@@ -40,7 +39,7 @@ async fn history_has_every_run_and_event_and_its_plans_deploy() {
     let api = Api::of(World::shared().await.cluster()).await;
     for release in since(FIRST) {
         let user = user("stored").await;
-        recorded::copy_store(&user, &format!("tests/releases/{release}/runs.db"));
+        recordings::copy_store(&user, &format!("tests/releases/{release}/runs.db"));
         let lines = replay(&user, &format!("tests/releases/{release}/runs.jsonl"), &[]).await;
 
         let first = lines[0].json.last().unwrap()["run"]["runId"].as_str().unwrap();

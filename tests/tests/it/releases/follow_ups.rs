@@ -6,10 +6,8 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{client::Client, programs::Program, sandbox::Sandbox};
 
-use super::{
-    recorded::{self, FIRST_VERSION, SECOND_VERSION, STORE},
-    since,
-};
+use super::since;
+use crate::harness::recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -18,9 +16,9 @@ async fn stored_runs_are_pruned_and_reverted() {
     for release in since("8315666e") {
         let folder = format!("tests/releases/{release}/follow-ups");
         let namespace = format!("follow-ups-{release}");
-        recorded::restore(cluster, &format!("{folder}/objects.jsonl")).await;
-        let user = recorded::user("follow-ups", &[("east", cluster)]).await;
-        recorded::copy_store(&user, &format!("{folder}/runs.db"));
+        recordings::restore(cluster, &format!("{folder}/objects.jsonl")).await;
+        let user = recordings::user("follow-ups", &[("east", cluster)]).await;
+        recordings::copy_store(&user, &format!("{folder}/runs.db"));
 
         let home = user.folder.path();
         let executor = Program::Executor
@@ -47,7 +45,7 @@ async fn stored_runs_are_pruned_and_reverted() {
 
             let name = format!("{case}-{namespace}");
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{name}: {:?}", outcome.summary);
-            assert_eq!(recorded::versions(cluster, &namespace, &name).await, expected, "{name}");
+            assert_eq!(recordings::versions(cluster, &namespace, &name).await, expected, "{name}");
         }
     }
 }

@@ -16,7 +16,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::command::{User, config_map};
+use crate::harness::{manifests::config_map, user::User};
 
 /// Answers any call with the capabilities of version 0.1.0. Both services send their version in the
 /// same field.

@@ -2,18 +2,19 @@
 
 use switchyard_tests::sandbox::{Cluster, Sandbox};
 
-use super::{
-    recorded::{self, VARYING, replay},
-    since,
+use super::since;
+use crate::harness::{
+    recordings::{self, VARYING, replay},
+    repository::root,
+    user::User,
 };
-use crate::{command::User, readme::root};
 
 /// The first release that has projects.
 const FIRST: &str = "406ff50";
 
 async fn user_with_project(release: &str, contexts: &[(&str, &Cluster)]) -> User {
-    let user = recorded::user(&format!("project-{release}"), contexts).await;
-    recorded::install_programs(&user).await;
+    let user = recordings::user(&format!("project-{release}"), contexts).await;
+    recordings::install_programs(&user).await;
 
     let files = root().join(format!("tests/releases/{release}/project/files"));
     user.run(&format!("cp -R '{}/.' .", files.display())).await.ends(0, &[]);
@@ -48,7 +49,7 @@ async fn deployed_project_is_unchanged_and_then_upgraded_pruned_and_removed() {
     for release in since(FIRST) {
         let folder = format!("tests/releases/{release}/project");
         for (context, cluster) in contexts {
-            recorded::restore(cluster, &format!("{folder}/{context}.jsonl")).await;
+            recordings::restore(cluster, &format!("{folder}/{context}.jsonl")).await;
         }
         let user = user_with_project(release, &contexts).await;
 

@@ -4,10 +4,8 @@
 
 use switchyard_tests::sandbox::Sandbox;
 
-use super::{
-    recorded::{self, VARYING, replay},
-    since,
-};
+use super::since;
+use crate::harness::recordings::{self, VARYING, replay};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -15,9 +13,9 @@ async fn deployments_read_as_they_did_and_go_on_as_they_would_have() {
     let cluster = Sandbox::shared().await.unwrap().east();
     for release in since("406ff50") {
         let folder = format!("tests/releases/{release}/records");
-        recorded::restore(cluster, &format!("{folder}/objects.jsonl")).await;
-        let user = recorded::user(&format!("records-{release}"), &[("main", cluster)]).await;
-        recorded::install_programs(&user).await;
+        recordings::restore(cluster, &format!("{folder}/objects.jsonl")).await;
+        let user = recordings::user(&format!("records-{release}"), &[("main", cluster)]).await;
+        recordings::install_programs(&user).await;
 
         replay(&user, &format!("{folder}/read.jsonl"), &[]).await;
         replay(&user, &format!("{folder}/continued.jsonl"), VARYING).await;

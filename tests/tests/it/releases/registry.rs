@@ -7,16 +7,16 @@ use switchyard_tests::{
     registration::{listed, register, server},
 };
 
-use super::{
-    recorded::{self, replay},
-    since,
+use super::since;
+use crate::harness::{
+    recordings::{self, replay},
+    repository::root,
 };
-use crate::readme::root;
 
 #[tokio::test]
 async fn registrations_and_imports_route_as_they_did_and_take_further_kinds() {
     for release in since("a56267d") {
-        let user = recorded::user("registry", &[]).await;
+        let user = recordings::user("registry", &[]).await;
         let fixture = root().join(format!("tests/releases/{release}/registry"));
         user.run(&format!("cp -R '{}' registry", fixture.display())).await.ends(0, &[]);
         replay(&user, &format!("tests/releases/{release}/registry.jsonl"), &["planId"]).await;

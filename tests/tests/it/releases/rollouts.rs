@@ -9,12 +9,13 @@ use switchyard_tests::{
     sandbox::{Postgres, Sandbox},
 };
 
-use super::{
-    recorded::{self, FIRST_VERSION, SECOND_VERSION, STORE, replay},
-    since,
-    stubs::Stubs,
+use super::{since, stubs::Stubs};
+use crate::harness::{
+    objects::text,
+    recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE, replay},
+    repository::read,
+    user::User,
 };
-use crate::{command::User, deletion::text, readme::read};
 
 /// The first release that has rollouts.
 const FIRST: &str = "a56267d";
@@ -73,12 +74,12 @@ impl Scene {
         let files = format!("tests/releases/{release}/rollouts/{owner}");
         let contexts = [("east", sandbox.east()), ("west", sandbox.west())];
         for (context, cluster) in contexts {
-            recorded::restore(cluster, &format!("{files}.{context}.jsonl")).await;
+            recordings::restore(cluster, &format!("{files}.{context}.jsonl")).await;
         }
 
         let has_checks = since(FIRST_WITH_CHECKS).any(|later| later == release);
         let with_checks = if has_checks { &OPEN_WITH_CHECKS[..] } else { &[] };
-        let mut user = recorded::user(owner, &contexts).await;
+        let mut user = recordings::user(owner, &contexts).await;
         let stubs = Stubs::start(&mut user).await;
         stubs.set_result(query_of("check-soaking"), 1);
         stubs.set_result(query_of("check-repeated"), 0);
@@ -121,7 +122,7 @@ impl Scene {
                 if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };
             for cluster in [sandbox.east(), sandbox.west()] {
                 assert_eq!(
-                    recorded::versions(cluster, &self.namespace, &name).await,
+                    recordings::versions(cluster, &self.namespace, &name).await,
                     wanted,
                     "{name} on {}",
                     cluster.name()
@@ -142,7 +143,7 @@ impl Scene {
 async fn rollouts_of_a_command_read_as_they_did_and_go_on() {
     for release in since(FIRST) {
         let scene = Scene::restore(release, "command").await;
-        recorded::copy_store(&scene.user, &format!("{}.db", scene.files));
+        recordings::copy_store(&scene.user, &format!("{}.db", scene.files));
         let store = scene.user.folder.path().join(STORE);
         rusqlite::Connection::open(store).unwrap().execute_batch(EXPIRE).unwrap();
 

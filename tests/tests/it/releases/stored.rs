@@ -11,15 +11,15 @@ use switchyard_proto::{
 };
 use switchyard_tests::sandbox::Sandbox;
 
-use super::{
-    RELEASES,
-    recorded::{self, replay},
-    since,
-};
-use crate::{
-    command::User,
-    deletion::{Api, Request, lease, text, until, with},
-    readme::read,
+use super::{RELEASES, since};
+use crate::harness::{
+    api::Api,
+    objects::{lease, text, with},
+    recordings::{self, replay},
+    repository::read,
+    request::Request,
+    user::User,
+    wait::until,
     world::World,
 };
 
@@ -290,12 +290,12 @@ async fn revisions_and_recorded_hooks_are_read_used_and_removed() {
     let api = Api::of(cluster).await;
     for release in since("a56267d") {
         let name = format!("revisions-{release}");
-        let objects = recorded::restore(
+        let objects = recordings::restore(
             cluster,
             &format!("tests/releases/{release}/revisions.objects.jsonl"),
         )
         .await;
-        let user = recorded::user(&name, &[("main", cluster)]).await;
+        let user = recordings::user(&name, &[("main", cluster)]).await;
         replay(&user, &format!("tests/releases/{release}/revisions.jsonl"), &["resourceVersion"])
             .await;
         let run = async |words: &str| {

@@ -18,8 +18,7 @@ use switchyard_tests::{fault::acceptor, programs::Preparation, sandbox::certs::A
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::recorded::tunnel;
-use crate::command::User;
+use crate::harness::{recordings::tunnel, user::User};
 
 pub(super) struct Stubs {
     proxy: String,

@@ -8,11 +8,12 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{client::Client, programs::Program, sandbox::Sandbox};
 
-use super::{
-    recorded::{self, FIRST_VERSION, SECOND_VERSION, STORE},
-    since,
+use super::since;
+use crate::harness::{
+    api::Api,
+    recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE},
+    user::User,
 };
-use crate::{command::User, deletion::Api};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -22,9 +23,9 @@ async fn stored_runs_and_open_rollouts_spare_bound_claims() {
     for release in since("8315666e") {
         let folder = format!("tests/releases/{release}/volumes");
         let namespace = format!("volumes-{release}");
-        recorded::restore(cluster, &format!("{folder}/objects.jsonl")).await;
-        let user = recorded::user("volumes", &[("east", cluster)]).await;
-        recorded::copy_store(&user, &format!("{folder}/runs.db"));
+        recordings::restore(cluster, &format!("{folder}/objects.jsonl")).await;
+        let user = recordings::user("volumes", &[("east", cluster)]).await;
+        recordings::copy_store(&user, &format!("{folder}/runs.db"));
 
         // The stored diff showed the deletion of the PVC, so the new diff needs its own approval.
         let approve = format!("switchyard rollout approve approve-{namespace} --yes");
@@ -46,7 +47,7 @@ async fn stored_runs_and_open_rollouts_spare_bound_claims() {
                 json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata});
 
             assert!(api.has(&claim).await, "{name}");
-            assert_eq!(recorded::versions(cluster, &namespace, &name).await, expected, "{name}");
+            assert_eq!(recordings::versions(cluster, &namespace, &name).await, expected, "{name}");
         }
     }
 }

@@ -3,12 +3,13 @@
 use serde_json::Value;
 use switchyard_tests::{programs::Program, sandbox::Postgres};
 
-use super::{
-    recorded::{self, STORE},
-    since,
-    stubs::Stubs,
+use super::{since, stubs::Stubs};
+use crate::harness::{
+    objects::text,
+    recordings::{self, STORE},
+    repository::read,
+    wait::eventually,
 };
-use crate::{deletion::text, readme::read, world::eventually};
 
 /// The first release that has webhooks.
 const FIRST: &str = "406ff50";
@@ -28,7 +29,7 @@ fn assert_are_as_recorded(mut sent: Vec<Value>, file: &str) {
 
     assert_eq!(sent.len(), expected.len(), "{file}: {sent:#?}");
     for (now, then) in sent.iter().zip(&expected) {
-        assert!(recorded::has(now, then, &["text", "message"]), "{file}: {now}\nwas {then}");
+        assert!(recordings::has(now, then, &["text", "message"]), "{file}: {now}\nwas {then}");
     }
 }
 
@@ -36,9 +37,9 @@ fn assert_are_as_recorded(mut sent: Vec<Value>, file: &str) {
 async fn command_sends_the_events_that_are_left_once() {
     for release in since(FIRST) {
         let files = format!("tests/releases/{release}/webhooks/command");
-        let mut user = recorded::user("sending-command", &[]).await;
+        let mut user = recordings::user("sending-command", &[]).await;
         let stubs = Stubs::start(&mut user).await;
-        recorded::copy_store(&user, &format!("{files}.db"));
+        recordings::copy_store(&user, &format!("{files}.db"));
         let store = user.folder.path().join(STORE);
         rusqlite::Connection::open(store).unwrap().execute_batch(EXPIRE).unwrap();
 
@@ -57,7 +58,7 @@ async fn server_sends_the_events_that_are_left() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     for release in since(FIRST) {
         let files = format!("tests/releases/{release}/webhooks/server");
-        let mut user = recorded::user("sending-server", &[]).await;
+        let mut user = recordings::user("sending-server", &[]).await;
         let stubs = Stubs::start(&mut user).await;
         let url = postgres.database().await.unwrap();
         postgres.restore(&url, &read(&format!("{files}.sql"))).await.unwrap();

@@ -15,12 +15,12 @@ use switchyard_tests::{
     sandbox::{Collector, Tool},
 };
 
-use super::{CLUSTERS, Site, fleet, web};
-use crate::{
-    command::config_map,
+use crate::harness::{
+    manifests::config_map,
     metrics,
-    readme::examples,
-    world::{LIMIT, within},
+    repository::examples,
+    rollouts::{CLUSTERS, Site, fleet, web},
+    wait::{LIMIT, within},
 };
 
 const ALL_AT_ONCE: &str = "{clusters: [{name: '*'}], stages: [{name: all, soak: 1s}]}";

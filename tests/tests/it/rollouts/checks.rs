@@ -11,15 +11,12 @@ use switchyard_tests::{
     sandbox::{Collector, Prometheus, Trace},
 };
 
-use super::{
-    Site,
-    api::{plan, serve},
-    fleet,
-};
-use crate::{
-    command::config_map,
+use super::api::{plan, serve};
+use crate::harness::{
+    manifests::config_map,
     metrics,
-    world::{LIMIT, within},
+    rollouts::{Site, fleet},
+    wait::{LIMIT, within},
 };
 
 /// A query that is 1 on cluster `b`, and 0 on the others.
@@ -200,9 +197,9 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     site.user.run("cat page.html").await.ends(0, &series);
 
     let flags = format!("--executor {}", executor.url());
-    let (_console, visitor) = crate::console::visit(&site.user, &flags).await;
+    let (_console, visitor) = crate::harness::console::visit(&site.user, &flags).await;
     let path = format!("/rollouts/{}", rollout.id);
-    let page = crate::console::page_with(&visitor, &path, "check errors: 1, failed").await;
+    let page = crate::harness::console::page_with(&visitor, &path, "check errors: 1, failed").await;
     assert!(series.iter().all(|line| page.body.contains(line)), "{}", page.body);
 }
 

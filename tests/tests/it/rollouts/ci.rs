@@ -6,10 +6,11 @@ use switchyard_tests::{
     sandbox::{Kubeconfig, Postgres},
 };
 
-use super::{FIRST, SECOND, SECOND_UNPRUNED, Site, fleet, kubeconfig, version};
-use crate::{
-    command::{Ran, User},
-    readme::examples,
+use super::{FIRST, SECOND, SECOND_UNPRUNED, version};
+use crate::harness::{
+    repository::examples,
+    rollouts::{Site, fleet, kubeconfig},
+    user::{Ran, User},
 };
 
 /// What all jobs of a pipeline have in common.

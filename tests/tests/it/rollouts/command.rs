@@ -6,8 +6,12 @@ use switchyard_tests::{
     sandbox::{Kubeconfig, Tool},
 };
 
-use super::{FAILS_LAST, FIRST, SECOND, SECOND_UNPRUNED, Site, fleet, hook, version, web};
-use crate::{command::config_map, readme::examples};
+use super::{FAILS_LAST, FIRST, SECOND, SECOND_UNPRUNED, hook, version};
+use crate::harness::{
+    manifests::config_map,
+    repository::examples,
+    rollouts::{Site, fleet, web},
+};
 
 const APPROVAL: &str = "approval: true";
 
@@ -522,7 +526,7 @@ async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     site.proxies[1].wait_for(1, |request| request.is_apply_of("/deployments/web")).await.unwrap();
     drop(going);
     while !site.rollout("status").await.ends(0, &["running"]).out.contains("nothing works on it") {
-        assert!(site.proxies[1].seen()[0].at.elapsed() < crate::world::LIMIT);
+        assert!(site.proxies[1].seen()[0].at.elapsed() < crate::harness::wait::LIMIT);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
     site.rollout("resume").await.ends(0, &["succeeded"]);

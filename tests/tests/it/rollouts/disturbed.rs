@@ -16,12 +16,14 @@ use switchyard_tests::{
     sandbox::{Collector, Postgres, Trace},
 };
 
-use super::{FAILS_LAST, FIRST, SECOND, Site, api, fleet, hook, version};
-use crate::{
-    command::config_map,
-    dice::Dice,
+use super::{FAILS_LAST, FIRST, SECOND, api, hook, version};
+use crate::harness::{
+    control_planes::heavy,
+    manifests::config_map,
+    random::Dice,
+    rollouts::{Site, fleet},
     seeds::seed,
-    world::{LIMIT, eventually, heavy, within},
+    wait::{LIMIT, eventually, within},
 };
 
 /// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.

@@ -2,8 +2,10 @@
 
 use switchyard_tests::{fault::Proxy, sandbox::Tool};
 
-use super::{Site, fleet, kubeconfig};
-use crate::command::config_map;
+use crate::harness::{
+    manifests::config_map,
+    rollouts::{Site, fleet, kubeconfig},
+};
 
 const JOINS: &str = "this command joins it";
 const DIFFERS: &str = "was started with other input, options, stages or clusters";

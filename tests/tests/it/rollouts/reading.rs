@@ -10,8 +10,12 @@ use switchyard_tests::{
 };
 use tonic::Status;
 
-use super::{CLUSTERS, Site, api::serve};
-use crate::{command::config_map, world::within};
+use super::api::serve;
+use crate::harness::{
+    manifests::config_map,
+    rollouts::{CLUSTERS, Site},
+    wait::within,
+};
 
 const WITH_APPROVAL: &str = "{clusters: [{name: '*'}], stages: [{name: all, approval: true}]}";
 

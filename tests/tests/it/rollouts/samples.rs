@@ -14,11 +14,12 @@ use hyper_util::rt::TokioIo;
 use switchyard_tests::{prerequisites::Prerequisite, sandbox::Prometheus};
 use tokio::{net::TcpListener, sync::watch};
 
-use super::{Site, fleet};
-use crate::{
-    command::{Ran, config_map},
-    readme::examples,
-    world::within,
+use crate::harness::{
+    manifests::config_map,
+    repository::examples,
+    rollouts::{Site, fleet},
+    user::Ran,
+    wait::within,
 };
 
 /// Serves the metrics that `page` returns. Returns the address, and the number of scrapes so far.

@@ -1,7 +1,9 @@
 //! What a terminal and a log show while nothing moves.
 
-use super::{Site, fleet, web};
-use crate::releases::recorded;
+use crate::harness::{
+    recordings,
+    rollouts::{Site, fleet, web},
+};
 
 const NOT_READY: &str = "web is waiting for the object to be ready";
 
@@ -15,8 +17,8 @@ async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
     let run = "switchyard deploy -f app.yaml --name silent -n silent --context b --wait --timeout \
                10m --yes";
     let mut run = site.user.start(&format!("{run} --store none")).await;
-    let reader = recorded::user("silent", &[]).await;
-    recorded::copy_store(&reader, "tests/releases/a56267d/rollouts/command.db");
+    let reader = recordings::user("silent", &[]).await;
+    recordings::copy_store(&reader, "tests/releases/a56267d/rollouts/command.db");
     let mut abandoned = reader.start("switchyard rollout watch soaking-command-a56267d").await;
 
     rollout.until(&format!("a waits: {NOT_READY}")).await;

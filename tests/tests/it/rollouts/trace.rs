@@ -12,8 +12,11 @@ use switchyard_tests::{
     sandbox::{Collector, Span, Trace},
 };
 
-use super::{Site, api::serve, web};
-use crate::world::{LIMIT, within};
+use super::api::serve;
+use crate::harness::{
+    rollouts::{Site, web},
+    wait::{LIMIT, within},
+};
 
 const PASSWORD: &str = "planted-password";
 const FLEET: &str = "

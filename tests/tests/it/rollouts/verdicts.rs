@@ -3,8 +3,11 @@
 use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::{FAILS_LAST, Site, fleet, hook, kubeconfig, web};
-use crate::command::config_map;
+use super::{FAILS_LAST, hook};
+use crate::harness::{
+    manifests::config_map,
+    rollouts::{Site, fleet, kubeconfig, web},
+};
 
 const APPROVAL: &str = "approval: true";
 const ALL_BACK: &str = "onFailure: rollBackAll";

@@ -14,12 +14,13 @@ use switchyard_tests::{
     sandbox::{Collector, Postgres},
 };
 
-use super::{Site, api, fleet};
-use crate::{
-    command::config_map,
+use super::api;
+use crate::harness::{
+    manifests::config_map,
     metrics,
-    readme::examples,
-    world::{LIMIT, eventually, within},
+    repository::examples,
+    rollouts::{Site, fleet},
+    wait::{LIMIT, eventually, within},
 };
 
 const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], stages: [{name: \

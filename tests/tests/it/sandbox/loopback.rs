@@ -4,9 +4,10 @@ use serde_json::{Value, json};
 use switchyard_tests::sandbox::{Sandbox, closed_address};
 use tokio::{net::TcpListener, sync::oneshot};
 
-use crate::{
-    deletion::{Api, object, with},
-    world::eventually,
+use crate::harness::{
+    api::Api,
+    objects::{object, with},
+    wait::eventually,
 };
 
 /// Go does not take this address for loopback, but Linux leads it there. So even an API server

@@ -16,7 +16,8 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{Stage, Store, TERM, begin, check, connect, eventually, get, refused, within};
+use super::stage::{Stage, Store, TERM, begin, check, connect, get, refused};
+use crate::harness::wait::{eventually, within};
 
 #[tokio::test]
 async fn calls_without_a_store() {

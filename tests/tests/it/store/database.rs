@@ -13,10 +13,10 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    stage::{Stage, Store, TERM, eventually, resumed},
+    stage::{Stage, Store, TERM, resumed},
     takeover::stored,
 };
-use crate::metrics;
+use crate::harness::{metrics, wait::eventually};
 
 const METRICS: &[&str] = &["--metrics-listen=127.0.0.1:0"];
 const OURS: &str = "FROM pg_stat_activity WHERE application_name = 'switchyard'";

@@ -14,12 +14,13 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{App, Stage, State, Store, TERM, eventually, resumed, within};
-use crate::{
-    deletion::with,
-    dice::Dice,
+use super::stage::{App, Stage, State, Store, TERM, resumed};
+use crate::harness::{
+    control_planes::heavy,
+    objects::with,
+    random::Dice,
     seeds::{has_fixed_seeds, seeds},
-    world::heavy,
+    wait::{eventually, within},
 };
 
 const COMPONENTS: usize = 300;

@@ -15,14 +15,13 @@ use switchyard_tests::{
 };
 
 use super::{
-    stage::{App, Stage, Store, TERM, begin, eventually, resumed},
+    stage::{App, Stage, Store, TERM, begin, resumed},
     takeover::stored,
 };
-use crate::{
-    adapter::ThroughAdapter as _,
-    design::Design,
+use crate::harness::{
+    design::{Design, ThroughAdapter as _},
     pair::Pair,
-    world::{LIMIT, RUNS_OUT_MS, until_schema_is_published},
+    wait::{LIMIT, RUNS_OUT_MS, eventually, until_schema_is_published},
 };
 
 /// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each

@@ -21,7 +21,7 @@ use switchyard_tests::{
 };
 use tonic::Status;
 
-pub(super) use crate::world::{eventually, within};
+use crate::harness::wait::within;
 
 /// Seconds for which executors rely on a claim in tests that wait for its expiry. On a busy machine
 /// an executor may miss even this, so these tests allow for more takeovers than they cause.

@@ -15,9 +15,13 @@ use switchyard_tests::{
     sandbox::{Sandbox, Span, Trace, closed_address},
 };
 
-use super::{LIMIT, Traced, access, scripted};
-use crate::{
-    adapter::ThroughAdapter, design::Design, readme::read, relations::reconcile, world::RUNS_OUT_MS,
+use super::{LIMIT, programs::Traced};
+use crate::harness::{
+    clusters::{access, scripted},
+    controllers::reconcile,
+    design::{Design, ThroughAdapter},
+    repository::read,
+    wait::RUNS_OUT_MS,
 };
 
 /// Two clusters behind proxies, and a namespace of one test on `east`.

@@ -16,7 +16,7 @@ use switchyard_tests::{
 use tokio::{io::AsyncWriteExt as _, process::Command};
 use tonic::transport::Channel;
 
-use crate::user::User;
+use crate::harness::user::User;
 
 pub(super) const CLUSTERS: [&str; 2] = ["east", "west"];
 /// East is the canary, and west needs an approval.
@@ -165,7 +165,7 @@ impl Visitor<'_> {
     }
 
     async fn until_it_awaits_approval(&self, rollout_id: String) {
-        crate::world::eventually("the rollout to wait for its approval", async || {
+        crate::harness::wait::eventually("the rollout to wait for its approval", async || {
             let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
             let found: Vec<v1::GetRolloutResponse> =
                 self.call("RolloutService/GetRollout", vec![request]).await.unwrap();

@@ -10,6 +10,7 @@ use switchyard_service::instruments;
 
 use super::{DEFAULT_PREFIX, SEPARATOR, section};
 use crate::{
+    harness::repository::read,
     manual::{
         layout::pages_in,
         reference::{
@@ -17,7 +18,6 @@ use crate::{
             flags,
         },
     },
-    readme::read,
 };
 
 #[derive(Default)]

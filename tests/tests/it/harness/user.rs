@@ -8,7 +8,7 @@ use switchyard_proto::v1::NamedOption;
 use switchyard_service::message::options;
 use switchyard_tests::{
     programs,
-    sandbox::{Cluster, Folder, Kubeconfig},
+    sandbox::{Cluster, Folder, Kubeconfig, Tool, Toolbox},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -216,5 +216,34 @@ impl Going {
         tokio::time::timeout(LIMIT, rest).await.unwrap().unwrap();
         let code = self.child.wait().await.unwrap().code().unwrap();
         Ran { code, out: String::from_utf8_lossy(&self.said).into_owned(), err: String::new() }
+    }
+}
+
+impl User {
+    /// Puts a program on the user's `PATH`.
+    pub(crate) async fn install(&self, tool: Tool, name: &str) {
+        let path = self.folder.path().join("bin").join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::remove_file(&path).ok();
+        std::os::unix::fs::symlink(Toolbox::get(&[tool]).await.unwrap().path(tool).unwrap(), path)
+            .unwrap();
+    }
+
+    /// Writes a shell script that the user may run.
+    pub(crate) fn script(&self, name: &str, lines: &str) {
+        self.write(name, &format!("#!/bin/sh\n{lines}\n"));
+        let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        std::fs::set_permissions(self.folder.path().join(name), executable).unwrap();
+    }
+
+    /// Writes the chart in the folder `chart`, or changes files of it.
+    pub(crate) fn chart(&self, files: &[(&str, &str)]) {
+        for (name, text) in
+            [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files)
+        {
+            let path = self.folder.path().join("chart").join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
     }
 }

@@ -3,16 +3,18 @@
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use switchyard_proto::derived;
+use switchyard_proto::{derived, v1::ClusterAccess};
 use switchyard_tests::{
+    client,
     fault::{Canned, Fault, Proxy, Rule},
     sandbox::{Cluster, Kubeconfig},
+    scripted::ScriptedCluster,
 };
 
-use super::User;
-use crate::{
-    deletion::{Api, lease, path, text},
-    stage::scripted_cluster,
+use super::{
+    api::Api,
+    objects::{lease, path, text},
+    user::User,
 };
 
 /// A test's own access to a cluster. A scripted one ends with this value.
@@ -91,13 +93,13 @@ impl TestCluster {
     }
 
     /// Returns the key `mode` of the ConfigMap `one`.
-    pub(super) async fn mode(&self, namespace: &str) -> String {
+    pub(crate) async fn mode(&self, namespace: &str) -> String {
         text(&self.config_map(namespace, "one").await.unwrap()["data"]["mode"]).to_owned()
     }
 
     /// Returns kind and namespace of the Leases and revisions of a deployment, such as
     /// `Lease kube-system`, sorted.
-    pub(super) async fn records(&self, name: &str) -> Vec<String> {
+    pub(crate) async fn records(&self, name: &str) -> Vec<String> {
         let lease = lease(&derived::id(name, ""));
         let start = text(&lease["metadata"]["name"]);
 
@@ -115,4 +117,24 @@ impl TestCluster {
         found.sort();
         found
     }
+}
+
+/// Starts a proxy on loopback for a new scripted cluster.
+pub(crate) async fn scripted(name: &str) -> Proxy {
+    Proxy::before_scripted(&scripted_cluster(name)).await.unwrap()
+}
+
+/// Returns access to a cluster of this name through a proxy.
+pub(crate) fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
+    vec![client::kubeconfig(name, proxy.kubeconfig().to_string())]
+}
+
+/// The namespace of a test on scripted clusters, which no other test shares.
+pub(crate) const SCRIPTED_NAMESPACE: &str = "shop";
+
+/// Returns a scripted cluster with the namespace `shop`.
+pub(crate) fn scripted_cluster(name: &str) -> ScriptedCluster {
+    let cluster = ScriptedCluster::new(name);
+    cluster.add_namespace(SCRIPTED_NAMESPACE);
+    cluster
 }

@@ -12,22 +12,23 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{
-    command::User,
-    deletion::{Api, text},
-    readme::{read, root},
+use super::{
+    api::Api,
+    objects::text,
+    repository::{read, root},
+    user::User,
 };
 
 /// The command's own store, below the user's home folder.
-pub(super) const STORE: &str = "state/switchyard/runs.db";
+pub(crate) const STORE: &str = "state/switchyard/runs.db";
 
 /// The results of [`versions`] for the two versions that `tests/releases/rollouts.py` deploys.
-pub(super) const FIRST_VERSION: &str = "only-1=1 shared=1";
-pub(super) const SECOND_VERSION: &str = "only-2=2 shared=2";
+pub(crate) const FIRST_VERSION: &str = "only-1=1 shared=1";
+pub(crate) const SECOND_VERSION: &str = "only-2=2 shared=2";
 
 /// Keys whose values are texts for people, or differ between runs or servers. Only their type is
 /// promised.
-pub(super) const VARYING: &[&str] = &[
+pub(crate) const VARYING: &[&str] = &[
     "message",
     "hint",
     "because",
@@ -58,15 +59,15 @@ pub(super) const VARYING: &[&str] = &[
 
 /// A line of the shell, and what it gave with the command of a release.
 #[derive(Deserialize)]
-pub(super) struct Recorded {
-    pub(super) line: String,
-    pub(super) exit: i32,
-    pub(super) json: Vec<Value>,
+pub(crate) struct Recorded {
+    pub(crate) line: String,
+    pub(crate) exit: i32,
+    pub(crate) json: Vec<Value>,
 }
 
 /// Runs the lines of a file, and checks that each exits as it did and prints at least what it did.
 /// Of the keys in `varying`, only the type is compared.
-pub(super) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
+pub(crate) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
     let lines: Vec<Recorded> =
         read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines.iter().any(|line| !line.json.is_empty()), "{file} has no output");
@@ -85,7 +86,7 @@ pub(super) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Rec
 }
 
 /// Reports whether `now` has all that `then` had. It may have more keys and more items.
-pub(super) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
+pub(crate) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => then.iter().all(|(key, then)| {
             now.get(key).is_some_and(|now| match varying.contains(&key.as_str()) {
@@ -145,7 +146,7 @@ pub(crate) async fn at_recorded_address(kubeconfig: &str, context: &str, url: &s
 
 /// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's
 /// URL.
-pub(super) async fn tunnel(port: u16) -> String {
+pub(crate) async fn tunnel(port: u16) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -168,13 +169,13 @@ pub(crate) fn copy_store(user: &User, file: &str) {
 }
 
 /// Gives the user the other programs that the recorded lines call.
-pub(super) async fn install_programs(user: &User) {
+pub(crate) async fn install_programs(user: &User) {
     user.install(Tool::Helm, "helm").await;
     user.install(Tool::Kubectl, "kubectl").await;
 }
 
 /// Restores the objects of a file, and returns them.
-pub(super) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
+pub(crate) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
     let mut objects: Vec<Value> = read(file).lines().map(|line| line.parse().unwrap()).collect();
     for object in &mut objects {
         // The Lease of a killed run has expired, whatever the clock of this machine says.
@@ -187,7 +188,7 @@ pub(super) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
 }
 
 /// Returns the ConfigMaps of a deployment with their versions, without its hook.
-pub(super) async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
+pub(crate) async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
     let path =
         format!("/api/v1/namespaces/{namespace}/configmaps?labelSelector=deployment%3D{name}");
     let list = Api::of(cluster).await.send("GET", &path, &Value::Null).await.unwrap();

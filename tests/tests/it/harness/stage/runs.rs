@@ -1,12 +1,18 @@
 //! Runs that a test follows while they go on.
 
-use switchyard_proto::v1::{WatchRunRequest, execute_response::Event};
+use futures::TryStreamExt as _;
+use serde_json::json;
+use switchyard_proto::v1::{
+    self, PlanRequest, WatchRunRequest, execute_request::Part, execute_response::Event,
+};
 use switchyard_tests::{
-    client::{self, Execution},
+    client::{self, Execution, Outcome},
     plan::Draft,
 };
+use tonic::Status;
 
-use super::{Stage, within};
+use super::Stage;
+use crate::harness::wait::within;
 
 /// Returns a plan of ConfigMaps from `map-0` on, each of which depends on the one before.
 pub(crate) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
@@ -55,4 +61,43 @@ pub(crate) async fn wait_for_results(stage: &Stage, run_id: &str, number: usize)
             .unwrap();
         results += usize::from(matches!(event.event, Some(Event::StepResult(_))));
     }
+}
+
+/// Returns the request to deploy a ConfigMap for each name and value, on both clusters.
+pub(crate) fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
+    let manifests = objects.iter().map(|(name, value)| {
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
+        format!("---\n{map}\n")
+    });
+    let options =
+        v1::RunOptions { default_namespace: stage.namespace.clone(), ..Default::default() };
+    PlanRequest {
+        name: stage.namespace.clone(),
+        options: Some(options),
+        ..client::deploy(manifests.collect::<String>(), &["east", "west"])
+    }
+}
+
+pub(crate) fn by_name(stage: &Stage, name: &str) -> PlanRequest {
+    let operation = v1::Operation::Undeploy.into();
+    PlanRequest { name: name.into(), design: None, operation, ..request(stage, &[]) }
+}
+
+/// Calls Execute with the stage's kubeconfigs and these parts.
+pub(crate) async fn execute(stage: &Stage, parts: Vec<Part>) -> Result<Outcome, Status> {
+    let parts = stage.access().into_iter().map(Part::Cluster).chain(parts).collect();
+    within(async { stage.client.open(parts).await?.finish().await }).await
+}
+
+/// Lists the deployments on both clusters, with kubeconfigs that the executor does not have.
+pub(crate) async fn deployments(stage: &Stage, name: &str) -> Vec<v1::Deployment> {
+    let filter = Some(v1::DeploymentFilter { name: name.into(), ..Default::default() });
+    let request = v1::ListDeploymentsRequest { filter, access: stage.access() };
+    let responses = stage.client.deployments().list_deployments(request).await.unwrap();
+
+    let responses: Vec<_> = responses.into_inner().try_collect().await.unwrap();
+    responses
+        .into_iter()
+        .map(|response| response.deployment.expect("the cluster is read"))
+        .collect()
 }

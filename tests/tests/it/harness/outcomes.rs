@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_proto::v1::{self, Change, execute_response::Event};
 use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::client::Outcome;
 use tonic::Status;
@@ -98,4 +98,63 @@ pub(crate) fn unusable(status: &Status) -> BTreeMap<String, String> {
     assert!(status.message().len() <= 1024);
     let violations = status.get_details_precondition_failure().unwrap().violations;
     violations.into_iter().map(|violation| (violation.subject, violation.description)).collect()
+}
+
+pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
+    outcome.events.iter().filter_map(|event| {
+        if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None }
+    })
+}
+
+/// Returns `REMOVED`, or why the object is kept or was not removed, or else `LEFT`.
+pub(crate) fn fate(
+    change: Change,
+    kept: Option<&v1::KeptObject>,
+    error: Option<&v1::Failure>,
+) -> String {
+    let reason =
+        kept.map(|kept| kept.reason.clone()).or(error.map(|failure| failure.reason.clone()));
+    reason.unwrap_or(if change == Change::Removed { "REMOVED" } else { "LEFT" }.into())
+}
+
+/// Returns the [`fate`] of each left-over, and of each component that was removed or kept, by name.
+pub(crate) fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
+    let targets = outcome.results.iter().flat_map(|result| {
+        result.targets.iter().map(|target| (&result.component.as_ref().unwrap().name, target))
+    });
+    let targets =
+        targets.filter(|(_, target)| target.change() == Change::Removed || target.kept.is_some());
+    let targets = targets
+        .map(|(name, target)| (name.clone(), fate(target.change(), target.kept.as_ref(), None)));
+    let left = left_overs(outcome).map(|left_over| {
+        (
+            left_over.object.clone().unwrap().name,
+            fate(left_over.change(), left_over.kept.as_ref(), left_over.error.as_ref()),
+        )
+    });
+    targets.chain(left).collect()
+}
+
+/// Returns the number of objects with this change, hooks apart.
+pub(crate) fn changed(outcome: &Outcome, change: Change) -> usize {
+    let targets = outcome.results.iter().flat_map(|result| &result.targets);
+    targets.filter(|target| target.hook.is_none() && target.change() == change).count()
+}
+
+/// Returns all warnings of a run.
+pub(crate) fn warnings(outcome: &Outcome) -> String {
+    let of_targets = outcome.targets().flat_map(|target| &target.warnings);
+    let of_left_overs = left_overs(outcome).flat_map(|left_over| &left_over.warnings);
+    of_targets
+        .chain(of_left_overs)
+        .chain(&outcome.summary.warnings)
+        .cloned()
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+/// Returns the names of the objects whose data a run has deleted.
+pub(crate) fn deleted_data(outcome: &Outcome) -> Vec<&str> {
+    let objects = outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
+    objects.map(|object| object.name.as_str()).collect()
 }

@@ -12,7 +12,7 @@ use switchyard_tests::{
 };
 use tokio::sync::OnceCell;
 
-use crate::{stage::scripted_cluster, world::LIMIT};
+use super::{clusters::scripted_cluster, wait::LIMIT};
 
 /// Both programs on the shared real clusters.
 pub(crate) struct Pair {

@@ -12,22 +12,18 @@ use switchyard_tests::{
     fault::{Network, Proxy},
     plan::Draft,
     sandbox::Sandbox,
-    scripted::ScriptedCluster,
 };
 use tonic::Status;
 
-pub(crate) use self::{
-    outcomes::{assert_applied, assert_failed, check, failure, refused, unusable, waits_reported},
-    runs::{chain, run_id, wait_for_results, watch},
+use super::{
+    clusters::{SCRIPTED_NAMESPACE, scripted_cluster},
+    controllers::reconcile,
+    objects::{CRD, config_map, object, owned_by, path},
+    outcomes::check,
+    wait::{LIMIT, within},
 };
-use crate::world::LIMIT;
-pub(crate) use crate::world::{eventually, within};
 
-mod outcomes;
-mod runs;
-
-/// The namespace of a test on scripted clusters, which no other test shares.
-const SCRIPTED_NAMESPACE: &str = "shop";
+pub(crate) mod runs;
 
 pub(crate) struct Stage {
     pub(crate) east: Proxy,
@@ -283,17 +279,24 @@ async fn send(
     serde_json::from_slice(response.body()).unwrap()
 }
 
-/// Returns a scripted cluster with the namespace `shop`.
-pub(crate) fn scripted_cluster(name: &str) -> ScriptedCluster {
-    let cluster = ScriptedCluster::new(name);
-    cluster.add_namespace(SCRIPTED_NAMESPACE);
-    cluster
+/// Returns a stage in memory, on whose cluster east [`reconcile`] plays the controllers.
+pub(crate) async fn controlled_stage() -> Stage {
+    let stage = Stage::in_memory().await;
+    stage.east.scripted().control(reconcile);
+    stage
 }
 
-pub(crate) fn config_map(namespace: &str, name: &str) -> Value {
-    json!({
-        "apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": namespace},
-        "data": {"key": "value"},
-    })
+/// Creates an object as a controller does for its owner, and returns it.
+pub(crate) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
+    let cluster = stage.east.scripted();
+    cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
+}
+
+pub(crate) fn exists(stage: &Stage, object: &Value) -> bool {
+    stage.east.scripted().get(&path(object)).is_some()
+}
+
+/// Creates the CRD of Widgets, which then belongs to no deployment.
+pub(crate) fn define_widgets(stage: &Stage) {
+    stage.east.scripted().create(&object(CRD, "shop", "shop"));
 }

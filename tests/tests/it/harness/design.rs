@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// A builder for designs.
@@ -94,5 +95,45 @@ impl Design {
              components:\n{}relationships: []\n",
             self.id, self.components
         )
+    }
+}
+
+/// Returns a design. Beside its own fields, an object may have the `id` and `dependsOn` of its
+/// component.
+pub(crate) fn design(id: &str, objects: &[&Value]) -> Value {
+    let components = objects.iter().map(|object| {
+        let mut rest = object.as_object().unwrap().clone();
+        let name = &object["metadata"]["name"];
+        json!({
+            "id": rest.remove("id").unwrap_or(name.clone()),
+            "displayName": name,
+            "model": {"name": "kubernetes"},
+            "component": {"kind": rest.remove("kind"), "version": rest.remove("apiVersion")},
+            "metadata": {"dependsOn": rest.remove("dependsOn").unwrap_or(json!([]))},
+            "configuration": rest,
+        })
+    });
+    json!({
+        "id": id,
+        "schemaVersion": "designs.meshery.io/v1beta3",
+        "components": components.collect::<Value>(),
+    })
+}
+
+/// Extension for designs with components that an adapter carries out.
+pub(crate) trait ThroughAdapter {
+    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str)
+    -> Self;
+}
+
+impl ThroughAdapter for Design {
+    fn mesh(
+        self,
+        name: &str,
+        kind: (&str, &str),
+        depends_on: &[&str],
+        configuration: &str,
+    ) -> Self {
+        self.of_model("mesh", name, kind, depends_on, configuration)
     }
 }

@@ -1,0 +1,104 @@
+//! Requests to the planner.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use switchyard_proto::v1::{self, Operation, PlanRequest, Prune, RunOptions, Verdict};
+use switchyard_tests::client::{self, Outcome};
+
+use super::{
+    objects::{documents, text},
+    outcomes::{fates, left_overs},
+    wait::LIMIT,
+    world::World,
+};
+
+/// A request under construction.
+#[derive(Clone)]
+pub(crate) struct Request(pub(crate) PlanRequest);
+
+impl Request {
+    pub(crate) fn of(design: &Value) -> Self {
+        Self(client::deploy(design.to_string(), &["main"])).options(|options| {
+            options.create_namespaces = true;
+            options.step_timeout = LIMIT.try_into().ok();
+        })
+    }
+
+    pub(crate) fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {
+        change(self.0.options.get_or_insert_default());
+        self
+    }
+
+    pub(crate) fn prune(self) -> Self {
+        self.options(|options| options.set_prune(Prune::Delete))
+    }
+
+    pub(crate) fn undeploy(self) -> Self {
+        Self(PlanRequest { operation: Operation::Undeploy.into(), ..self.0 })
+    }
+
+    pub(crate) fn dry(&self) -> PlanRequest {
+        PlanRequest { dry_run: true, ..self.0.clone() }
+    }
+
+    pub(crate) fn default_namespace(self, namespace: &str) -> Self {
+        self.options(|options| options.default_namespace = namespace.into())
+    }
+
+    pub(crate) fn timeout(self, seconds: i64) -> Self {
+        self.options(|options| {
+            options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 })
+        })
+    }
+
+    pub(crate) async fn run(&self, verdict: Verdict) -> Outcome {
+        let outcome = World::shared().await.run(self.0.clone()).await;
+        assert_eq!(
+            outcome.verdict(),
+            verdict,
+            "{:#?}\n{:#?}",
+            outcome.summary.rows,
+            left_overs(&outcome).collect::<Vec<_>>()
+        );
+        outcome
+    }
+
+    /// Checks that the dry run, the comparison and the run all report these [`fates`].
+    pub(crate) async fn expect(&self, verdict: Verdict, wanted: &[(&Value, &str)]) -> Outcome {
+        let world = World::shared().await;
+        let wanted: BTreeMap<_, _> = wanted
+            .iter()
+            .map(|(object, fate)| {
+                (text(&object["metadata"]["name"]).to_owned(), (*fate).to_owned())
+            })
+            .collect();
+        let dry = world.run(self.dry()).await;
+        assert_eq!(fates(&dry), wanted, "dry run: {:#?}", dry.summary);
+        if self.0.operation() != Operation::Undeploy {
+            let client = world.client().await;
+            let compared = client
+                .compare(client.plan(self.0.clone()).await.unwrap(), world.access())
+                .await
+                .unwrap();
+            assert_eq!(fates(&compared), wanted, "comparison");
+        }
+        let outcome = self.run(verdict).await;
+        assert_eq!(fates(&outcome), wanted, "run");
+        outcome
+    }
+}
+
+/// Returns a request to deploy these manifests to the cluster east of a stage in memory.
+pub(crate) fn manifests(objects: &[&Value]) -> Request {
+    let request = client::deploy(documents(objects.iter().copied()), &["east"]);
+    Request(PlanRequest { name: "shop".into(), ..request }).default_namespace("shop")
+}
+
+pub(crate) fn with_options(
+    mut request: PlanRequest,
+    change: impl FnOnce(&mut v1::RunOptions),
+) -> PlanRequest {
+    change(request.options.get_or_insert_default());
+    request
+}

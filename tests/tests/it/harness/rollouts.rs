@@ -1,0 +1,204 @@
+//! Three clusters and a user, for rollouts.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kube::Api;
+use serde_json::{Value, json};
+use switchyard_tests::{
+    fault::Proxy,
+    pods,
+    sandbox::{Cluster, ControlPlane, Kubeconfig, Tool},
+    scripted::{ScriptedCluster, make_ready},
+};
+use tokio::task::JoinSet;
+
+use super::{
+    control_planes::SharedPlane,
+    user::{Ran, User},
+};
+
+pub(crate) const CLUSTERS: [&str; 3] = ["a", "b", "c"];
+
+/// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the
+/// name of the namespace.
+pub(crate) struct Site {
+    pub(crate) name: &'static str,
+    /// `None` if the clusters are scripted.
+    pub(crate) plane: Option<Arc<ControlPlane>>,
+    pub(crate) user: User,
+    pub(crate) proxies: Vec<Proxy>,
+    _kubelets: JoinSet<()>,
+}
+
+impl Site {
+    /// Creates a site on real clusters, whose user has kubectl.
+    pub(crate) async fn new(name: &'static str) -> Self {
+        static PLANE: SharedPlane = SharedPlane::new();
+        let builder = CLUSTERS
+            .into_iter()
+            .fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
+        let plane = PLANE.get(builder.admin_with_token().controller_manager()).await;
+        let mut proxies = Vec::new();
+        let mut kubelets = JoinSet::new();
+        for cluster in plane.clusters() {
+            let client = cluster.client().await.unwrap();
+            let namespace = json!({"metadata": {"name": name}});
+            let request = http::Request::post("/api/v1/namespaces")
+                .header("content-type", "application/json");
+            client
+                .request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap())
+                .await
+                .unwrap();
+            kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
+            proxies.push(Proxy::before(cluster).await.unwrap());
+        }
+
+        let user = User::new(&kubeconfig(&proxies));
+        user.install(Tool::Kubectl, "kubectl").await;
+        Self { name, plane: Some(plane), user, proxies, _kubelets: kubelets }
+    }
+
+    /// Creates a site on scripted clusters, which have no pods.
+    pub(crate) async fn scripted(name: &'static str) -> Self {
+        let mut proxies = Vec::new();
+        for cluster in CLUSTERS.map(ScriptedCluster::new) {
+            cluster.add_namespace(name);
+            cluster.control(make_ready);
+            proxies.push(Proxy::before_scripted(&cluster).await.unwrap());
+        }
+
+        let user = User::new(&kubeconfig(&proxies));
+        Self { name, plane: None, user, proxies, _kubelets: JoinSet::new() }
+    }
+
+    pub(crate) fn real_clusters(&self) -> &[Cluster] {
+        self.plane.as_ref().expect("the clusters are real").clusters()
+    }
+
+    /// Writes the files, and returns the line that deploys them.
+    pub(crate) fn line(&self, manifests: &str, fleet: &str) -> String {
+        self.user.write("app.yaml", manifests);
+        self.user.write("fleet.yaml", fleet);
+        format!(
+            "switchyard deploy -f app.yaml --name {0} -n {0} --fleet fleet.yaml --prune --timeout \
+             2m",
+            self.name
+        )
+    }
+
+    pub(crate) async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
+        self.user.run(&format!("{} --yes", self.line(manifests, fleet))).await
+    }
+
+    /// Deploys with an ordinary run.
+    pub(crate) async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
+        self.user.write("plain.yaml", manifests);
+        self.user
+            .run(&format!(
+                "switchyard deploy -f plain.yaml --name {0} -n {0} --wait --yes {flags}",
+                self.name
+            ))
+            .await
+    }
+
+    pub(crate) async fn rollout(&self, words: &str) -> Ran {
+        self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
+    }
+
+    /// Returns the numbers of the revisions on the first cluster that have not passed their soak or
+    /// their tests.
+    pub(crate) async fn unverified(&self) -> Vec<String> {
+        let history =
+            self.user.run(&format!("switchyard history {0} -n {0} --context a", self.name)).await;
+        let rows =
+            history.ends(0, &["current"]).out.lines().filter(|row| row.contains("has not passed"));
+        rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect()
+    }
+
+    pub(crate) async fn kubectl(&self, cluster: &str, words: &str) -> String {
+        self.user
+            .run(&format!("kubectl --context {cluster} -n {} {words}", self.name))
+            .await
+            .ends(0, &[])
+            .out
+            .clone()
+    }
+
+    /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments,
+    /// such as `one=1 web=shop:1`.
+    pub(crate) async fn contents(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for proxy in &self.proxies {
+            let mut found = Vec::new();
+            for (group, plural, field) in [
+                ("api/v1", "configmaps", "/data/mode"),
+                ("apis/apps/v1", "deployments", "/spec/template/spec/containers/0/image"),
+            ] {
+                let request =
+                    http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
+                let response = proxy.bypass(request.body(Bytes::new()).unwrap()).await;
+                let list: Value = serde_json::from_slice(response.body()).unwrap();
+                let shown = |object: &Value| {
+                    Some(format!(
+                        "{}={}",
+                        object["metadata"]["name"].as_str()?,
+                        object.pointer(field)?.as_str()?
+                    ))
+                };
+                found.extend(list["items"].as_array().unwrap().iter().filter_map(shown));
+            }
+            all.push(found.join(" "));
+        }
+        all
+    }
+
+    pub(crate) fn writes(&self, cluster: usize) -> usize {
+        self.proxies[cluster]
+            .count(|request| request.is_write() && !request.query.contains("dryRun"))
+    }
+}
+
+/// Returns a kubeconfig with a context for each proxy.
+pub(crate) fn kubeconfig<'a>(proxies: impl IntoIterator<Item = &'a Proxy>) -> String {
+    let contexts = proxies.into_iter().map(Proxy::kubeconfig);
+    contexts.fold(Kubeconfig::new(), Kubeconfig::merge).to_string()
+}
+
+/// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
+pub(crate) fn fleet(settings: [&str; 3], rest: &str) -> String {
+    let clusters = CLUSTERS
+        .map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n"))
+        .concat();
+    let stages = [0, 1, 2].map(|ix| {
+        format!(
+            "- {{name: {}, select: is={}, {}}}\n",
+            ["first", "second", "third"][ix],
+            CLUSTERS[ix],
+            settings[ix]
+        )
+    });
+    format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
+}
+
+pub(crate) fn web(tag: &str) -> String {
+    // Without a probe, each run of each stage would wait two seconds for the report of an early
+    // crash.
+    let container = json!({
+        "name": "web",
+        "image": format!("shop:{tag}"),
+        "readinessProbe": {"tcpSocket": {"port": 80}},
+    });
+    let template =
+        json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}});
+    let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
+    format!(
+        "---\n{}\n",
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web"},
+            "spec": spec,
+        })
+    )
+}

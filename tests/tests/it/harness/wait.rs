@@ -1,0 +1,57 @@
+//! Time limits, and waiting for conditions.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+/// Longer than any run here takes, so that a hanging run fails the test. It is also the step
+/// timeout of a run that deletes a namespace: on a busy machine, the namespace controller can need
+/// longer than the default of a minute.
+pub(crate) const LIMIT: Duration = Duration::from_secs(240);
+
+/// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run
+/// have the same timeout, and a last attempt may get only an eighth of it, so it is far longer than
+/// a request takes on a busy machine. It is longer with the exhaustive tests, because they keep the
+/// machine busier.
+pub(crate) const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
+
+/// The same in milliseconds.
+pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
+
+/// Fails after a time limit instead of waiting for ever.
+pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
+}
+
+/// Polls until a condition is met.
+pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    while !done().await {
+        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Waits until the API server publishes the schema of a new CRD, which it does some time after it
+/// serves the kind. An object that is applied before then lacks the annotation
+/// `switchyard.dev/applied`, so a later run writes it although nothing changed.
+pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
+    eventually(&format!("the schema of {api_version}"), async || {
+        let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
+        let index = client.request::<Value>(request).await;
+        index.is_ok_and(|index| index["paths"][format!("apis/{api_version}")].is_object())
+    })
+    .await;
+}
+
+/// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them
+/// wait for all of it.
+pub(crate) const HISTORY_TIMEOUT: i64 = 20;
+
+pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    while !holds().await {
+        assert!(tokio::time::Instant::now() < deadline, "it did not come true");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
