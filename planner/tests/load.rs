@@ -1,4 +1,4 @@
-//! A fixed, larger request, for counting processor instructions (`tests/tests/it/instructions.rs`).
+//! A fixed, larger request, for counting processor instructions (`tests/tests/it/benchmarks/instructions.rs`).
 
 use serde_json::json;
 use switchyard_planner::{

@@ -1,18 +1,18 @@
 //! Services that know their callers: real ServiceAccount tokens, and real RBAC on the auth cluster.
 
+mod auth_cluster;
 mod console;
+mod fixture;
 mod follow_up;
 mod guarantees;
 mod identity;
 mod impersonate;
 mod other_users;
 mod permissions;
+mod raw_calls;
 mod reservations;
-mod reviews;
 mod rollouts;
+mod rpc_permissions;
 mod same_name;
-mod stage;
-mod table;
 mod teams;
 mod watch;
-mod wire;

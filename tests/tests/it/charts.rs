@@ -1,15 +1,15 @@
 //! Helm charts and kustomize folders as the input of the command.
 
+mod back_to_helm;
 mod case;
 mod drift;
 mod flags;
 mod input;
-mod judge;
-mod lives;
-mod others;
+mod other_releases;
+mod random_hooks;
+mod random_upgrades;
 mod record;
+mod remote_executor;
 mod secrets;
-mod server;
 mod sops;
 mod unchanged;
-mod way_back;

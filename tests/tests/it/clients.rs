@@ -1,8 +1,11 @@
 //! Tests of the packages in `clients`, and of all features of the programs in `tests/clients`.
 
 mod browser;
+mod embedded;
+mod grpcurl;
 mod manual;
 mod meshery;
+mod older_protos;
 
 use std::{
     process::{Command, ExitStatus},

@@ -9,6 +9,7 @@ mod deployments;
 mod diffs;
 mod files;
 mod history;
+mod messages;
 mod mistakes;
 mod records;
 mod registry;
@@ -17,7 +18,6 @@ mod rights;
 mod servers;
 mod snapshots;
 mod traces;
-mod words;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;

@@ -1,9 +1,18 @@
 //! When objects are deleted, from designs as users write them, on a cluster with controllers.
 
-mod cases;
-mod hanging;
+mod by_name;
+mod confirmation;
+mod contents;
+mod data;
+mod data_histories;
+mod dependents;
 mod histories;
-mod losses;
-mod model;
-mod site;
+mod kept_objects;
+mod order;
+mod owner_references;
+mod prune;
+mod removal;
+mod replaced_workloads;
+mod shared_namespace;
 mod throttled;
+mod undeploy;

@@ -1,5 +1,14 @@
 //! Whole designs, planned and deployed to two clusters.
 
+mod all_kinds;
+mod apply;
+mod histories;
+mod mistakes;
+mod order;
+mod partial;
+mod random_edits;
+mod random_faults;
+
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::{
     Api,

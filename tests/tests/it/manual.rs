@@ -2,7 +2,10 @@
 //! the examples for the services.
 
 mod examples;
+mod failure_table;
 mod layout;
+mod links;
 mod names;
+mod readme;
 mod reference;
 mod rules;

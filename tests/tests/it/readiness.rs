@@ -2,6 +2,8 @@
 //! simulated pods; timeouts, broken watches and statuses that a test writes, on a scripted one.
 
 mod custom;
+mod final_check;
+mod prerequisites;
 mod workloads;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Tests of the sandbox itself.
 
 mod loopback;
+mod scripted_cluster;
 
 use std::{
     io::{BufRead as _, BufReader},

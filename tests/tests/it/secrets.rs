@@ -1,5 +1,7 @@
 //! No output of the engine contains a secret value, whatever the API server quotes.
 
+mod credentials;
+
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;
 use switchyard_tests::client::{self, TraceParent};

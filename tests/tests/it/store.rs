@@ -6,10 +6,11 @@
 //! or its database is disturbed.
 
 mod calls;
+mod configuration;
 mod database;
-mod disturbed;
+mod fixture;
 mod psql;
+mod random_faults;
 mod resumed;
 mod secrets;
-mod stage;
 mod takeover;

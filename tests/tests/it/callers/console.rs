@@ -10,7 +10,7 @@ use switchyard_tests::{
     tenants::Tenant,
 };
 
-use super::stage::{Stage, connect, parts, run};
+use super::fixture::{Stage, connect, parts, run};
 use crate::harness::{
     console::{digest_on, page_with},
     wait::within,

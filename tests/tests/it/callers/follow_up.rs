@@ -3,7 +3,7 @@
 use switchyard_proto::v1::{self, Verdict, execute_request::Part, follow_up::Action};
 use switchyard_tests::{client, programs::Program};
 
-use super::stage::{DENIED, Stage, UNKNOWN, connect, missing, parts, refused, run};
+use super::fixture::{DENIED, Stage, UNKNOWN, connect, missing, parts, refused, run};
 
 #[tokio::test]
 async fn follow_up_needs_the_permissions_of_the_same_deployment() {

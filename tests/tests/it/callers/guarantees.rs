@@ -1,7 +1,7 @@
 //! Each guarantee holds behind each door: the command, the command with `--executor`, grpcurl, a
 //! client that drops unknown fields, and Deploy.
 
-mod doors;
+mod interfaces;
 
 use std::{collections::BTreeSet, sync::Mutex};
 
@@ -17,8 +17,8 @@ use switchyard_tests::{
     sandbox::{Credential, Kubeconfig, Sandbox},
 };
 
-use self::doors::{Answer, Door, Order, Visitor};
-use super::stage::Stage;
+use self::interfaces::{Answer, Door, Order, Visitor};
+use super::fixture::Stage;
 
 const DOORS: [Door; 5] =
     [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::RustClient, Door::Deploy];
@@ -74,7 +74,7 @@ const GUARANTEES: [Guarantee; 8] = [
 ];
 
 /// The RPCs and parts that no guarantee is tried with, and why none can be broken through them.
-/// `callers::table` checks the permissions of every RPC.
+/// `callers::rpc_permissions` checks the permissions of every RPC.
 const WITHOUT_GUARANTEE: [(&str, &[&str]); 3] = [
     (
         "they only read",

@@ -20,8 +20,10 @@ use tonic::{
 use tonic_types::StatusExt as _;
 
 use super::{
-    stage::{DENIED, Refusal, Stage, UNAUTHENTICATED, connect, get, missing, parts, refused, run},
-    wire::{Call, Protocol, WEB},
+    fixture::{
+        DENIED, Refusal, Stage, UNAUTHENTICATED, connect, get, missing, parts, refused, run,
+    },
+    raw_calls::{Call, Protocol, WEB},
 };
 use crate::harness::wait::LIMIT;
 

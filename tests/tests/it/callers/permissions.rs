@@ -10,7 +10,7 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{Stage, UNKNOWN, connect, get, missing, parts, refused, run};
+use super::fixture::{Stage, UNKNOWN, connect, get, missing, parts, refused, run};
 use crate::harness::wait::within;
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{Refusal, Stage, connect, parts, refused, rollout_of, run};
+use super::fixture::{Refusal, Stage, connect, parts, refused, rollout_of, run};
 use crate::harness::wait::within;
 
 const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");

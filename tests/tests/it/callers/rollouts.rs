@@ -13,8 +13,8 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    stage::{DENIED, Stage, connect, get, parts, refused, rollout_of},
-    wire::{Call, Protocol, WEB},
+    fixture::{DENIED, Stage, connect, get, parts, refused, rollout_of},
+    raw_calls::{Call, Protocol, WEB},
 };
 use crate::harness::wait::{eventually, within};
 

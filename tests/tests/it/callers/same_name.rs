@@ -13,7 +13,7 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{Stage, connect, ended, parts, refused, run};
+use super::fixture::{Stage, connect, ended, parts, refused, run};
 use crate::harness::{api::Api, objects::lease, user::User, wait::within};
 
 struct Teams {

@@ -15,8 +15,8 @@ use switchyard_tests::{
 };
 
 use super::{
+    fixture::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run},
     identity::has_token,
-    stage::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run},
 };
 use crate::harness::wait::within;
 

@@ -9,7 +9,7 @@ use switchyard_tests::{
     sandbox::Postgres,
 };
 
-use super::stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run};
+use super::fixture::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run};
 use crate::harness::{user::User, wait::within};
 
 #[tokio::test]

@@ -1,6 +1,9 @@
 //! Seeded sequences of runs on two clusters that differ, and of what others do between them. Each
 //! cluster is checked against a model of its own.
 
+mod cluster;
+mod model;
+
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
@@ -17,9 +20,9 @@ use switchyard_tests::{
     sandbox::ControlPlane,
 };
 
-use super::{
+use self::{
+    cluster::{COMPONENTS, Site, namespace, placed},
     model::Run,
-    site::{COMPONENTS, Site, namespace, placed},
 };
 use crate::harness::{
     api::Api,

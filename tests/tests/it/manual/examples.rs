@@ -13,7 +13,7 @@ use super::layout::pages_in;
 use crate::harness::{control_planes::heavy, repository::read, user::User};
 
 /// Pages whose examples need more than two empty clusters. `tests/dist` runs the first;
-/// `command::ci` and `rollouts::ci` the second; `fields::migrating` and `charts::way_back` the
+/// `command::ci` and `rollouts::ci` the second; `ownership::fields::migrating` and `charts::back_to_helm` the
 /// third.
 const RUN_BY_OTHER_TESTS: [&str; 3] =
     ["docs/start/install.md", "docs/guides/ci.md", "docs/guides/migrating.md"];

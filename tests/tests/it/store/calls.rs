@@ -16,7 +16,7 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{Stage, Store, TERM, begin, check, connect, get, refused};
+use super::fixture::{Stage, Store, TERM, begin, check, connect, get, refused};
 use crate::harness::wait::{eventually, within};
 
 #[tokio::test]

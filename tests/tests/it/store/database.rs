@@ -13,7 +13,7 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    stage::{Stage, Store, TERM, resumed},
+    fixture::{Stage, Store, TERM, resumed},
     takeover::stored,
 };
 use crate::harness::{metrics, wait::eventually};

@@ -15,7 +15,7 @@ use switchyard_tests::{
 };
 
 use super::{
-    stage::{App, Stage, Store, TERM, begin, resumed},
+    fixture::{App, Stage, Store, TERM, begin, resumed},
     takeover::stored,
 };
 use crate::harness::{

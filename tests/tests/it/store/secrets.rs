@@ -5,7 +5,7 @@ use serde_json::json;
 use switchyard_proto::v1::{OnFailure, Start, Verdict, execute_request::Part};
 use switchyard_tests::{client, fault::Gate, sandbox::Postgres};
 
-use super::stage::{App, Stage, Store, begin};
+use super::fixture::{App, Stage, Store, begin};
 
 const FORMER: &str = "planted-in-the-former-state";
 const PLANNED: &str = "planted-in-the-plan";

@@ -14,7 +14,7 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::stage::{App, Stage, Store, TERM, begin, refused, resumed};
+use super::fixture::{App, Stage, Store, TERM, begin, refused, resumed};
 use crate::harness::{
     api::Api,
     user::User,
@@ -71,7 +71,7 @@ async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_delete
     let draft = draft.apply("pre-install:job", &["pre-install:helper"], &job);
     let (id, _execution) =
         stage.start(&draft.apply("map", &["pre-install:job"], &app.config_map("map", "1"))).await;
-    let api = Api::of(super::stage::clusters().await[0]).await;
+    let api = Api::of(super::fixture::clusters().await[0]).await;
     eventually("the Job", async || api.has(&job).await).await;
     stage.replace_owner(&id).await;
     stage.proxies[0]
@@ -370,7 +370,7 @@ async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
     gates[0].open();
     stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
     let cancel = CancelRunRequest { run_id: id.clone(), reason: String::new() };
-    super::stage::connect(&stage.urls()[1 - owner])
+    super::fixture::connect(&stage.urls()[1 - owner])
         .await
         .executor()
         .cancel_run(cancel)

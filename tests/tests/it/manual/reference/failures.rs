@@ -3,7 +3,7 @@
 use switchyard_cli::reference::with_flags;
 
 use super::markdown::{code, table, text};
-use crate::reasons::{split, values};
+use crate::manual::failure_table::{split, values};
 
 const INTRODUCTION: &str = "\
 # Failures, problems and warnings

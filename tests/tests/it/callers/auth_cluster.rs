@@ -1,0 +1,77 @@
+//! The requests to the auth cluster: with many contexts, and over connections that fall silent.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use switchyard_proto::v1::{ExecutorServiceGetCapabilitiesRequest, ListRunsRequest};
+use switchyard_tests::{
+    programs::{Program, Running},
+    relay::Relay,
+    sandbox::{Credential, Kubeconfig},
+    tenants,
+};
+
+use super::fixture::{Stage, connect};
+
+/// Starts an executor whose contexts `c0`, `c1` and so on all lead to the auth cluster at `url`.
+async fn start(stage: &Stage, url: &str, contexts: usize, cache: &str) -> Running {
+    let add = |all: Kubeconfig, number| {
+        all.context(
+            &format!("c{number}"),
+            url,
+            stage.home.authority(),
+            Credential::Token("any".into()),
+        )
+    };
+    let file = stage
+        .folder
+        .write("contexts", &(0..contexts).fold(Kubeconfig::new(), add).to_string())
+        .unwrap();
+    tenants::authenticating(Program::Executor.prepare(), &file, "c0")
+        .arg("--auth-cache")
+        .arg(cache)
+        .start()
+        .await
+        .unwrap()
+}
+
+#[tokio::test]
+async fn lists_reuse_their_denials() {
+    let stage = Stage::set().await;
+    let executor = start(&stage, &stage.home.url(), 20, "1h").await;
+    let client = connect(&executor, &stage.tenant("team", &["deploy"], &["c7"]).await).await;
+    let reviews = async || {
+        stage.home.forget();
+        let found = client
+            .executor()
+            .get_capabilities(ExecutorServiceGetCapabilitiesRequest {})
+            .await
+            .unwrap();
+        assert_eq!(found.into_inner().contexts, ["c7"]);
+        client.executor().list_runs(ListRunsRequest::default()).await.unwrap();
+        stage.home.seen().len()
+    };
+    assert!(reviews().await > 20);
+    // Longer than the denial of a call is reused.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(reviews().await, 0);
+}
+
+#[tokio::test]
+async fn no_caller_is_refused_when_connections_fall_silent() {
+    let stage = Stage::set().await;
+    let relay = Relay::before(stage.home.url().trim_start_matches("https://").parse().unwrap())
+        .await
+        .unwrap();
+    let executor = start(&stage, &format!("https://{}", relay.address()), 8, "0s").await;
+    let client = connect(&executor, &stage.tenant("team", &["deploy"], &[]).await).await;
+    for _ in 0..2 {
+        let calls = (0..4).map(async |_| {
+            client.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await
+        });
+        for found in join_all(calls).await {
+            assert_eq!(found.unwrap().into_inner().contexts.len(), 8);
+        }
+        relay.silence();
+    }
+}

@@ -1,0 +1,552 @@
+//! Data is deleted only on request, and the check before a deletion covers dependents too.
+
+use serde_json::{Value, json};
+use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
+use switchyard_tests::{
+    client::Outcome,
+    fault::{Canned, Fault, Loss, Proxy, Rule},
+};
+use tokio::time::{Duration, sleep};
+
+use super::owner_references::removals;
+use crate::harness::{
+    objects::{CRD, PVC, RBAC, bound, in_shop, object, owned_by, path, with, workload},
+    outcomes::{deleted_data, left_overs, warnings},
+    request::{Request, manifests},
+    stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+    wait::until,
+    workspace::{Case, ScriptedCase},
+};
+
+fn with_data(request: PlanRequest) -> PlanRequest {
+    Request(request).options(|options| options.delete_data = true).0
+}
+
+/// An undeploy may have deleted the only object that a plan had in common with the left-overs.
+fn repeated(request: PlanRequest) -> PlanRequest {
+    Request(request).options(|options| options.allow_prune_all = true).0
+}
+
+fn atomic(objects: &[&Value]) -> Request {
+    manifests(objects).timeout(10).options(|options| {
+        options.require_ready = true;
+        options.set_on_failure(OnFailure::RollBack);
+    })
+}
+
+/// Returns the reasons and messages of all kept objects.
+fn kept(outcome: &Outcome) -> String {
+    let of_steps = outcome.results.iter().flat_map(|result| {
+        result.targets.iter().chain(&result.rolled_back).flat_map(|target| &target.kept)
+    });
+    let all = of_steps.chain(left_overs(outcome).flat_map(|left_over| &left_over.kept));
+    all.map(|kept| format!("{}: {}\n", kept.reason, kept.message)).collect()
+}
+
+/// Runs a request after its dry run, and checks that both agree on the verdict and the data.
+async fn preview_and_run(stage: &Stage, request: PlanRequest) -> Outcome {
+    let preview = stage.run_design(PlanRequest { dry_run: true, ..request.clone() }).await;
+    let run = stage.run_design(request).await;
+
+    assert_eq!(preview.verdict(), run.verdict(), "{:#?}\n{:#?}", preview.summary, run.summary);
+    assert_eq!(deleted_data(&preview), deleted_data(&run));
+    run
+}
+
+fn stateful_set(deployment: &Value, replicas: u32, policy: &str) -> Value {
+    let template = with(&object(PVC, "data", ""), "spec storageClassName", "");
+    let mut set = with(deployment, "kind", "StatefulSet");
+    set["spec"]["replicas"] = replicas.into();
+    set["spec"]["volumeClaimTemplates"] = json!([template]);
+    set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({policy: "Delete"});
+    set
+}
+
+#[tokio::test(start_paused = true)]
+async fn bound_claim_stays_with_its_volume_and_holds_back_nothing_else() {
+    let other = in_shop("ConfigMap", "other");
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "fast"},
+        "provisioner": "example.com/disks",
+    });
+    let data = with(&bound(&in_shop(PVC, "data")), "spec storageClassName", "fast");
+    let disk = with(&object("PersistentVolume", "disk", ""), "spec capacity storage", "1Gi");
+    let unbound = in_shop(PVC, "unbound");
+    let doomed = [&class, &data, &disk, &unbound];
+
+    for removal in removals(&doomed, &other) {
+        let stage = controlled_stage().await;
+        stage.run_design(manifests(&[&class, &data, &disk, &unbound, &other]).0).await;
+
+        let run = preview_and_run(&stage, removal.clone()).await;
+
+        assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
+        assert_eq!(kept(&run).matches("HOLDS_DATA").count(), 2, "{}", kept(&run));
+        assert_eq!(doomed.map(|object| exists(&stage, object)), [false, true, true, false]);
+
+        let run = preview_and_run(&stage, with_data(repeated(removal))).await;
+
+        assert_eq!((run.verdict(), deleted_data(&run)), (Verdict::Succeeded, vec!["data"]));
+        assert_eq!(doomed.map(|object| exists(&stage, object)), [false; 4]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn name_permits_only_that_loss_and_a_keep_annotation_wins() {
+    let stage = controlled_stage().await;
+    let [cache, data, precious] =
+        ["cache", "data", "precious"].map(|name| bound(&in_shop(PVC, name)));
+    let precious = with(&precious, "metadata annotations switchyard.dev/keep", "true");
+    let all = [&cache, &data, &precious];
+    stage.run_design(manifests(&all).0).await;
+
+    let named = manifests(&all).undeploy().options(|options| {
+        options.delete_data_of = vec!["pvc/cache".into(), "pvc/precious".into()];
+    });
+    let run = preview_and_run(&stage, named.0).await;
+
+    assert_eq!(deleted_data(&run), ["cache"]);
+    assert_eq!(all.map(|claim| exists(&stage, claim)), [false, true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_of_data_is_unconfirmed_until_its_owner_is_known_to_be_gone() {
+    let other = in_shop("ConfigMap", "other");
+    let login = in_shop("Secret", "login");
+    let on_delete = |fault| Rule::delete("/secrets/login", fault);
+
+    for removal in removals(&[&login], &other) {
+        for (rule, is_deleted) in [
+            (on_delete(Fault::Ignore), false),
+            (on_delete(Fault::Lose(Loss::Reset)).times(1), true),
+            (on_delete(Fault::Cut).times(1), true),
+        ] {
+            let stage = controlled_stage().await;
+            stage.run_design(manifests(&[&login, &other]).0).await;
+            create_owned(&stage, &login, &bound(&in_shop(PVC, "data")));
+            stage.east.add(rule);
+
+            let run = stage.run_design(with_data(removal.clone())).await;
+
+            assert_eq!(exists(&stage, &login), !is_deleted, "{:#?}", run.events);
+            assert_eq!(deleted_data(&run), ["data"]);
+            assert_eq!(run.summary.deleted_data[0].unconfirmed, !is_deleted, "{:#?}", run.events);
+        }
+    }
+}
+
+#[tokio::test]
+async fn command_does_not_claim_a_loss_of_data_that_is_unconfirmed() {
+    let case = ScriptedCase::on_loopback().await;
+    let data = bound(&case.object(PVC, "data"));
+    case.run("deploy", &[&data]).await.ends(0, &[]);
+    case.api.add(Rule::delete("/persistentvolumeclaims/data", Fault::Ignore));
+
+    let undeploy = case.run("undeploy --delete-data --timeout 3s", &[]).await;
+
+    let wanted =
+        "Data may have been deleted: PersistentVolumeClaim shop/data on main (not confirmed)";
+    assert!(undeploy.out.contains(wanted), "{}", undeploy.out);
+    assert!(case.has(&data));
+}
+
+#[tokio::test(start_paused = true)]
+async fn owner_of_data_stays_and_fails_the_run() {
+    let other = in_shop("ConfigMap", "other");
+    let widget = in_shop("Widget", "db");
+    let link = in_shop("ServiceAccount", "link");
+
+    for removal in removals(&[&widget], &other) {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        stage.run_design(manifests(&[&widget, &other]).0).await;
+        create_owned(&stage, &widget, &link);
+        create_owned(&stage, &link, &bound(&in_shop(PVC, "data")));
+
+        let run = preview_and_run(&stage, removal.clone()).await;
+
+        assert_ne!(run.verdict(), Verdict::Succeeded);
+        let wanted = "shop/data; data is deleted only with `delete_data: true`";
+        assert!(kept(&run).contains(wanted), "{}", kept(&run));
+        assert!(exists(&stage, &widget));
+
+        let run = preview_and_run(&stage, with_data(repeated(removal))).await;
+
+        assert_eq!((run.verdict(), deleted_data(&run)), (Verdict::Succeeded, vec!["data"]));
+        assert!(!exists(&stage, &widget));
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn namespace_stays_for_the_data_of_others_even_if_foreign_objects_may_go() {
+    let case = Case::new("data-inside").await;
+    let name = format!("{}-own", case.id);
+    let namespace = object("Namespace", &name, "");
+    case.run("deploy", &[&namespace]).await.ends(0, &[]);
+    let theirs = with(&bound(&object(PVC, "data", "")), "metadata namespace", &*name);
+    case.api.restore(&theirs).await.unwrap();
+
+    for flags in ["", "--delete-foreign"] {
+        case.run(&format!("undeploy {flags}"), &[]).await.ends(0, &["it holds volumes with data"]);
+    }
+    case.run("undeploy --delete-data", &[]).await.ends(4, &["--delete-foreign"]);
+    assert!(case.api.has(&namespace).await && case.api.has(&theirs).await);
+
+    let preview = case.run("undeploy --delete-data --delete-foreign --dry-run", &[]).await;
+    preview.ends(0, &[&format!("This DELETES DATA: {PVC} {name}/data")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_keeps_a_new_volume_whatever_the_run_may_delete() {
+    let stage = controlled_stage().await;
+    let data = bound(&in_shop(PVC, "data"));
+    let settings = in_shop("ConfigMap", "settings");
+    let web = workload(&in_shop("Deployment", "web"), "never", &[&data, &settings]);
+
+    let run = stage.run_design(with_data(atomic(&[&data, &settings, &web]).0)).await;
+
+    assert_eq!(run.summary.state(), DeploymentState::RolledBack, "{:#?}", run.summary);
+    assert!(kept(&run).starts_with("HOLDS_DATA"), "{}", kept(&run));
+    assert_eq!([&data, &settings, &web].map(|object| exists(&stage, object)), [true, false, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hook_deletes_no_bound_claim() {
+    let stage = controlled_stage().await;
+    let policy =
+        json!({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
+    let data = with(&bound(&in_shop(PVC, "data")), "metadata annotations", policy);
+
+    let run = stage.run_design(manifests(&[&data, &in_shop("ConfigMap", "other")]).0).await;
+
+    assert_eq!(run.verdict(), Verdict::Succeeded);
+    assert!(warnings(&run).contains("it holds data"), "{}", warnings(&run));
+    assert!(exists(&stage, &data));
+}
+
+#[tokio::test(start_paused = true)]
+async fn object_stays_for_any_user_that_stays() {
+    let other = in_shop("ConfigMap", "other");
+    let login = in_shop("Secret", "login");
+    let claim = in_shop(PVC, "data-db-3");
+    let idle = |mounted| {
+        with(&workload(&in_shop("Deployment", "db"), "v1", &[mounted]), "spec replicas", 0)
+    };
+    let pod =
+        with(&in_shop("Pod", "debug"), "spec", idle(&login)["spec"]["template"]["spec"].clone());
+    let ingress = with(&in_shop("Ingress", "web"), "apiVersion", "networking.k8s.io/v1");
+    let reference = json!({"name": "login", "namespace": "shop"});
+    let disk =
+        with(&object("PersistentVolume", "disk", ""), "spec csi nodeStageSecretRef", reference);
+
+    for (used, user) in [
+        (&login, idle(&login)),
+        (&login, pod),
+        (&login, with(&ingress, "spec tls", json!([{"secretName": "login"}]))),
+        (&login, disk),
+        (&claim, stateful_set(&idle(&other), 0, "whenDeleted")),
+    ] {
+        for removal in removals(&[used], &in_shop("ConfigMap", "unused")) {
+            let stage = controlled_stage().await;
+            stage.run_design(manifests(&[used, &in_shop("ConfigMap", "unused")]).0).await;
+            stage.east.scripted().create(&user);
+
+            let run = preview_and_run(&stage, removal.clone()).await;
+
+            assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
+            assert!(kept(&run).contains("which is not part of the"), "{user}: {}", kept(&run));
+            assert!(exists(&stage, used));
+
+            stage.delete(&stage.east, &path(&user)).await;
+            stage.run_design(repeated(removal)).await;
+            assert!(!exists(&stage, used), "{user}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn owner_stays_for_a_dependent_that_others_use_but_not_for_its_own_pods() {
+    let other = in_shop("ConfigMap", "other");
+    let widget = in_shop("Widget", "db");
+    let login = in_shop("Secret", "login");
+    let user = workload(&in_shop("Deployment", "user"), "v1", &[&login]);
+
+    for is_its_own in [false, true] {
+        for removal in removals(&[&widget], &other) {
+            let stage = controlled_stage().await;
+            define_widgets(&stage);
+            stage.run_design(manifests(&[&widget, &other]).0).await;
+            create_owned(&stage, &widget, &login);
+            match is_its_own {
+                true => create_owned(&stage, &widget, &user),
+                false => stage.east.scripted().create(&user),
+            };
+
+            let run = preview_and_run(&stage, removal).await;
+
+            assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
+            assert_eq!(exists(&stage, &widget), !is_its_own, "{}", kept(&run));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_search_permits_no_deletion() {
+    let login = in_shop("Secret", "login");
+    let widget = in_shop("Widget", "one");
+
+    for (doomed, failing) in [
+        (&login, "/deployments"),
+        (&login, "/persistentvolumes"),
+        (&login, "/persistentvolumeclaims"),
+        (&widget, "/services"),
+    ] {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        stage.run_design(manifests(&[doomed]).0).await;
+        stage.east.add(Rule::get(failing, Fault::Respond(Canned::status(500))));
+
+        let run = stage.run_design(manifests(&[doomed]).undeploy().0).await;
+
+        assert_eq!(run.verdict(), Verdict::Failed, "{failing}");
+        assert!(exists(&stage, doomed), "{failing}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hook_is_deleted_after_a_search_that_failed_for_a_moment() {
+    let stage = controlled_stage().await;
+    let policy =
+        json!({"helm.sh/hook": "post-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
+    let hook = with(&in_shop("Secret", "temporary"), "metadata annotations", policy);
+    let failure = Fault::Respond(Canned::status(500));
+    stage.east.add(Rule::get("/persistentvolumeclaims", failure).times(2));
+
+    let run = stage.run_design(manifests(&[&in_shop("ConfigMap", "app"), &hook]).0).await;
+
+    assert_eq!(run.verdict(), Verdict::Succeeded);
+    assert!(!exists(&stage, &hook), "{}", warnings(&run));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_leaves_the_new_owner_of_an_older_secret_but_not_of_its_own() {
+    for is_older in [true, false] {
+        let stage = controlled_stage().await;
+        define_widgets(&stage);
+        let sealed = in_shop("Widget", "sealed");
+        let web = workload(&in_shop("Deployment", "web"), "never", &[]);
+        let login = in_shop("Secret", "login");
+        let controller = async {
+            sleep(Duration::from_secs(1)).await;
+            create_owned(&stage, &sealed, &login);
+            let created = if is_older { "2020-01-01T00:00:00Z" } else { "2999-01-01T00:00:00Z" };
+            let set_time =
+                |login: &mut Value| login["metadata"]["creationTimestamp"] = created.into();
+            stage.east.scripted().edit(&path(&login), set_time);
+        };
+
+        let (run, ()) = tokio::join!(stage.run_design(atomic(&[&sealed, &web]).0), controller);
+
+        let state =
+            if is_older { DeploymentState::PartlyChanged } else { DeploymentState::RolledBack };
+        assert_eq!((run.summary.state(), exists(&stage, &sealed)), (state, is_older));
+    }
+}
+
+#[tokio::test]
+async fn command_keeps_data_until_it_is_asked_and_says_so_in_its_last_line() {
+    let case = ScriptedCase::on_loopback().await;
+    let data = bound(&case.object(PVC, "data"));
+    let settings = case.object("ConfigMap", "settings");
+    case.run("deploy --delete-data", &[&data, &settings]).await.ends(0, &[]);
+    let uid = case.get(&data).unwrap()["metadata"]["uid"].clone();
+
+    // Neither the revision nor its run passes the flag on.
+    case.run("deploy", &[&settings]).await.ends(0, &[]);
+    case.run("deploy --prune --delete-data=pvc/other", &[&settings]).await.ends(0, &[]);
+    case.run("deploy --prune", &[]).await.ends(0, &["stays without --delete-data"]);
+    case.run("undeploy", &[]).await.ends(0, &["stays without --delete-data"]);
+    case.user.run("switchyard list").await.ends(0, &["undeployed, only data left"]);
+
+    case.run("deploy", &[&data, &settings]).await.ends(0, &["1 created", "1 unchanged"]);
+    assert_eq!(case.get(&data).unwrap()["metadata"]["uid"], uid);
+    case.run("undeploy", &[]).await.ends(0, &[]);
+
+    for (format, wanted) in [
+        ("text", "This DELETES DATA: PersistentVolumeClaim shop/data on main"),
+        ("markdown", "**This DELETES DATA:** `PersistentVolumeClaim shop/data on main`"),
+        ("json", r#""deletedDataCount":1"#),
+    ] {
+        let line = format!("switchyard undeploy shop --delete-data --dry-run -o {format}");
+        let preview = case.user.run(&line).await;
+        let last_line = preview.ends(0, &[]).out.trim_end().lines().last().unwrap();
+        assert!(last_line.contains(wanted), "{}", preview.out);
+    }
+
+    case.run("undeploy --delete-data=StatefulSet/db", &[])
+        .await
+        .ends(2, &[])
+        .notes(&["--delete-data", "KIND is pvc, pv or crd"]);
+    case.run("undeploy --delete-data", &[]).await.ends(0, &["Data was deleted"]);
+    assert!(!case.has(&data));
+    assert!(!case.user.run("switchyard list").await.out.contains("shop"));
+}
+
+#[tokio::test]
+async fn command_names_the_claims_that_would_go_with_their_owner() {
+    let case = ScriptedCase::on_loopback().await;
+    let settings = case.object("ConfigMap", "settings");
+    case.run("deploy", &[&settings]).await.ends(0, &[]);
+    let data = bound(&case.object(PVC, "data"));
+    case.cluster.create(&owned_by(&case.get(&settings).unwrap(), &data));
+
+    let refused = case.user.run("switchyard undeploy shop --dry-run").await;
+    refused.ends(4, &["shop/data; data is deleted only with --delete-data"]);
+
+    let permitted = case.user.run("switchyard undeploy shop --dry-run --delete-data").await;
+    permitted.ends(0, &["This DELETES DATA: PersistentVolumeClaim shop/data"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn stateful_set_loses_no_volume_to_a_rollback_or_a_smaller_number_of_replicas() {
+    let case = Case::new("scale-down").await;
+    let db = |replicas, image| {
+        let set = stateful_set(
+            &workload(&case.object("Deployment", "db"), image, &[]),
+            replicas,
+            "whenScaled",
+        );
+        with(&set, "spec podManagementPolicy", "Parallel")
+    };
+    let claims = [0, 1].map(|ordinal| case.object(PVC, &format!("data-db-{ordinal}")));
+    for claim in &claims {
+        case.api.restore(&with(claim, "spec storageClassName", "")).await.unwrap();
+        case.api.bind(claim).await;
+    }
+    case.run("deploy --wait", &[&db(1, "v1")]).await.ends(0, &[]);
+
+    let refused = with(&case.object("ConfigMap", "broken"), "data", json!({"no such key!": ""}));
+    let after_db = format!("apps/namespaces/{}/StatefulSet/db", case.id);
+    let refused = with(&refused, "metadata annotations config.kubernetes.io/depends-on", after_db);
+    case.run("deploy --atomic --delete-data", &[&db(2, "v1"), &refused])
+        .await
+        .ends(4, &["data-db-1; a rollback never deletes data", "partly changed"]);
+
+    let refusal = ["is not scaled down", "data-db-1; data is deleted only with --delete-data"];
+    case.run("deploy", &[&db(1, "v1")]).await.ends(4, &refusal);
+    case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await.ends(4, &[]);
+    case.run("rollback --to 1", &[]).await.ends(4, &refusal);
+    assert_eq!(case.live(&db(1, "v1")).await["spec"]["replicas"], 2);
+    assert!(case.api.has(&claims[1]).await);
+
+    case.run("deploy --delete-data=pvc/data-db-1", &[&db(1, "v1")])
+        .await
+        .ends(0, &["Data was deleted"]);
+    until(async || !case.api.has(&claims[1]).await).await;
+    assert!(case.api.has(&claims[0]).await);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn crd_that_would_erase_fields_has_to_be_named() {
+    let case = Case::new("older-crd").await;
+    let field = json!({"type": "string"});
+    let newer = case.crd(json!({"size": field, "backup": field}));
+    let older = case.crd(json!({"size": field}));
+    case.run("deploy", &[&newer]).await.ends(0, &[]);
+    let theirs = with(&case.object("Widget", "orders"), "spec backup", "daily");
+    case.api.restore(&theirs).await.unwrap();
+
+    let advice = format!("--delete-data=crd/widgets.{}.example", case.id);
+    for flags in ["", "--delete-data", "--dry-run"] {
+        case.run(&format!("deploy {flags}"), &[&older]).await.ends(4, &["spec.backup", &advice]);
+    }
+    let diff = case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await;
+    diff.ends(4, &[&advice]);
+    assert_eq!(case.live(&theirs).await["spec"]["backup"], "daily");
+
+    let deleted = format!("Data was deleted: {CRD}");
+    case.run(&format!("deploy {advice}"), &[&older]).await.ends(0, &[&deleted]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+async fn run_does_not_recreate_its_own_binding() {
+    let case = Case::new("own-binding").await;
+    let binding = |role: &str| {
+        json!({
+            "apiVersion": format!("{RBAC}/v1"), "kind": "RoleBinding",
+            "metadata": {"name": "ci", "namespace": case.id},
+            "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": role},
+            "subjects": [{"apiGroup": RBAC, "kind": "User", "name": case.id}],
+        })
+    };
+    case.run("deploy", &[&binding("cluster-admin")]).await.ends(0, &[]);
+    case.user.write("ci", &case.cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
+
+    let as_ci = format!("deploy --recreate-immutable --kubeconfig ci -n {}", case.id);
+    case.run(&as_ci, &[&binding("view")]).await.ends(4, &["grants the credentials of this run"]);
+    assert_eq!(case.live(&binding("view")).await["roleRef"]["name"], "cluster-admin");
+
+    case.run("deploy --recreate-immutable", &[&binding("view")]).await.ends(0, &[]);
+}
+
+#[tokio::test]
+async fn claims_get_the_volumes_that_are_reserved_for_them() {
+    let case = Case::new("reserved-volumes").await;
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": case.id},
+        "provisioner": "example.test/nobody",
+    });
+    let pair = |number| {
+        let name = format!("{}-{number}", case.id);
+        let claim = with(&case.object(PVC, &name), "spec storageClassName", &*case.id);
+        let volume = json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": {"name": name},
+            "spec": {
+                "storageClassName": case.id,
+                "accessModes": claim["spec"]["accessModes"],
+                "capacity": claim["spec"]["resources"]["requests"],
+                "hostPath": {"path": "/nowhere"},
+                "claimRef": {"namespace": case.id, "name": name},
+            },
+        });
+        (claim, volume)
+    };
+    // It is a race, which few pairs would rarely lose.
+    let (claims, volumes): (Vec<_>, Vec<_>) = (0..30).map(pair).unzip();
+
+    let all: Vec<_> = claims.iter().chain(&volumes).chain([&class]).collect();
+    case.run("deploy", &all).await.ends(0, &[]);
+
+    for claim in &claims {
+        crate::harness::wait::until(async || case.live(claim).await["status"]["phase"] == "Bound")
+            .await;
+        let annotations = &case.live(claim).await["metadata"]["annotations"];
+        assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
+    }
+}
+
+#[tokio::test]
+async fn recreation_that_fails_before_the_deletion_reports_no_loss() {
+    let case = Case::new("recreate-no-loss").await;
+    let claim = bound(&case.object(PVC, "data"));
+    case.run("deploy", &[&claim]).await.ends(0, &[]);
+
+    // The first DELETE is a dry run.
+    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no delete", json!(null)));
+    proxy.add(Rule::delete("/persistentvolumeclaims/data", forbidden).after(1));
+    case.user.write("proxied", &proxy.kubeconfig().to_string());
+
+    let changed = with(&claim, "spec accessModes", json!(["ReadWriteMany"]));
+    let flags = "--recreate-immutable --delete-data --kubeconfig proxied -o json";
+    let ran = case.run(&format!("deploy {flags} -n {}", case.id), &[&changed]).await;
+    assert!(!ran.ends(4, &["no delete"]).out.contains("deletedData"), "{}", ran.out);
+}

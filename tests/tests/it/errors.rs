@@ -1,0 +1,4 @@
+//! The reasons and messages of errors.
+
+mod options;
+mod reasons;

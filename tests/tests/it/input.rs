@@ -1,0 +1,4 @@
+//! The planner's readers, compared with those of Kubernetes.
+
+mod schemas;
+mod yaml;

@@ -1,0 +1,4 @@
+//! Dry runs and comparisons, which write nothing.
+
+mod compare;
+mod dry_run;

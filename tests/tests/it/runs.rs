@@ -1,0 +1,7 @@
+//! The Execute stream and its run: disconnects, repeated calls, shutdowns and crashes.
+
+mod crashes;
+mod lifecycle;
+mod request_ids;
+mod shutdown;
+mod streams;

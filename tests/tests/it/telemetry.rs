@@ -1,0 +1,6 @@
+//! Traces, logs and metrics.
+
+mod logs;
+mod metrics;
+mod programs;
+mod traces;
