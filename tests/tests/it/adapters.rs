@@ -150,33 +150,31 @@ async fn up_and_down(request: &PlanRequest) {
     goes_down(&client, &adapter, &request).await;
 }
 
-impl ScriptedPair {
-    /// Checks the same as [`up_and_down`], for a design whose adapter has not written anything yet.
-    async fn up_and_down(&self, request: &PlanRequest) {
-        let client = self.client().await;
-        let adapter = adapter(QUIRKS).await;
+/// Checks the same as [`up_and_down`], for a design whose adapter has not written anything yet.
+async fn scripted_up_and_down(pair: &ScriptedPair, request: &PlanRequest) {
+    let client = pair.client().await;
+    let adapter = adapter(QUIRKS).await;
 
-        succeeds(&client, through(&adapter, request)).await;
-        self.stays_unchanged(request).await;
-        goes_down(&client, &adapter, &through(&adapter, request)).await;
-    }
+    succeeds(&client, through(&adapter, request)).await;
+    stays_unchanged(pair, request).await;
+    goes_down(&client, &adapter, &through(&adapter, request)).await;
+}
 
-    /// Checks the same from the second deployment on, for a design whose adapter has written its
-    /// objects.
-    async fn again_and_down(&self, request: &PlanRequest) {
-        self.stays_unchanged(request).await;
+/// Checks the same from the second deployment on, for a design whose adapter has written its
+/// objects.
+async fn again_and_down(pair: &ScriptedPair, request: &PlanRequest) {
+    stays_unchanged(pair, request).await;
 
-        let adapter = adapter(QUIRKS).await;
-        goes_down(&self.client().await, &adapter, &through(&adapter, request)).await;
-    }
+    let adapter = adapter(QUIRKS).await;
+    goes_down(&pair.client().await, &adapter, &through(&adapter, request)).await;
+}
 
-    /// Deploys a design again. A scripted cluster takes no PUT, so the adapter does not write the
-    /// same objects over the existing ones, which on an API server has no effect either.
-    async fn stays_unchanged(&self, request: &PlanRequest) {
-        let idle = adapter(&["--ok-nothing"]).await;
-        let again = succeeds(&self.client().await, through(&idle, request)).await;
-        assert_changes(&again, Change::Unchanged);
-    }
+/// Deploys a design again. A scripted cluster takes no PUT, so the adapter does not write the
+/// same objects over the existing ones, which on an API server has no effect either.
+async fn stays_unchanged(pair: &ScriptedPair, request: &PlanRequest) {
+    let idle = adapter(&["--ok-nothing"]).await;
+    let again = succeeds(&pair.client().await, through(&idle, request)).await;
+    assert_changes(&again, Change::Unchanged);
 }
 
 /// Returns the request for another adapter. Of its options, only the default namespace stays.

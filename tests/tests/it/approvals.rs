@@ -5,19 +5,16 @@ mod expectations;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use switchyard_proto::v1::{
-    self, Change, PlanRequest, Verdict, execute_request::Part, execute_response::Event,
-};
-use switchyard_service::status::reason_and_message;
+use switchyard_proto::v1::{self, Change, PlanRequest, Verdict, execute_request::Part};
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Proxy, Rule, Seen},
 };
 use tonic::Status;
-use tonic_types::StatusExt as _;
 
 use crate::harness::{
     objects::config_map,
+    outcomes::{changes, left_overs},
     random::Dice,
     request::with_options,
     seeds::seeds,
@@ -62,25 +59,6 @@ fn tokens_of(preview: &Outcome) -> Vec<Part> {
 fn cluster_of(result: &v1::TargetResult) -> &str {
     let Some(v1::target_result::Target::Cluster(cluster)) = &result.target else { panic!() };
     cluster
-}
-
-pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
-    outcome.events.iter().filter_map(|response| match &response.event {
-        Some(Event::LeftOver(left_over)) => Some(left_over),
-        _ => None,
-    })
-}
-
-/// Returns the violations of a refusal with the reason `STATE_CHANGED`.
-#[track_caller]
-pub(crate) fn changes(refused: Result<Outcome, Status>) -> String {
-    let status = refused.unwrap_err();
-    assert_eq!(reason_and_message(&status).0, "STATE_CHANGED", "{status:?}");
-    let violations = status.get_details_precondition_failure().unwrap().violations;
-    let lines = violations
-        .iter()
-        .map(|violation| format!("{}: {}\n", violation.subject, violation.description));
-    lines.collect()
 }
 
 fn path(stage: &Stage, name: &str) -> String {

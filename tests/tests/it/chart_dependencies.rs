@@ -17,9 +17,9 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     sync::LazyLock,
-    time::{Duration, Instant},
 };
 
+use anyhow::ensure;
 use k8s_openapi::{
     api::{
         batch::v1::Job,
@@ -47,7 +47,7 @@ use uuid::Uuid;
 use crate::harness::{
     design::Design,
     pair::{Pair, SHOP, ScriptedPair},
-    wait::{LIMIT, eventually},
+    wait::{LIMIT, eventually, wait_for},
 };
 
 const BOTH: [&str; 2] = ["east", "west"];
@@ -316,15 +316,12 @@ async fn wait_for_releases(
     namespace: &str,
     wanted: &[(String, String, String)],
 ) {
-    let deadline = Instant::now() + LIMIT;
-    loop {
-        let there = releases(cluster, namespace).await;
-        if there == wanted {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{there:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_for(async || {
+        let found = releases(cluster, namespace).await;
+        ensure!(found == wanted, "the releases are {found:?}");
+        Ok(())
+    })
+    .await;
 }
 
 /// A run in which helm waits for a hook that never ends. `b` depends on `a`, which needs the chart.

@@ -9,9 +9,10 @@ mod older_protos;
 
 use std::{
     process::{Command, ExitStatus},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use anyhow::bail;
 use rustix::process::Signal;
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_tests::{
@@ -25,6 +26,7 @@ use uuid::Uuid;
 use crate::harness::{
     design::Design,
     pair::{SHOP, ScriptedPair},
+    wait::wait_for,
 };
 
 /// Longer than any step here takes.
@@ -255,12 +257,14 @@ impl Stage {
 
 /// Waits until the client has printed a text.
 async fn says(client: &mut Process, text: &str) {
-    let deadline = Instant::now() + LIMIT;
-    while !client.log().contains(text) {
+    wait_for(async || {
+        if client.log().contains(text) {
+            return Ok(());
+        }
         client.check_running().unwrap();
-        assert!(Instant::now() < deadline, "it does not say `{text}`: {}", client.log());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        bail!("it does not say `{text}`: {}", client.log())
+    })
+    .await;
 }
 
 /// Waits until the client has ended. Its output is the transcript that `--nocapture` shows.

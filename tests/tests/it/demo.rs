@@ -6,9 +6,10 @@ use std::{
     process::{Command, ExitStatus, Output, Stdio},
     sync::LazyLock,
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use anyhow::ensure;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
@@ -19,6 +20,8 @@ use switchyard_tests::{
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 use uuid::Uuid;
+
+use crate::harness::wait::wait_for;
 
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);
@@ -75,15 +78,12 @@ impl Demo {
     /// Waits until none of its processes is left. Killed processes can outlive the demo for a
     /// moment.
     async fn nothing_is_left(&self) {
-        let deadline = Instant::now() + SOON;
-        loop {
+        wait_for(async || {
             let left = processes_with(&self.marker);
-            if left.is_empty() {
-                return;
-            }
-            assert!(Instant::now() < deadline, "still there: {left:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            ensure!(left.is_empty(), "still there: {left:?}");
+            Ok(())
+        })
+        .await;
     }
 }
 

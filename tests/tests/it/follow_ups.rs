@@ -11,16 +11,14 @@ use switchyard_tests::{
 };
 use tonic::Status;
 
-use crate::{
-    approvals::{changes, left_overs},
-    harness::{
-        design::design,
-        objects::with,
-        request::with_options,
-        stage::{
-            Stage,
-            runs::{deployments, execute, request},
-        },
+use crate::harness::{
+    design::design,
+    objects::with,
+    outcomes::{changes, left_overs},
+    request::with_options,
+    stage::{
+        Stage,
+        runs::{deployments, execute, request},
     },
 };
 

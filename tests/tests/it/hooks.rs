@@ -15,7 +15,7 @@ use crate::harness::{
     outcomes::{assert_failed, changed},
     request::manifests,
     stage::controlled_stage,
-    wait::until,
+    wait::eventually,
     workspace::{Case, ScriptedCase},
 };
 
@@ -31,7 +31,7 @@ fn hook(object: &Value, events: &str) -> Value {
 
 /// Completes a Job. With the image `never` it does not end, and with `fails` it fails after a
 /// second.
-fn job(object: &Value, image: &str) -> Value {
+fn as_job(object: &Value, image: &str) -> Value {
     let pod = workload(&Value::Null, if image == "fails" { "never" } else { image }, &[])
         ["spec"]["template"]
         .take();
@@ -40,39 +40,30 @@ fn job(object: &Value, image: &str) -> Value {
     with(&with(object, "apiVersion", "batch/v1"), "spec", spec)
 }
 
-impl<C, A> Case<C, A> {
-    fn job(&self, name: &str, image: &str) -> Value {
-        job(&self.object("Job", name), image)
-    }
-
-    fn config(&self, name: &str, value: &str) -> Value {
-        with(&self.object("ConfigMap", name), "data value", value)
-    }
+fn job<C, A>(case: &Case<C, A>, name: &str, image: &str) -> Value {
+    as_job(&case.object("Job", name), image)
 }
 
-impl Case {
-    async fn uid(&self, object: &Value) -> Value {
-        self.live(object).await["metadata"]["uid"].take()
-    }
+async fn uid_of(case: &Case, object: &Value) -> Value {
+    case.live(object).await["metadata"]["uid"].take()
+}
 
-    async fn names(&self, resource: &str) -> Vec<String> {
-        let list =
-            self.api.send("GET", &resource.replace("NS", &self.id), &Value::Null).await.unwrap();
-        list["items"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|object| object["metadata"]["name"].as_str().unwrap().into())
-            .collect()
-    }
+async fn names_in(case: &Case, resource: &str) -> Vec<String> {
+    let list = case.api.send("GET", &resource.replace("NS", &case.id), &Value::Null).await.unwrap();
+    list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|object| object["metadata"]["name"].as_str().unwrap().into())
+        .collect()
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hooks_run_only_where_there_is_a_reason() {
     let case = ScriptedCase::on_loopback().await;
-    let config = case.config("app", "1");
-    let marker = hook(&case.config("marker", "a"), PRE);
+    let config = case.config_map("app", "1");
+    let marker = hook(&case.config_map("marker", "a"), PRE);
     let uid = || case.get(&marker).map(|mut live| live["metadata"]["uid"].take());
     let expect = async |arguments: &str, objects: &[&Value], because: Option<&str>| {
         let before = uid();
@@ -94,8 +85,8 @@ async fn hooks_run_only_where_there_is_a_reason() {
         .await
         .ends(0, &["nothing to change"]);
     expect("--hooks always", &[&config, &marker], Some("pre-upgrade hook")).await;
-    let config = case.config("app", "2");
-    let more = case.config("more", "1");
+    let config = case.config_map("app", "2");
+    let more = case.config_map("more", "1");
     expect("", &[&config, &more, &marker], Some("an object changes")).await;
     expect("", &[&config, &marker], None).await;
     expect("--prune", &[&config, &marker], Some("an object changes")).await;
@@ -103,9 +94,9 @@ async fn hooks_run_only_where_there_is_a_reason() {
     case.delete(&config).await;
     expect("", &[&config, &marker], None).await;
     assert!(case.has(&config));
-    let changed = hook(&case.config("marker", "b"), PRE);
+    let changed = hook(&case.config_map("marker", "b"), PRE);
     expect("", &[&config, &changed], Some("a hook is new or has changed")).await;
-    expect("--no-hooks", &[&case.config("app", "3"), &changed], None).await;
+    expect("--no-hooks", &[&case.config_map("app", "3"), &changed], None).await;
     let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
     case.api.add(Rule::patch("/configmaps/more", invalid));
     case.run("deploy --no-hooks", &[&config, &changed, &more]).await.ends(4, &[]);
@@ -124,7 +115,7 @@ async fn hooks_run_only_where_there_is_a_reason() {
 async fn failed_migration_holds_the_release_back_and_runs_again() {
     let case = Case::new("hooks-fail").await;
     let web = |image| workload(&case.object("Deployment", "web"), image, &[]);
-    let migrate = |image| hook(&case.job("migrate", image), PRE);
+    let migrate = |image| hook(&job(&case, "migrate", image), PRE);
     case.run("deploy", &[&migrate("v1"), &web("v1")])
         .await
         .ends(0, &["ran Job", "pre-install", "1 hook ran"]);
@@ -140,11 +131,11 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
                 "partly changed",
             ],
         );
-        uids.push(case.uid(&migrate("fails")).await);
+        uids.push(uid_of(&case, &migrate("fails")).await);
     }
     assert!(uids[0] != uids[1] && image(&case.live(&web("v1")).await) == "v1");
 
-    let check = hook(&case.job("check", "fails"), "post-upgrade");
+    let check = hook(&job(&case, "check", "fails"), "post-upgrade");
     let rolled_back = case.run("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
     rolled_back.ends(
         4,
@@ -160,7 +151,7 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
 async fn migration_that_does_not_end_holds_the_release_back_and_runs_again() {
     let stage = controlled_stage().await;
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
-    let migrate = |image| hook(&job(&in_shop("Job", "migrate"), image), PRE);
+    let migrate = |image| hook(&as_job(&in_shop("Job", "migrate"), image), PRE);
 
     let request = manifests(&[&migrate("never"), &web])
         .options(|options| options.step_timeout = Duration::from_secs(30).try_into().ok());
@@ -179,15 +170,15 @@ async fn generated_password_outlives_upgrades_and_a_repeated_install() {
     let secret = |key: &str| {
         hook(&with(&case.object("Secret", "key"), "stringData key", key), "pre-install")
     };
-    let check = |image| hook(&case.job("check", image), "post-install");
-    case.run("deploy", &[&secret("first"), &case.config("app", "1"), &check("fails")])
+    let check = |image| hook(&job(&case, "check", image), "post-install");
+    case.run("deploy", &[&secret("first"), &case.config_map("app", "1"), &check("fails")])
         .await
         .ends(4, &[]);
     let first = case.get(&secret("")).unwrap();
-    case.run("deploy", &[&secret("second"), &case.config("app", "1"), &check("v1")])
+    case.run("deploy", &[&secret("second"), &case.config_map("app", "1"), &check("v1")])
         .await
         .ends(0, &["post-install"]);
-    case.run("deploy --prune", &[&secret("third"), &case.config("app", "2")])
+    case.run("deploy --prune", &[&secret("third"), &case.config_map("app", "2")])
         .await
         .ends(0, &[": 1 configured"]);
     assert_eq!(case.get(&secret("")).unwrap(), first);
@@ -196,14 +187,14 @@ async fn generated_password_outlives_upgrades_and_a_repeated_install() {
 #[tokio::test]
 async fn what_helm_has_installed_is_upgraded() {
     let case = Case::new("hooks-adopt").await;
-    let config = case.config("app", "1");
+    let config = case.config_map("app", "1");
     let secret = hook(&case.object("Secret", "key"), "pre-install");
     case.api
         .restore(&annotated(&config, json!({"meta.helm.sh/release-name": "app"})))
         .await
         .unwrap();
     let first = case.api.restore(&secret).await.unwrap();
-    let marker = hook(&case.config("marker", "a"), "pre-upgrade");
+    let marker = hook(&case.config_map("marker", "a"), "pre-upgrade");
     case.api.restore(&marker).await.unwrap();
     let ran = case.run("deploy --take-ownership", &[&config, &secret, &marker]).await;
     ran.ends(0, &["pre-upgrade", "1 hook ran"]);
@@ -220,28 +211,38 @@ async fn hook_deletes_no_data_and_nothing_of_others() {
         annotated(object, annotations)
     };
     let claim = policy(&case.object("PersistentVolumeClaim", "data"), json!({}));
-    let kept = policy(&case.config("kept", "a"), json!({"helm.sh/resource-policy": "keep"}));
+    let kept = policy(&case.config_map("kept", "a"), json!({"helm.sh/resource-policy": "keep"}));
     let copy = |value| {
-        policy(&case.config("app", value), json!({"helm.sh/hook-delete-policy": "hook-succeeded"}))
+        policy(
+            &case.config_map("app", value),
+            json!({"helm.sh/hook-delete-policy": "hook-succeeded"}),
+        )
     };
     let generated = with(
-        &hook(&case.job("", "v1"), PRE),
+        &hook(&job(&case, "", "v1"), PRE),
         "metadata",
         json!({"generateName": "x-", "annotations": {"helm.sh/hook": PRE}}),
     );
     let mut uids = Vec::new();
     for value in ["1", "2"] {
-        case.run("deploy", &[&claim, &kept, &copy(value), &case.config("app", value), &generated])
-            .await
-            .ends(0, &[]);
-        uids.push([case.uid(&claim).await, case.uid(&kept).await, case.uid(&copy(value)).await]);
+        case.run(
+            "deploy",
+            &[&claim, &kept, &copy(value), &case.config_map("app", value), &generated],
+        )
+        .await
+        .ends(0, &[]);
+        uids.push([
+            uid_of(&case, &claim).await,
+            uid_of(&case, &kept).await,
+            uid_of(&case, &copy(value)).await,
+        ]);
     }
     assert_eq!(uids[0], uids[1]);
     assert_eq!(case.live(&copy("")).await["metadata"]["annotations"]["helm.sh/hook"], Value::Null);
-    assert_eq!(case.names("/apis/batch/v1/namespaces/NS/jobs").await.len(), 2);
+    assert_eq!(names_in(&case, "/apis/batch/v1/namespaces/NS/jobs").await.len(), 2);
 
-    let theirs = case.api.restore(&case.config("theirs", "theirs")).await.unwrap();
-    let objects = [&case.config("app", "3"), &hook(&case.config("theirs", "ours"), PRE)];
+    let theirs = case.api.restore(&case.config_map("theirs", "theirs")).await.unwrap();
+    let objects = [&case.config_map("app", "3"), &hook(&case.config_map("theirs", "ours"), PRE)];
     case.run("deploy --dry-run", &objects).await.ends(4, &["would fail", "exists and is no hook"]);
     case.run("deploy", &objects).await.ends(4, &["[NOT_OURS]"]);
     assert_eq!(case.live(&theirs).await, theirs);
@@ -250,14 +251,14 @@ async fn hook_deletes_no_data_and_nothing_of_others() {
 #[tokio::test]
 async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approved_as_unchanged() {
     let case = ScriptedCase::on_loopback().await;
-    let config = case.config("app", "1");
+    let config = case.config_map("app", "1");
     case.run("deploy", &[&config]).await.ends(0, &[]);
-    let job = hook(&with(&case.job("clean", "v1"), "spec suspend", true), "pre-upgrade");
+    let job = hook(&with(&job(&case, "clean", "v1"), "spec suspend", true), "pre-upgrade");
     let line = case.line("deploy", &[&config, &job]).replace(" -y", "");
     let mut going = case.user.on_terminal(&line).await;
     going.until("[y/N]").await;
     going.types("y\n").await;
-    until(async || case.has(&job)).await;
+    eventually("the Job of the hook", async || case.has(&job)).await;
     case.delete(&config).await;
     case.edit(&job, |job| job["spec"]["suspend"] = false.into());
     going.end().await.ends(0, &["1 created, 1 hook ran"]);
@@ -272,25 +273,25 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
     let namespace = case.cluster_scoped("Namespace");
     let account = hook(&case.object("ServiceAccount", "hooks"), "pre-install,pre-delete");
     let [before, after] =
-        ["pre-delete", "post-delete"].map(|event| hook(&case.job(event, "v1"), event));
-    let test = |image| hook(&case.job("test", image), "test");
+        ["pre-delete", "post-delete"].map(|event| hook(&job(&case, event, "v1"), event));
+    let test = |image| hook(&job(&case, "test", image), "test");
     let by_name = async |arguments: &str| {
         case.user.run(&format!("switchyard {arguments} --name {}", case.id)).await
     };
     by_name("test").await.ends(4, &[]).notes(&["no test hook was found"]);
-    let config = case.config("app", "1");
+    let config = case.config_map("app", "1");
     case.run("deploy", &[&namespace, &config, &account, &before, &after, &test("v1")])
         .await
         .ends(0, &["1 hook ran"]);
     assert_eq!(
-        case.names(&format!("/api/v1/namespaces/{default_namespace}/secrets")).await,
+        names_in(&case, &format!("/api/v1/namespaces/{default_namespace}/secrets")).await,
         [""; 0]
     );
     by_name("test").await.ends(0, &["ran Job", "/test test", "1 hook ran"]);
     case.line("", &[&config, &test("fails")]);
     by_name("test -f app.yaml").await.ends(4, &["a test hook, has failed"]);
 
-    let failing = hook(&case.job("pre-delete", "fails"), "pre-delete");
+    let failing = hook(&job(&case, "pre-delete", "fails"), "pre-delete");
     case.run("deploy", &[&namespace, &config, &account, &failing, &after]).await.ends(0, &[]);
     by_name("undeploy -y").await.ends(4, &["a pre-delete hook, has failed"]);
     assert!(case.api.has(&config).await && !case.api.has(&after).await);
@@ -324,7 +325,7 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
     case.api.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
     let going = case.start("deploy --report r.html", &[&planned, &pod]).await;
-    until(async || case.has(&pod)).await;
+    eventually("the pod of the hook", async || case.has(&pod)).await;
     let container = json!({
         "name": "c",
         "image": "i",
@@ -400,7 +401,7 @@ async fn credentials_without_rights_to_secrets_run_hooks_each_time_and_are_told_
     let verbs = ["get", "list", "watch", "create", "patch", "delete"];
     case.cluster.grant_in(&case.id, &case.id, &verbs, "", &["configmaps"]).await.unwrap();
     case.user.write("narrow", &case.cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
-    let objects = [&case.config("app", "1"), &hook(&case.config("marker", ""), PRE)];
+    let objects = [&case.config_map("app", "1"), &hook(&case.config_map("marker", ""), PRE)];
     let flags = format!("--kubeconfig narrow -n {}", case.id);
     for event in ["pre-install", "pre-upgrade"] {
         case.run(&format!("deploy {flags}"), &objects)
@@ -417,9 +418,9 @@ async fn credentials_without_rights_to_secrets_run_hooks_each_time_and_are_told_
 #[tokio::test]
 async fn unknown_field_does_not_keep_a_recorded_hook_from_running() {
     let case = Case::new("hooks-unknown-field").await;
-    let mut job = hook(&case.job("farewell", "v1"), "pre-delete");
+    let mut job = hook(&job(&case, "farewell", "v1"), "pre-delete");
     job["spec"]["template"]["spec"]["containers"][0]["imagePolicy"] = "Always".into();
-    case.run("deploy", &[&case.config("app", "1"), &job]).await.ends(0, &[]);
+    case.run("deploy", &[&case.config_map("app", "1"), &job]).await.ends(0, &[]);
     case.run("undeploy --dry-run", &[]).await.ends(0, &["> run Job"]);
     case.run("undeploy", &[])
         .await
@@ -431,16 +432,20 @@ async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_no
 {
     let case = Case::new("hooks-legacy").await;
     let secret = |key: &str| with(&case.object("Secret", "key"), "stringData key", key);
-    case.run("deploy", &[&secret("first"), &case.job("migrate", "v1"), &case.config("app", "1")])
-        .await
-        .ends(0, &[]);
-    for (object, events) in [(secret(""), "pre-install"), (case.job("migrate", "v1"), PRE)] {
+    case.run(
+        "deploy",
+        &[&secret("first"), &job(&case, "migrate", "v1"), &case.config_map("app", "1")],
+    )
+    .await
+    .ends(0, &[]);
+    for (object, events) in [(secret(""), "pre-install"), (job(&case, "migrate", "v1"), PRE)] {
         case.api.edit(&object, json!({"annotations": {"helm.sh/hook": events}})).await;
     }
     let first = case.live(&secret("")).await;
 
-    let hooks = [hook(&secret("second"), "pre-install"), hook(&case.job("migrate", "v2"), PRE)];
-    let ran = case.run("deploy --prune", &[&hooks[0], &hooks[1], &case.config("app", "2")]).await;
+    let hooks = [hook(&secret("second"), "pre-install"), hook(&job(&case, "migrate", "v2"), PRE)];
+    let ran =
+        case.run("deploy --prune", &[&hooks[0], &hooks[1], &case.config_map("app", "2")]).await;
 
     ran.ends(0, &["pre-upgrade", "1 hook ran"]);
     assert_eq!(case.live(&secret("")).await, first);

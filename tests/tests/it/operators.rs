@@ -15,6 +15,7 @@ use crate::harness::{
     outcomes::warnings,
     request::{Request, manifests},
     stage::{Stage, controlled_stage, define_widgets, exists},
+    wait::eventually,
 };
 
 const DOWN: &str = "Internal error occurred: failed calling webhook \"check.example.com\": failed to \
@@ -76,9 +77,7 @@ impl Version {
 /// Lets the webhook accept everything once `repair` has been written. Until then, the application
 /// must not have moved on without its settings.
 async fn recover_with(stage: &Stage, repair: &Version) {
-    while !repair.webhook_is_on(stage) {
-        sleep(Duration::from_millis(100)).await;
-    }
+    eventually("the repaired webhook", async || repair.webhook_is_on(stage)).await;
     sleep(Duration::from_secs(1)).await;
 
     let web = stage.east.scripted().get(&path(&repair.web)).unwrap();
@@ -259,9 +258,9 @@ async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollba
         stage.east.add(Rule::get("/v1/widgets", refusal("conversion webhook for shop failed")));
         stage.east.scripted().edit(&path(&pod), |pod| pod["status"]["phase"] = "Succeeded".into());
 
-        while image(&stage.east.scripted().get(&path(&former)).unwrap()) != image(&former) {
-            sleep(Duration::from_millis(100)).await;
-        }
+        let is_reverted =
+            async || image(&stage.east.scripted().get(&path(&former)).unwrap()) == image(&former);
+        eventually("the former image", is_reverted).await;
         sleep(Duration::from_secs(10)).await;
         stage.east.clear();
         is_healed.set(true);

@@ -7,7 +7,7 @@ use std::{
     io::{BufRead as _, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use k8s_openapi::{
@@ -26,7 +26,7 @@ use switchyard_tests::sandbox::{
     ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite,
 };
 
-use crate::harness::world::World;
+use crate::harness::{wait::eventually, world::World};
 
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);
@@ -34,14 +34,6 @@ const SOON: Duration = Duration::from_secs(300);
 fn config_map(name: &str) -> ConfigMap {
     let metadata = ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() };
     ConfigMap { metadata, ..ConfigMap::default() }
-}
-
-async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
-    while !done().await {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 fn code(error: &kube::Error) -> u16 {

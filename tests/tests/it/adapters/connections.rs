@@ -20,7 +20,10 @@ use tokio::{
 };
 use tonic::Code;
 
-use super::{CONFIG_MAP, config_map, deploy, failure, of, planning_client, within};
+use super::{
+    CONFIG_MAP, again_and_down, config_map, deploy, failure, of, planning_client,
+    scripted_up_and_down, within,
+};
 use crate::harness::{
     design::{Design, ThroughAdapter},
     pair::{SHOP, ScriptedPair, log_with},
@@ -56,7 +59,7 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
         );
         assert!(message.contains(&address.to_string()) && message.contains("refused"), "{message}");
     }
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// A host name that does not resolve is a usable address that does not answer.
@@ -75,7 +78,7 @@ async fn host_that_does_not_exist_fails_its_component_alone() {
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE");
     assert!(message.contains("does-not-exist.invalid:10000"), "{message}");
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// If nothing answers a dial, its timeout ends the wait, once for all components.
@@ -114,7 +117,7 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
             "{message}"
         );
     }
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// An adapter that accepts a connection and never answers fails at the step's timeout, and may have
@@ -133,7 +136,7 @@ async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// A hanging adapter learns the deadline, and that the caller is gone.
@@ -149,7 +152,7 @@ async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     let end = adapter.wait_for(LIMIT, |entry| entry.event == "end").await.unwrap();
     assert!(end.left);
     assert!(adapter.calls()[0].deadline.is_some_and(|left| left < RUNS_OUT_MS));
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// A channel to a restarted peer serves the next call; if the peer is gone, nothing was sent.
@@ -172,7 +175,7 @@ async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_
     assert_eq!(third.outcomes()["routes"], Outcome::Failed);
     let (reason, message) = failure(&third, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// Answers every connection with these bytes, or none, and closes it.
@@ -212,7 +215,7 @@ async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
         assert_eq!(reported, reason, "{message}");
         assert!(message.contains(&address.to_string()) && message.contains(what), "{message}");
         assert!(!message.contains("may have acted"), "{message}");
-        pair.up_and_down(&request).await;
+        scripted_up_and_down(&pair, &request).await;
     }
 }
 
@@ -228,7 +231,7 @@ async fn adapter_that_was_started_since_serves_the_next_run() {
     let _adapter = Adapter::prepare().at(address).start().await.unwrap();
     let second = pair.run(request.clone()).await;
     assert_eq!(second.verdict(), Verdict::Succeeded, "{:#?}", second.summary);
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 #[tokio::test]
@@ -251,7 +254,7 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     assert_eq!(span.attribute("server.port"), Some(address.port().to_string().as_str()));
     assert!(trace.is_below(span, trace.named("step routes").next().unwrap()), "{}", trace.tree());
     assert_eq!(failed_dials(&pair, &outcome, address).await, 1);
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 #[tokio::test]
@@ -267,7 +270,7 @@ async fn ipv6_literal_is_an_address() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let row = &outcome.summary.rows[0];
     assert_eq!(row.fulfilled_by, [adapter.address().to_string()]);
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// In the planner, an address that cannot be dialled stops everything, and is named.
@@ -392,7 +395,7 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
             tokio::join!(client.run(within(request.clone(), RUNS_OUT), sent.into()), dialled);
         outcome.unwrap();
         while listener.accept().is_ok() {}
-        pair.up_and_down(&request).await;
+        scripted_up_and_down(&pair, &request).await;
     }
 }
 
@@ -430,7 +433,7 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     let row = outcome.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert!(row.fulfilled_by.is_empty(), "{row:?}");
     adapter.kill();
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// Returns the number of failed dials of an address in the executor's log, once that has the end of

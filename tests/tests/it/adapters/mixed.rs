@@ -12,8 +12,8 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, MESH, by_adapter, config_map, deploy, failure, get, namespace, of, ownership,
-    planning_client, run, stored, undeploy, up_and_down,
+    CONFIG_MAP, MESH, again_and_down, by_adapter, config_map, deploy, failure, get, namespace, of,
+    ownership, planning_client, run, stored, undeploy, up_and_down,
 };
 use crate::harness::{
     design::{Design, ThroughAdapter},
@@ -152,7 +152,7 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
     assert!(message.contains(&address.to_string()), "{message}");
     assert!(stored(&pair.east, "base").is_some());
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// A dry run asks the clusters and never calls the adapter, whose address need not even be usable.
@@ -273,7 +273,7 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     assert_eq!(ours.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(ours.attribute("server.port"), Some(adapter.address().port().to_string().as_str()));
     assert!(adapter.calls()[0].traceparent.contains(parent.trace_id()));
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 #[tokio::test]

@@ -12,7 +12,8 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, POLICY, config_map, deploy, failure, namespace, of, policy, undeploy, up_and_down,
+    CONFIG_MAP, POLICY, again_and_down, config_map, deploy, failure, namespace, of, policy,
+    scripted_up_and_down, undeploy, up_and_down,
 };
 use crate::harness::{
     design::{Design, ThroughAdapter},
@@ -72,7 +73,7 @@ async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
     let reported: Vec<_> =
         reported.iter().map(|(name, deletes)| (name.as_str(), *deletes)).collect();
     assert_eq!(reported, [("first", false), ("second", false), ("second", true), ("first", true)]);
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// If the registry names a protocol, only that one is tried.
@@ -98,7 +99,7 @@ async fn protocol_of_the_registry_is_the_only_one() {
         "{message}"
     );
     assert_eq!(methods(&old), ["Provision"]);
-    pair.again_and_down(&through(&both, AdapterProtocol::Auto)).await;
+    again_and_down(&pair, &through(&both, AdapterProtocol::Auto)).await;
 }
 
 /// Two runs at once never cause two calls at once, and the requests contain what adapters can
@@ -138,7 +139,7 @@ async fn calls_to_one_address_never_overlap() {
     }
     let connections = adapter.entries().iter().filter(|entry| entry.event == "connection").count();
     assert_eq!(connections, 1, "one channel an address");
-    tokio::join!(pair.again_and_down(&requests[0]), pair.again_and_down(&requests[1]));
+    tokio::join!(again_and_down(&pair, &requests[0]), again_and_down(&pair, &requests[1]));
 }
 
 /// After a call without a response in time, the adapter is given some rest. The next call is made
@@ -166,7 +167,7 @@ async fn call_after_one_that_timed_out_comes_later_and_says_so() {
     let third = pair.run(third).await;
     assert!(super::by_adapter(&third, "third").warnings.is_empty(), "{:#?}", third.results);
     for request in &requests {
-        pair.again_and_down(request).await;
+        again_and_down(&pair, request).await;
     }
 }
 
@@ -213,7 +214,7 @@ async fn adapter_without_room_is_asked_again() {
     let refused =
         adapter.entries().iter().filter(|entry| entry.code == "ResourceExhausted").count();
     assert!(refused >= 1);
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// Credentials that an adapter quotes are not passed on.
@@ -304,5 +305,5 @@ async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
     let client = pair.client_of(&executor).await;
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }

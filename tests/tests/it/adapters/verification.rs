@@ -1,22 +1,20 @@
 //! Checks on the clusters after an adapter's response.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, Verdict};
 use switchyard_tests::{chart, client, fault::Proxy, sandbox::Cluster};
 
 use super::{
-    CONFIG_MAP, MESH, POLICY, adapter, by_adapter, config_map, deploy, failure, namespace, of,
-    policy, run, seen, stored, undeploy, up_and_down, within,
+    CONFIG_MAP, MESH, POLICY, adapter, again_and_down, by_adapter, config_map, deploy, failure,
+    namespace, of, policy, run, scripted_up_and_down, seen, stored, undeploy, up_and_down, within,
 };
 use crate::harness::{
     clusters::scripted_cluster,
     design::{Design, ThroughAdapter},
     pair::{Pair, SHOP, ScriptedPair},
     user::User,
-    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
+    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
 };
 
 fn routes_and_front(namespace: &str) -> Design {
@@ -44,7 +42,7 @@ async fn ok_with_nothing_done_is_indeterminate() {
         adapter.address()
     );
     assert!(message.starts_with(&wanted), "{message}");
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// The adapter returns UNKNOWN without a message, after half of the clusters were written.
@@ -94,7 +92,7 @@ async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let written = adapter.wait_for(LIMIT, |entry| entry.event == "written").await.unwrap();
     assert!(written.left);
     assert!(stored(&pair.west, "routes").is_some(), "as the message said");
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// An adapter that dies after its work is called once, and the check of the clusters decides.
@@ -111,7 +109,7 @@ async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
         "{target:#?}"
     );
     assert_eq!(adapter.calls().len(), 1);
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// An adapter that dies before its work is also called only once, and the check of the clusters
@@ -133,7 +131,7 @@ async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again(
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0].run, outcome.summary.run_id, "a call says what it belongs to");
     assert_eq!(calls[0].step, outcome.result("routes").unwrap().step_id);
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// A component that is no object of any cluster cannot be checked.
@@ -170,7 +168,7 @@ async fn removal_that_left_the_object_failed() {
             && message.contains("cluster east has the object"),
         "{message}"
     );
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// A refusal that the adapter swallows is not a success, but a first creation is.
@@ -257,7 +255,7 @@ async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
     assert_eq!(second.outcomes()["routes"], Outcome::Indeterminate);
     let (_, message) = failure(&second, "routes");
     assert!(message.contains("not as declared: spec is "), "{message}");
-    pair.again_and_down(&request).await;
+    again_and_down(&pair, &request).await;
 }
 
 /// Adapters of ProcessOAM create objects from the spec only.
@@ -402,7 +400,7 @@ async fn component_without_a_namespace_gets_the_default_one() {
         assert_eq!(by_adapter(&outcome, "routes").change(), change);
     }
     assert_eq!(adapter.calls()[0].component["configuration"]["metadata"]["namespace"], SHOP);
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// An object that is gone counts as removed, whatever the adapter answers.
@@ -422,7 +420,7 @@ async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
         target.warnings.iter().any(|warning| warning.contains("the release is stuck")),
         "{target:#?}"
     );
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// If no object exists, the adapter is not called, and so no namespace is created.
@@ -461,7 +459,7 @@ async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
     );
     let calls = adapter.calls();
     assert_eq!(calls.last().unwrap().servers, [vec![pair.east.url()]], "{calls:#?}");
-    pair.up_and_down(&request).await;
+    scripted_up_and_down(&pair, &request).await;
 }
 
 /// Objects of adapters are waited for too, and their readiness is reported beside the outcome.
@@ -488,7 +486,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         let found = ["east", "west"].map(|cluster| seen[cluster].readiness());
         assert_eq!(found, [readiness; 2], "{component}: {seen:#?}");
     }
-    pair.again_and_down(&plain).await;
+    again_and_down(&pair, &plain).await;
 }
 
 /// The check also forgets a kind that is no longer served.
@@ -569,11 +567,8 @@ async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool 
 }
 
 async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while ask(cluster, "GET", path, &Value::Null).await != is_served {
-        assert!(tokio::time::Instant::now() < deadline, "{path} did not come or go");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_as_wanted = async || ask(cluster, "GET", path, &Value::Null).await == is_served;
+    eventually(&format!("{path} to come or go"), is_as_wanted).await;
 }
 
 #[tokio::test]

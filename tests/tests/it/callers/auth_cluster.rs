@@ -1,7 +1,5 @@
 //! The requests to the auth cluster: with many contexts, and over connections that fall silent.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use switchyard_proto::v1::{ExecutorServiceGetCapabilitiesRequest, ListRunsRequest};
 use switchyard_tests::{
@@ -11,7 +9,8 @@ use switchyard_tests::{
     tenants,
 };
 
-use super::fixture::{Stage, connect};
+use super::fixture::{DENIED, Stage, connect, parts, refused, run};
+use crate::harness::wait::eventually;
 
 /// Starts an executor whose contexts `c0`, `c1` and so on all lead to the auth cluster at `url`.
 async fn start(stage: &Stage, url: &str, contexts: usize, cache: &str) -> Running {
@@ -52,8 +51,17 @@ async fn lists_reuse_their_denials() {
         stage.home.seen().len()
     };
     assert!(reviews().await > 20);
-    // Longer than the denial of a call is reused.
-    tokio::time::sleep(Duration::from_secs(6)).await;
+
+    // The denial of a call is reused for a shorter time. This one is newer than those of the lists.
+    let stranger = connect(&executor, &stage.tenant("stranger", &[], &[]).await).await;
+    let denied_call_is_reviewed = async || {
+        stage.home.forget();
+        refused(run(&stranger, parts("", &stage.draft(&["c0"]))).await, DENIED);
+        !stage.home.seen().is_empty()
+    };
+    assert!(denied_call_is_reviewed().await);
+    eventually("the denial of the call to expire", denied_call_is_reviewed).await;
+
     assert_eq!(reviews().await, 0);
 }
 

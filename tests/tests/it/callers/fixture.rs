@@ -1,8 +1,9 @@
 //! The environment of these tests: tenants, and the contexts `home`, `east` and `west`, each behind
 //! its own proxy.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
+use anyhow::ensure;
 use prost::Message as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
@@ -22,7 +23,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
 
-use crate::harness::wait::within;
+use crate::harness::wait::{wait_for, within};
 
 /// The code and the reason of a refusal.
 pub(super) type Refusal = (Code, &'static str);
@@ -184,14 +185,10 @@ pub(super) async fn get(client: &Client, run_id: &str) -> Result<GetRunResponse,
 
 /// Waits until a run has ended.
 pub(super) async fn ended(client: &Client, run_id: &str) -> GetRunResponse {
-    within(async {
-        loop {
-            let run = get(client, run_id).await.unwrap();
-            if run.summary.is_some() {
-                return run;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+    wait_for(async || {
+        let run = get(client, run_id).await.unwrap();
+        ensure!(run.summary.is_some(), "the run {run_id} has not ended");
+        Ok(run)
     })
     .await
 }

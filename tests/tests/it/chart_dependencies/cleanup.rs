@@ -2,11 +2,13 @@
 
 use std::os::unix::fs::DirBuilderExt as _;
 
+use anyhow::ensure;
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::chart::Serving;
 
 use super::*;
+use crate::harness::wait::{eventually, wait_for};
 
 /// Returns the processes that work below a folder, without zombies.
 fn processes_in(folder: &std::path::Path) -> Vec<i32> {
@@ -22,11 +24,12 @@ fn processes_in(folder: &std::path::Path) -> Vec<i32> {
 /// Waits until a new executor has cleaned up: it listens as soon as its address is written, and
 /// cleans up before its first response.
 async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !wanted(&stand.scratch()) {
-        assert!(Instant::now() < deadline, "{:?} is left", stand.scratch());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_for(async || {
+        let files = stand.scratch();
+        ensure!(wanted(&files), "{files:?} is left");
+        Ok(())
+    })
+    .await;
 }
 
 /// Helm ends with a killed executor, the release is marked as failed, and the next executor removes
@@ -44,11 +47,7 @@ async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeco
     let executor = Pid::from_raw(stand.executor.process().id() as i32).unwrap();
     kill_process(executor, Signal::KILL).unwrap();
     hanging.wait_for(&stand, "failed").await;
-    let deadline = Instant::now() + LIMIT;
-    while !processes_in(&scratch).is_empty() {
-        assert!(Instant::now() < deadline, "helm goes on");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("helm to end", async || processes_in(&scratch).is_empty()).await;
     assert!(stand.scratch().len() > 1, "a killed executor cannot remove its folders");
 
     let helm = real_helm().await;

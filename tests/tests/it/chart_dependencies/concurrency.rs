@@ -3,7 +3,7 @@
 use switchyard_proto::v1::{Change, Outcome, execute_response::Event};
 
 use super::*;
-use crate::harness::control_planes::heavy;
+use crate::harness::{control_planes::heavy, wait::eventually};
 
 /// A run whose charts all hang leaves slots for others.
 #[tokio::test]
@@ -29,11 +29,8 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     let begun = hanging.next().await.unwrap().unwrap();
     assert!(matches!(begun.event, Some(Event::RunStarted(_))));
     // As many as the slots of one run on one cluster.
-    let deadline = Instant::now() + LIMIT;
-    while releases(east, &namespaces[0]).await.len() < 4 {
-        assert!(Instant::now() < deadline, "the charts do not hang");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("four charts to hang", async || releases(east, &namespaces[0]).await.len() >= 4)
+        .await;
     let name = unique("beside");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespaces[1], &[]);

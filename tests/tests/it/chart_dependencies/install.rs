@@ -6,6 +6,7 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::adapter::{self, Adapter};
 
 use super::*;
+use crate::harness::wait::eventually;
 
 /// One install per cluster for ten components of a kind that the chart defines, before the first of
 /// them. One model's chart is in a registry, the other's on a host.
@@ -433,11 +434,7 @@ pub(super) async fn install_by_hand(
 }
 
 async fn wait_for_any_release(cluster: &Cluster, namespace: &str) {
-    let deadline = Instant::now() + LIMIT;
-    while releases(cluster, namespace).await.is_empty() {
-        assert!(Instant::now() < deadline, "helm has not begun");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("helm to begin", async || !releases(cluster, namespace).await.is_empty()).await;
 }
 
 #[tokio::test]

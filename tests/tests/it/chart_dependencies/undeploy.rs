@@ -3,6 +3,7 @@
 use switchyard_proto::v1::{Change, Outcome, Verdict};
 
 use super::*;
+use crate::harness::wait::eventually;
 
 fn removing(request: &PlanRequest) -> PlanRequest {
     with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
@@ -171,7 +172,10 @@ async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
     let binding = async {
         let patch =
             serde_json::json!({"metadata": {"finalizers": null}, "status": {"phase": "Bound"}});
-        crate::harness::wait::until(async || api.send("PATCH", &path, &patch).await.is_ok()).await;
+        eventually("the object to accept a patch", async || {
+            api.send("PATCH", &path, &patch).await.is_ok()
+        })
+        .await;
         api.send("PATCH", &format!("{path}/status"), &patch).await.unwrap();
     };
     tokio::join!(stand.run(request.clone()), binding);

@@ -3,7 +3,7 @@
 
 mod webhook;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Failure, Outcome, PlanRequest, RunOptions, Verdict};
@@ -11,9 +11,13 @@ use switchyard_tests::{
     client,
     sandbox::{Cluster, ControlPlane, audit},
 };
-use tokio::time::Instant;
 
-use crate::harness::{control_planes::SharedPlane, design::Design, pair::Pair, wait::LIMIT};
+use crate::harness::{
+    control_planes::SharedPlane,
+    design::Design,
+    pair::Pair,
+    wait::{LIMIT, eventually},
+};
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 
@@ -25,14 +29,6 @@ pub(super) async fn post(
     let request = http::Request::post(path).header("content-type", "application/json");
     let request = request.body(object.to_string().into_bytes()).unwrap();
     cluster.client().await.unwrap().request::<Value>(request).await
-}
-
-pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 async fn try_run(

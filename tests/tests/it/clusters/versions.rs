@@ -1,7 +1,6 @@
 //! The oldest and the newest supported API server, and one without aggregated discovery.
 
-use std::time::Duration;
-
+use anyhow::ensure;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
@@ -9,7 +8,12 @@ use switchyard_tests::{
     sandbox::{Builder, Cluster, ControlPlane, Tool, Toolbox},
 };
 
-use crate::harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT};
+use crate::harness::{
+    control_planes::heavy,
+    design::Design,
+    pair::Pair,
+    wait::{LIMIT, wait_for},
+};
 
 /// Returns a namespace, a CRD, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {
@@ -82,23 +86,18 @@ fn assert_all(outcome: &Outcome, change: Change) {
 async fn finish(cluster: &Cluster, namespace: &str) {
     let client = cluster.client().await.unwrap();
     let path = format!("/api/v1/namespaces/{namespace}");
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    loop {
+    let mut object = wait_for(async || {
         let request = http::Request::get(&path).body(Vec::new()).unwrap();
-        let mut object = client.request::<Value>(request).await.unwrap();
-        if object["metadata"]["deletionTimestamp"].is_string() {
-            object["spec"]["finalizers"] = json!([]);
-            let request = http::Request::put(format!("{path}/finalize"))
-                .header("content-type", "application/json");
-            client
-                .request::<Value>(request.body(object.to_string().into_bytes()).unwrap())
-                .await
-                .unwrap();
-            return;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "namespace {namespace} was never deleted");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        let object = client.request::<Value>(request).await.unwrap();
+        ensure!(object["metadata"]["deletionTimestamp"].is_string(), "{path} was not deleted");
+        Ok(object)
+    })
+    .await;
+
+    object["spec"]["finalizers"] = json!([]);
+    let request =
+        http::Request::put(format!("{path}/finalize")).header("content-type", "application/json");
+    client.request::<Value>(request.body(object.to_string().into_bytes()).unwrap()).await.unwrap();
 }
 
 /// Tests a dry run, a deploy, a second deploy, and an undeploy with a namespace that first has an

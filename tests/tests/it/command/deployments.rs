@@ -12,13 +12,11 @@ use crate::harness::{
     world::World,
 };
 
-impl User {
-    /// Returns the deployments with this name as JSON.
-    pub(super) async fn found(&self, name: &str) -> Vec<Value> {
-        let ran = self.run("switchyard list -o json").await;
-        let all = ran.ends(0, &[]).json().into_iter().map(|mut line| line["deployment"].take());
-        all.filter(|deployment| deployment["name"] == name).collect()
-    }
+/// Returns the deployments with this name as JSON.
+pub(super) async fn deployments_named(user: &User, name: &str) -> Vec<Value> {
+    let ran = user.run("switchyard list -o json").await;
+    let all = ran.ends(0, &[]).json().into_iter().map(|mut line| line["deployment"].take());
+    all.filter(|deployment| deployment["name"] == name).collect()
 }
 
 #[tokio::test]
@@ -106,7 +104,7 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
         .ends(5, &["healthy: 1 ready", "cluster down cannot be read"]);
 
     user.run(&format!("switchyard undeploy {}", flags("test"))).await.ends(0, &["2 deleted"]);
-    let left = user.found("listed").await;
+    let left = deployments_named(&user, "listed").await;
     assert_eq!(
         left.iter().map(|deployment| &deployment["namespace"]).collect::<Vec<_>>(),
         ["listed-prod"]
@@ -147,12 +145,18 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
         user.run("switchyard deploy -f design.json -y").await.ends(0, &[]);
         let clash = user.run(&format!("switchyard deploy -f a.yaml --name {other} -y")).await;
         clash.ends(4, &[&format!("belongs to the deployment {ns} (id {id})")]);
-        assert_eq!(user.found(&ns).await[0]["version"], "0.3.0");
-        assert!(user.found(&other).await.is_empty(), "its first run has written nothing");
+        assert_eq!(deployments_named(&user, &ns).await[0]["version"], "0.3.0");
+        assert!(
+            deployments_named(&user, &other).await.is_empty(),
+            "its first run has written nothing"
+        );
 
         user.run(&format!("switchyard undeploy --name {other_name} -y")).await.ends(0, &[]);
         user.run(&format!("switchyard undeploy --name {name} -y")).await.ends(0, &["1 deleted"]);
-        assert_eq!((user.found(&ns).await, user.found(&other).await), (vec![], vec![]));
+        assert_eq!(
+            (deployments_named(&user, &ns).await, deployments_named(&user, &other).await),
+            (vec![], vec![])
+        );
     }
 }
 
@@ -171,7 +175,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     going.kill().await;
     crate::harness::wait::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        user.found("shop").await[0]["inProgress"].is_null()
+        deployments_named(&user, "shop").await[0]["inProgress"].is_null()
     })
     .await;
     user.run(list).await.ends(0, &["shop shop - - unknown"]);

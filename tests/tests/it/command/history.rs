@@ -1,11 +1,6 @@
 //! Runs that outlive their command: `runs`, `report`, `watch`, `cancel` and `rollback`.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use futures::future::join_all;
 use kube::api::{Patch, PatchParams};
@@ -16,34 +11,36 @@ use super::config_maps;
 use crate::harness::{
     manifests::{NEVER_READY, config_map},
     user::User,
-    wait::{LIMIT, eventually},
+    wait::eventually,
     world::World,
 };
 
-impl User {
-    fn state(&self) -> PathBuf {
-        self.folder.path().join("state/switchyard")
-    }
+fn state_folder(user: &User) -> PathBuf {
+    user.folder.path().join("state/switchyard")
+}
 
-    /// Runs a line that deploys, and returns the id that its summary shows.
-    async fn deployed(&self, line: &str) -> String {
-        let ran = self.run(line).await;
-        ran.ends(0, &[])
-            .out
-            .lines()
-            .find_map(|line| line.strip_prefix("run "))
-            .expect("the id of the run")
-            .to_owned()
-    }
+/// Runs a line that deploys, and returns the id that its summary shows.
+async fn deploy_with_id(user: &User, line: &str) -> String {
+    let ran = user.run(line).await;
+    ran.ends(0, &[])
+        .out
+        .lines()
+        .find_map(|line| line.strip_prefix("run "))
+        .expect("the id of the run")
+        .to_owned()
+}
 
-    async fn runs(&self, flags: &str) -> Vec<Value> {
-        let ran = self.run(&format!("switchyard runs -o json {flags}")).await;
-        ran.ends(0, &[]).json().into_iter().map(|mut line| line["run"].take()).collect()
-    }
+async fn list_runs(user: &User, flags: &str) -> Vec<Value> {
+    let ran = user.run(&format!("switchyard runs -o json {flags}")).await;
+    ran.ends(0, &[]).json().into_iter().map(|mut line| line["run"].take()).collect()
+}
 
-    async fn ids(&self, flags: &str) -> Vec<String> {
-        self.runs(flags).await.iter().map(|run| run["runId"].as_str().unwrap().to_owned()).collect()
-    }
+async fn run_ids(user: &User, flags: &str) -> Vec<String> {
+    list_runs(user, flags)
+        .await
+        .iter()
+        .map(|run| run["runId"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test]
@@ -61,20 +58,20 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     user.run(&format!("{deploy} --dry-run")).await.ends(0, &[]);
     user.run("switchyard diff -f a.yaml --name history").await.ends(1, &[]);
     user.run(&format!("{deploy} -y --store none")).await.ends(0, &["2 created"]);
-    assert!(!user.state().exists());
+    assert!(!state_folder(&user,).exists());
 
-    let first = user.deployed(&format!("{deploy} -y --labels team=web")).await;
+    let first = deploy_with_id(&user, &format!("{deploy} -y --labels team=web")).await;
     user.run("switchyard deploy -f bad.yaml --name history-bad -y").await.ends(4, &[]);
-    let third = user.deployed(&format!("{deploy} -y")).await;
+    let third = deploy_with_id(&user, &format!("{deploy} -y")).await;
     user.write(".kube/config", "users: [broken");
 
-    let all = user.ids("").await;
+    let all = run_ids(&user, "").await;
     assert_eq!((all.len(), &all[0], &all[2]), (3, &third, &first));
-    assert_eq!(user.ids("-l team=web").await, all[2..]);
-    assert_eq!(user.ids("--name history").await, [&*third, &*first]);
-    assert_eq!(user.ids("--verdict failed").await, all[1..2]);
-    assert_eq!(user.ids(&format!("--name history --before {}", all[1])).await, all[2..]);
-    assert_eq!(user.ids(&format!("--before {third:.8}")).await, all[1..]);
+    assert_eq!(run_ids(&user, "-l team=web").await, all[2..]);
+    assert_eq!(run_ids(&user, "--name history").await, [&*third, &*first]);
+    assert_eq!(run_ids(&user, "--verdict failed").await, all[1..2]);
+    assert_eq!(run_ids(&user, &format!("--name history --before {}", all[1])).await, all[2..]);
+    assert_eq!(run_ids(&user, &format!("--before {third:.8}")).await, all[1..]);
     user.run("switchyard runs --max 1")
         .await
         .ends(0, &["deploy history"])
@@ -96,8 +93,8 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     user.run("switchyard report no-such-run").await.ends(3, &[]).notes(&["run not found"]);
     user.run("switchyard cancel ''").await.ends(2, &[]);
 
-    assert_eq!(user.state().metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    let files: Vec<_> = fs::read_dir(user.state())
+    assert_eq!(state_folder(&user,).metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    let files: Vec<_> = fs::read_dir(state_folder(&user))
         .unwrap()
         .map(|entry| fs::read(entry.unwrap().path()).unwrap())
         .collect();
@@ -119,9 +116,9 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
     let mode = async || maps.get("one").await.unwrap().data.unwrap()["mode"].clone();
     let deploy = "switchyard deploy -f a.yaml --name rollback -y --prune --force-conflicts";
     user.write("a.yaml", &config_map("one", "a"));
-    let first = user.deployed(deploy).await;
+    let first = deploy_with_id(&user, deploy).await;
     user.write("a.yaml", &(config_map("one", "b") + &config_map("two", "b")));
-    user.deployed(deploy).await;
+    deploy_with_id(&user, deploy).await;
     let rollback = format!("switchyard rollback --to {first:.8}");
 
     user.run(&rollback).await.ends(2, &[]).notes(&["--yes"]);
@@ -150,7 +147,7 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
     assert!(maps.get_opt("two").await.unwrap().is_none());
     user.run("switchyard runs").await.ends(0, &[&format!("rollback to {first:.8}")]);
 
-    let gone = user.deployed("switchyard undeploy --name rollback -y").await;
+    let gone = deploy_with_id(&user, "switchyard undeploy --name rollback -y").await;
     user.run(&format!("switchyard rollback --to {gone} -y"))
         .await
         .ends(2, &[])
@@ -171,9 +168,9 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
     let deploy =
         format!("switchyard deploy -f a.yaml --name remote -n shop --context east -y {remote}");
     user.write("a.yaml", &config_map("one", "a"));
-    let first = user.deployed(&deploy).await;
+    let first = deploy_with_id(&user, &deploy).await;
     user.write("a.yaml", &config_map("one", "b"));
-    user.deployed(&deploy).await;
+    deploy_with_id(&user, &deploy).await;
 
     let rollback = format!("switchyard rollback --to {first:.8} -y");
     user.run(&format!("{rollback} --executor {}", without.address()))
@@ -183,8 +180,8 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
     user.run(&format!("{rollback} {remote}")).await.ends(0, &["configured ConfigMap shop/one"]);
 
     assert_eq!(cluster.mode("shop").await, "a");
-    assert_eq!(user.ids(&remote).await.len(), 3);
-    assert!(!user.state().exists());
+    assert_eq!(run_ids(&user, &remote).await.len(), 3);
+    assert!(!state_folder(&user,).exists());
 }
 
 #[tokio::test]
@@ -199,14 +196,14 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
     user.write("a.yaml", NEVER_READY);
     let mut going =
         user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
-    let mut ids = join_all(lines.iter().map(|line| user.deployed(line))).await;
+    let mut ids = join_all(lines.iter().map(|line| deploy_with_id(&user, line))).await;
     going.until("Deployment shop/web on ").await;
 
-    let mut listed = user.ids("--verdict succeeded").await;
+    let mut listed = run_ids(&user, "--verdict succeeded").await;
     ids.sort();
     listed.sort();
     assert_eq!(listed, ids);
-    let [active] = &user.ids("--active").await[..] else { panic!("one run is in progress") };
+    let [active] = &run_ids(&user, "--active").await[..] else { panic!("one run is in progress") };
     let mut watcher = user.start(&format!("switchyard watch {active}")).await;
     watcher.until(&format!("run {active}")).await;
     user.run(&format!("switchyard cancel {active:.8}")).await.ends(0, &[active]);
@@ -228,13 +225,9 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     going.until("Deployment shop/web on ").await;
     going.kill().await;
 
-    let begun = Instant::now();
-    while !user.ids("--active").await.is_empty() {
-        assert!(begun.elapsed() < LIMIT, "the run stays in progress");
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+    eventually("the run to end", async || run_ids(&user, "--active").await.is_empty()).await;
 
-    let [id] = &user.ids("").await[..] else { panic!("there is one run") };
+    let [id] = &run_ids(&user, "").await[..] else { panic!("there is one run") };
     let watched = user.run(&format!("switchyard watch {id}")).await;
     watched.ends(5, &["indeterminate Deployment ", ": 1 created, ", "the loss of its process"]);
     assert!(cluster.config_map("shop", "after").await.is_none());
@@ -278,10 +271,10 @@ async fn default_store_may_be_missing_but_not_damaged() {
     assert!(!["typo.db", "~"].iter().any(|name| user.folder.path().join(name).exists()));
 
     let damaged = "not a database ".repeat(500);
-    fs::create_dir_all(user.state()).unwrap();
-    fs::write(user.state().join("runs.db"), &damaged).unwrap();
+    fs::create_dir_all(state_folder(&user)).unwrap();
+    fs::write(state_folder(&user).join("runs.db"), &damaged).unwrap();
     user.run(deploy).await.ends(3, &[]).notes(&["runs.db", "--store none"]);
-    assert_eq!(fs::read_to_string(user.state().join("runs.db")).unwrap(), damaged);
+    assert_eq!(fs::read_to_string(state_folder(&user,).join("runs.db")).unwrap(), damaged);
     user.run(&format!("SWITCHYARD_STORE=none {deploy}")).await.ends(0, &["1 unchanged"]);
 }
 
@@ -290,21 +283,21 @@ async fn named_store_keeps_its_runs_unless_a_retention_is_given() {
     let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = "switchyard deploy -f a.yaml --name retention -y";
-    let old = user.deployed(deploy).await;
+    let old = deploy_with_id(&user, deploy).await;
     // The last three successful runs of a deployment outlast any retention.
     for _ in 0..3 {
-        user.deployed(deploy).await;
+        deploy_with_id(&user, deploy).await;
     }
-    let url = format!("sqlite://{}/runs.db", user.state().display());
-    let store = rusqlite::Connection::open(user.state().join("runs.db")).unwrap();
+    let url = format!("sqlite://{}/runs.db", state_folder(&user,).display());
+    let store = rusqlite::Connection::open(state_folder(&user).join("runs.db")).unwrap();
     store.execute_batch("UPDATE runs SET finished = 1").unwrap();
 
-    user.deployed(&format!("{deploy} --store {url}")).await;
-    assert!(user.ids(&format!("--store {url}")).await.contains(&old));
+    deploy_with_id(&user, &format!("{deploy} --store {url}")).await;
+    assert!(run_ids(&user, &format!("--store {url}")).await.contains(&old));
     eventually("the default retention", async || {
-        user.deployed(deploy).await;
+        deploy_with_id(&user, deploy).await;
         // With the default of 50, the old run would drop out of the list without being deleted.
-        !user.ids("--max 10000").await.contains(&old)
+        !run_ids(&user, "--max 10000").await.contains(&old)
     })
     .await;
 }

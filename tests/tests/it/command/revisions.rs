@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::derived;
 use switchyard_tests::sandbox::Sandbox;
 
-use super::{mode, records};
+use super::{deployments::deployments_named, mode, records};
 use crate::harness::{
     api::Api,
     clusters::TestCluster,
@@ -17,7 +17,7 @@ use crate::harness::{
 };
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
-    let found = user.found(name).await;
+    let found = deployments_named(&user, name).await;
     found[0]["revisions"]
         .as_array()
         .into_iter()
@@ -97,7 +97,10 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
 
     deploy("e", "", "--history-max 0").await.ends(0, &[]);
     assert_eq!(
-        (numbers(&user, "shop").await.len(), &user.found("shop").await[0]["revision"]),
+        (
+            numbers(&user, "shop").await.len(),
+            &deployments_named(&user, "shop").await[0]["revision"]
+        ),
         (5, &Value::Null)
     );
     deploy("f", "", "--history-max 2").await.ends(0, &[]);

@@ -2,7 +2,7 @@
 
 use switchyard_tests::sandbox::Cluster;
 
-use super::{mode, records};
+use super::{deployments::deployments_named, mode, records};
 use crate::harness::{
     manifests::{NEVER_READY, config_map},
     user::User,
@@ -46,11 +46,11 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
         going.interrupt();
         assert!(!going.end().await.ends(130, &[]).out.contains("Lease"));
         assert_eq!(
-            (&second.found(&ns).await[0]["version"], &*mode(cluster, &ns).await),
+            (&deployments_named(&second, &ns).await[0]["version"], &*mode(cluster, &ns).await),
             (&version.into(), version)
         );
     }
-    assert_eq!(admin.found(&ns).await[0]["caller"], "developer");
+    assert_eq!(deployments_named(&admin, &ns).await[0]["caller"], "developer");
     let each = [
         "Lease kube-system".to_owned(),
         format!("Lease {ns}"),
@@ -73,7 +73,10 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
 
     let undeploy = format!("switchyard undeploy --name {ns} -y");
     developer.run(&undeploy).await.ends(0, &["2 deleted", "kubectl get secrets -n kube-system"]);
-    assert_eq!((admin.found(&ns).await, developer.found(&ns).await), (vec![], vec![]));
+    assert_eq!(
+        (deployments_named(&admin, &ns).await, deployments_named(&developer, &ns).await),
+        (vec![], vec![])
+    );
     admin.run(&undeploy).await.ends(0, &[]);
     assert_eq!(records(cluster, &ns).await, [""; 0]);
 }

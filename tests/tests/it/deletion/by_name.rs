@@ -9,16 +9,14 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
 };
 
-use crate::{
-    approvals::left_overs,
-    harness::{
-        request::with_options,
-        stage::{
-            Stage,
-            runs::{by_name, deployments, request},
-        },
-        wait::within,
+use crate::harness::{
+    outcomes::left_overs,
+    request::with_options,
+    stage::{
+        Stage,
+        runs::{by_name, deployments, request},
     },
+    wait::within,
 };
 
 const ID: &str = "0b1f6c3e-58f3-4c0e-9d5b-1c2a3b4c5d6e";

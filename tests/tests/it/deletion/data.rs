@@ -14,7 +14,7 @@ use crate::harness::{
     outcomes::{deleted_data, left_overs, warnings},
     request::{Request, manifests},
     stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
-    wait::until,
+    wait::eventually,
     workspace::{Case, ScriptedCase},
 };
 
@@ -444,7 +444,7 @@ async fn stateful_set_loses_no_volume_to_a_rollback_or_a_smaller_number_of_repli
     case.run("deploy --delete-data=pvc/data-db-1", &[&db(1, "v1")])
         .await
         .ends(0, &["Data was deleted"]);
-    until(async || !case.api.has(&claims[1]).await).await;
+    eventually("the deletion of the PVC", async || !case.api.has(&claims[1]).await).await;
     assert!(case.api.has(&claims[0]).await);
 }
 
@@ -526,8 +526,10 @@ async fn claims_get_the_volumes_that_are_reserved_for_them() {
     case.run("deploy", &all).await.ends(0, &[]);
 
     for claim in &claims {
-        crate::harness::wait::until(async || case.live(claim).await["status"]["phase"] == "Bound")
-            .await;
+        eventually("the PVC to be bound", async || {
+            case.live(claim).await["status"]["phase"] == "Bound"
+        })
+        .await;
         let annotations = &case.live(claim).await["metadata"]["annotations"];
         assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
     }

@@ -21,7 +21,7 @@ use crate::harness::{
     random::Dice,
     request::Request,
     seeds::{has_fixed_seeds, seeds},
-    wait::until,
+    wait::eventually,
     world::World,
 };
 
@@ -280,7 +280,7 @@ impl History {
         let before = self.snapshot().await;
         let operate = async {
             let is_held = || proxy.count(|seen| seen.is_apply_of("/configmaps/broken")) > 0;
-            until(async || is_held()).await;
+            eventually("the request to be held", async || is_held()).await;
             self.operate_on_new_objects(adoptee.as_ref(), &before).await;
             gate.open();
             std::future::pending().await

@@ -16,7 +16,7 @@ use crate::harness::{
     objects::{lease, object, with},
     outcomes::fates,
     request::Request,
-    wait::{RUNS_OUT, until},
+    wait::{RUNS_OUT, eventually},
     world::World,
 };
 
@@ -201,7 +201,7 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
     assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
     // A pod that is created after the deadline counts as progress, and the Deployment is then not
     // stalled for a moment.
-    until(async || {
+    eventually("the Deployment to stall", async || {
         let status = case.api.get(&green).await.unwrap()["status"].take();
         let is_stalled = |condition: &Value| condition["reason"] == "ProgressDeadlineExceeded";
         status["updatedReplicas"] == 1

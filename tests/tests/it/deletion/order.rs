@@ -13,7 +13,7 @@ use crate::harness::{
     outcomes::{changed, left_overs},
     request::manifests,
     stage::controlled_stage,
-    wait::until,
+    wait::eventually,
     workspace::Case,
 };
 
@@ -119,9 +119,12 @@ async fn rollback_deletes_a_resource_before_its_operator() {
     let operator = workload(&case.object("Deployment", "operator"), "never", &[]);
     let all = [&case.crd(json!({})), &widget, &operator];
     let going = case.start("deploy --atomic --timeout 10m", &all).await;
-    until(async || case.api.has(&widget).await && case.api.has(&operator).await).await;
+    eventually("the Widget and its operator", async || {
+        case.api.has(&widget).await && case.api.has(&operator).await
+    })
+    .await;
     going.interrupt();
-    until(async || !case.api.has(&widget).await).await;
+    eventually("the deletion of the Widget", async || !case.api.has(&widget).await).await;
     assert!(case.api.has(&operator).await);
     case.api.edit(&widget, json!({"finalizers": null})).await;
     going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
@@ -179,7 +182,8 @@ async fn aggregated_role_goes_before_its_parts() {
     proxy.add(Rule::delete("-whole", Fault::Delay(delay)));
     for files in [&[&whole, &part][..], &[]] {
         case.run("deploy", &[&whole, &part]).await.ends(0, &["2 created"]);
-        until(async || case.live(&whole).await["rules"].is_array()).await;
+        eventually("the aggregated rules", async || case.live(&whole).await["rules"].is_array())
+            .await;
         proxy.forget();
         case.run("undeploy", files).await.ends(0, &["2 deleted"]);
         let sent = |name| {

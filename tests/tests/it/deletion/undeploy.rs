@@ -3,8 +3,6 @@
 
 mod stuck_namespace;
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
 use kube::{Api, api::PostParams};
 use serde_json::json;
@@ -16,7 +14,7 @@ use switchyard_tests::client;
 use crate::harness::{
     design::Design,
     stage::Stage,
-    wait::{LIMIT, RUNS_OUT, within},
+    wait::{LIMIT, RUNS_OUT, eventually, within},
     world::World,
 };
 
@@ -139,7 +137,7 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
     let plan = client::plan_in_process(request).await.unwrap();
     let access = vec![client::kubeconfig("east", stage.east.kubeconfig().to_string())];
     let mut execution = stage.client.execute(plan, access).await.unwrap();
-    eventually(async || {
+    eventually("the deletion to begin", async || {
         let lingering = stage.object("v1/configmaps", "api").await.unwrap();
         lingering["metadata"]["deletionTimestamp"].is_string()
     })
@@ -303,9 +301,15 @@ async fn what_an_object_owns_goes_with_it() {
     assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
     let client = world.cluster().client().await.unwrap();
     let sets: Api<k8s_openapi::api::apps::v1::ReplicaSet> = Api::namespaced(client, &namespace);
-    eventually(async || !sets.list(&Default::default()).await.unwrap().items.is_empty()).await;
+    eventually("the ReplicaSet", async || {
+        !sets.list(&Default::default()).await.unwrap().items.is_empty()
+    })
+    .await;
     assert_eq!(world.run(undeploy(&design)).await.verdict(), Verdict::Succeeded);
-    eventually(async || sets.list(&Default::default()).await.unwrap().items.is_empty()).await;
+    eventually("the deletion of the ReplicaSet", async || {
+        sets.list(&Default::default()).await.unwrap().items.is_empty()
+    })
+    .await;
 }
 
 /// API servers answer a DELETE in a different way for each kind. Whichever it is, the object is
@@ -378,7 +382,10 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     let client = world.cluster().client().await.unwrap();
     let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
     // A pod without a node is deleted at once.
-    eventually(async || pods.get("pod").await.unwrap().spec.unwrap().node_name.is_some()).await;
+    eventually("the pod to be scheduled", async || {
+        pods.get("pod").await.unwrap().spec.unwrap().node_name.is_some()
+    })
+    .await;
 
     let down = world.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
@@ -426,12 +433,4 @@ async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_i
     );
     let client = world.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
-}
-
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while !holds().await {
-        assert!(tokio::time::Instant::now() < deadline, "it did not come true");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }

@@ -3,8 +3,9 @@
 
 mod objects;
 
-use std::{collections::BTreeMap, process::Command, time::Duration};
+use std::{collections::BTreeMap, process::Command};
 
+use anyhow::bail;
 use futures::{StreamExt as _, stream};
 use kube::Client;
 use serde_json::{Value, json};
@@ -13,13 +14,13 @@ use switchyard_tests::{
     client::{self, Outcome},
     sandbox::{Cluster, ControlPlane, Folder, Tool, Toolbox},
 };
-use tokio::time::Instant;
 
 use self::objects::Names;
-use crate::harness::{control_planes::heavy, pair::Pair};
-
-/// Limit for several hundred objects on a busy machine.
-const LIMIT: Duration = Duration::from_secs(240);
+use crate::harness::{
+    control_planes::heavy,
+    pair::Pair,
+    wait::{LIMIT, wait_for},
+};
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -101,9 +102,6 @@ async fn read(cluster: &Cluster, paths: &[String]) -> BTreeMap<String, Value> {
     });
     reading.buffer_unordered(16).collect().await
 }
-
-/// API servers update the status of some kinds with a delay.
-const SETTLED: Duration = Duration::from_secs(60);
 
 /// Removes the fields that may differ between two clusters and two clients: addresses, uids, times,
 /// managers and ownership metadata.
@@ -235,22 +233,17 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     for object in &all {
         paths.push(path(&looker, object, &mut known).await);
     }
-    let deadline = Instant::now() + SETTLED;
-    loop {
+    // API servers update the status of some kinds with a delay.
+    wait_for(async || {
         let mut ours = read(pair, &paths).await;
         let mut theirs = read(peer, &paths).await;
         ours.values_mut().chain(theirs.values_mut()).for_each(comparable);
         let differs = |path: &&String| ours[*path] != theirs[*path] || ours[*path].is_null();
         let different: Vec<_> = paths.iter().filter(differs).collect();
-        let [path, ..] = different[..] else { break };
-        assert!(
-            Instant::now() < deadline,
-            "{different:#?}: ours {:#}\ntheirs {:#}",
-            ours[path],
-            theirs[path]
-        );
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        let [path, ..] = different[..] else { return Ok(()) };
+        bail!("{different:#?}: ours {:#}\ntheirs {:#}", ours[path], theirs[path])
+    })
+    .await;
 
     assert_all(&run(up.clone()).await, all.len(), Change::Unchanged);
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up };

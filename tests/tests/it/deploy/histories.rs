@@ -25,7 +25,7 @@ use crate::harness::{
     objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
     random::Dice,
     seeds::{has_fixed_seeds, seeds},
-    wait::{HISTORY_TIMEOUT, until},
+    wait::{HISTORY_TIMEOUT, eventually},
 };
 
 const RUNS: usize = 4;
@@ -150,7 +150,10 @@ impl History<'_> {
     async fn play(&mut self) -> anyhow::Result<()> {
         for api in self.apis {
             api.restore(&object("Namespace", &self.id, "")).await.unwrap();
-            until(async || api.has(&placed(&self.id, "ServiceAccount", "default")).await).await;
+            eventually("the default ServiceAccount", async || {
+                api.has(&placed(&self.id, "ServiceAccount", "default")).await
+            })
+            .await;
         }
         let mut plans = [Vec::new(), Vec::new()];
         for number in 0..RUNS {

@@ -17,7 +17,7 @@ use crate::harness::{
     outcomes::{changed, left_overs},
     request::manifests,
     stage::{Stage, controlled_stage},
-    wait::until,
+    wait::eventually,
     workspace::{Case, ScriptedCase},
 };
 
@@ -105,7 +105,7 @@ async fn webhook_configuration_does_not_wait_until_its_operator_is_ready() {
     let hook = with(&hook, "apiVersion", "admissionregistration.k8s.io/v1");
     let request = manifests(&[&operator, &hook]).options(|options| options.require_ready = true);
     let start_operator = async {
-        until(async || cluster.get(&path(&hook)).is_some()).await;
+        eventually("the hook", async || cluster.get(&path(&hook)).is_some()).await;
         cluster.edit(&path(&operator), |operator| {
             operator["spec"]["template"]["spec"]["containers"][0]["image"] = "v1".into();
             reconcile(operator);
@@ -260,7 +260,10 @@ async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
 
     let load_balancer = async {
         let is_terminating = |old: Value| old["metadata"]["deletionTimestamp"].is_string();
-        until(async || cluster.get(&path(&old)).is_some_and(is_terminating)).await;
+        eventually("the deletion of the old object", async || {
+            cluster.get(&path(&old)).is_some_and(is_terminating)
+        })
+        .await;
         // Longer than other refusals are retried.
         sleep(Duration::from_secs(40)).await;
         cluster.edit(&path(&old), |old| old["metadata"]["finalizers"] = json!([]));

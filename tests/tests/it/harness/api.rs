@@ -5,7 +5,7 @@ use switchyard_tests::sandbox::Cluster;
 
 use super::{
     objects::{object, path, text, with},
-    wait::until,
+    wait::eventually,
 };
 
 /// A client for what other actors do to a cluster.
@@ -27,7 +27,7 @@ impl Api {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let mut response = Err(429);
         // The storage of a new CRD answers 429 until it is ready.
-        until(async || {
+        eventually("a response other than 429", async || {
             let request =
                 http::Request::builder().method(method).uri(path).header("content-type", content);
             response = match self.0.request(request.body(body.clone()).unwrap()).await {
@@ -95,7 +95,10 @@ impl Api {
         let volume = with(&object("PersistentVolume", text(&metadata["uid"]), ""), "spec", spec);
         let created = self.restore(&volume).await;
         assert!(matches!(created, Ok(_) | Err(409)), "{created:?}");
-        until(async || self.get(claim).await.unwrap()["status"]["phase"] == "Bound").await;
+        eventually("the PVC to be bound", async || {
+            self.get(claim).await.unwrap()["status"]["phase"] == "Bound"
+        })
+        .await;
     }
 
     pub(crate) async fn delete(&self, object: &Value) {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::ensure;
 use switchyard_tests::console::{Reply, Visitor, url_in};
 
 use super::{
     user::{Going, User},
-    wait::eventually,
+    wait::wait_for,
 };
 
 /// Starts the user's console for all contexts, and returns it with its URL.
@@ -25,15 +26,12 @@ pub(crate) async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
 
 /// Asks for a page until its text has `wanted`.
 pub(crate) async fn page_with(visitor: &Visitor, path: &str, wanted: &str) -> Reply {
-    let deadline = tokio::time::Instant::now() + crate::harness::wait::LIMIT;
-    loop {
+    wait_for(async || {
         let reply = visitor.get(path).await.unwrap();
-        if reply.text().contains(wanted) {
-            return reply;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "no `{wanted}` in {}", reply.text());
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+        ensure!(reply.text().contains(wanted), "no `{wanted}` in {}", reply.text());
+        Ok(reply)
+    })
+    .await
 }
 
 /// Returns the first link of a page that has `part`.
@@ -60,14 +58,15 @@ pub(crate) async fn all_pages(visitor: &Visitor) -> BTreeMap<String, Reply> {
             continue;
         }
 
-        let mut page = None;
-        eventually(&path, async || {
-            let text = page.insert(visitor.get(&path).await.unwrap()).text();
-            !text.contains("not answered yet") && !text.contains("What runs on")
+        let page = wait_for(async || {
+            let page = visitor.get(&path).await.unwrap();
+            let text = page.text();
+            let is_loading = text.contains("not answered yet") || text.contains("What runs on");
+            ensure!(!is_loading, "{path} is still loading");
+            Ok(page)
         })
         .await;
 
-        let page = page.unwrap();
         let links = page.links().into_iter().filter(|link| link.starts_with('/'));
         paths.extend(links.map(|link| link.split('#').next().unwrap().to_owned()));
         pages.insert(path, page);

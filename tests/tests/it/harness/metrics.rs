@@ -3,31 +3,30 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    time::Duration,
 };
 
+use anyhow::Context as _;
+use serde_json::Value;
 use switchyard_service::instruments::{self, Metric};
 use switchyard_tests::programs::Running;
 
-use super::wait::LIMIT;
+use super::wait::{LIMIT, wait_for};
 
 /// Returns the address of the metrics, from the program's log.
-pub(crate) fn address(program: &Running) -> String {
-    // The log line comes with a delay.
-    let began = std::time::Instant::now();
-    let log = loop {
+pub(crate) async fn address(program: &Running) -> String {
+    let line = wait_for(async || {
         let log = program.log();
-        if log.contains("metrics are served") || began.elapsed() > LIMIT {
-            break log;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    };
-    let line = log
-        .lines()
-        .find(|line| line.contains("metrics are served"))
-        .unwrap_or_else(|| panic!("{log}"));
-    let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        let line = log.lines().find(|line| line.contains("metrics are served"));
+        let line = line.with_context(|| format!("the log names no address:\n{log}"))?;
+        Ok(serde_json::from_str::<Value>(line)?)
+    })
+    .await;
     line["address"].as_str().unwrap().to_owned()
+}
+
+/// Returns all metrics of a server.
+pub(crate) async fn scrape(program: &Running) -> String {
+    get(&address(program).await, "/metrics")
 }
 
 pub(crate) fn get(address: &str, path: &str) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use switchyard_proto::v1::{self, Change, execute_response::Event};
-use switchyard_service::status::{ErrorReason, reason_of};
+use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
 use switchyard_tests::client::Outcome;
 use tonic::Status;
 use tonic_types::StatusExt as _;
@@ -157,4 +157,16 @@ pub(crate) fn warnings(outcome: &Outcome) -> String {
 pub(crate) fn deleted_data(outcome: &Outcome) -> Vec<&str> {
     let objects = outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
     objects.map(|object| object.name.as_str()).collect()
+}
+
+/// Returns the violations of a refusal with the reason `STATE_CHANGED`.
+#[track_caller]
+pub(crate) fn changes(refused: Result<Outcome, Status>) -> String {
+    let status = refused.unwrap_err();
+    assert_eq!(reason_and_message(&status).0, "STATE_CHANGED", "{status:?}");
+    let violations = status.get_details_precondition_failure().unwrap().violations;
+    let lines = violations
+        .iter()
+        .map(|violation| format!("{}: {}\n", violation.subject, violation.description));
+    lines.collect()
 }

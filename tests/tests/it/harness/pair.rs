@@ -3,6 +3,7 @@
 
 use std::convert::identity;
 
+use anyhow::ensure;
 use switchyard_proto::v1::PlanRequest;
 use switchyard_tests::{
     client::{Client, Outcome},
@@ -12,7 +13,7 @@ use switchyard_tests::{
 };
 use tokio::sync::OnceCell;
 
-use super::{clusters::scripted_cluster, wait::LIMIT};
+use super::{clusters::scripted_cluster, wait::wait_for};
 
 /// Both programs on the shared real clusters.
 pub(crate) struct Pair {
@@ -143,16 +144,11 @@ pub(crate) async fn planner() -> &'static Running {
 /// Returns an executor's log once it has a message about a run or trace. Lines may be written after
 /// the response.
 pub(crate) async fn log_with(executor: &Running, message: &str, id: &str) -> String {
-    let deadline = std::time::Instant::now() + LIMIT;
-    loop {
+    let is_wanted = |line: &str| line.contains(message) && line.contains(id) && line.ends_with('}');
+    wait_for(async || {
         let log = executor.log();
-        if log
-            .lines()
-            .any(|line| line.contains(message) && line.contains(id) && line.ends_with('}'))
-        {
-            return log;
-        }
-        assert!(std::time::Instant::now() < deadline, "`{message}` is not logged for {id}");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+        ensure!(log.lines().any(is_wanted), "`{message}` is not logged for {id}");
+        Ok(log)
+    })
+    .await
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use anyhow::ensure;
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 /// Longer than any run here takes, so that a hanging run fails the test. It is also the step
 /// timeout of a run that deletes a namespace: on a busy machine, the namespace controller can need
@@ -18,18 +20,38 @@ pub(crate) const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
 /// The same in milliseconds.
 pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
 
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
 /// Fails after a time limit instead of waiting for ever.
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
 }
 
-/// Polls until a condition is met.
-pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while !done().await {
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+/// Calls `attempt` until it succeeds, and returns its value. After [`LIMIT`], the test fails with
+/// the last error.
+pub(crate) async fn wait_for<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> T {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let began = Instant::now();
+        match attempt().await {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < deadline, "after {LIMIT:?}: {error:#}"),
+        }
+
+        // An attempt that starts a program or reads long lists is repeated less often.
+        let pause = began.elapsed() * 4;
+        sleep(pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
     }
+}
+
+/// Polls until a condition is met. `subject` completes the message "still waiting for".
+pub(crate) async fn eventually(subject: &str, mut is_met: impl AsyncFnMut() -> bool) {
+    wait_for(async || {
+        ensure!(is_met().await, "still waiting for {subject}");
+        Ok(())
+    })
+    .await;
 }
 
 /// Waits until the API server publishes the schema of a new CRD, which it does some time after it
@@ -47,11 +69,3 @@ pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version
 /// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them
 /// wait for all of it.
 pub(crate) const HISTORY_TIMEOUT: i64 = 20;
-
-pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while !holds().await {
-        assert!(tokio::time::Instant::now() < deadline, "it did not come true");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}

@@ -9,7 +9,7 @@ use super::{
     controllers::reconcile,
     objects::{CRD, documents, image, object, path, with},
     user::{Going, Ran, User},
-    wait::until,
+    wait::eventually,
     world::World,
 };
 
@@ -33,8 +33,10 @@ impl Case {
     }
 
     pub(crate) async fn until_image(&self, workload: &Value, wanted: &str) {
-        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted))
-            .await;
+        eventually("the image of the workload", async || {
+            self.api.get(workload).await.is_some_and(|live| image(&live) == wanted)
+        })
+        .await;
     }
 }
 
@@ -74,6 +76,11 @@ impl ScriptedCase {
 impl<C, A> Case<C, A> {
     pub(crate) fn object(&self, kind: &str, name: &str) -> Value {
         with(&object(kind, name, &self.id), "metadata namespace", &*self.id)
+    }
+
+    /// Returns a ConfigMap with the key `value`.
+    pub(crate) fn config_map(&self, name: &str, value: &str) -> Value {
+        with(&self.object("ConfigMap", name), "data value", value)
     }
 
     pub(crate) fn cluster_scoped(&self, kind: &str) -> Value {

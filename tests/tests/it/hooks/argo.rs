@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::harness::{
     objects::{documents, in_shop, with},
     user::User,
-    wait::until,
+    wait::eventually,
     workspace::Case,
 };
 
@@ -53,7 +53,7 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
     going.until("waiting for the hook").await;
     assert!(!case.api.has(&config).await);
     end("migrate", "Succeeded").await;
-    until(async || exists("smoke").await).await;
+    eventually("the hook smoke", async || exists("smoke").await).await;
     assert!(exists("migrate").await && case.api.has(&config).await);
     end("smoke", "Failed").await;
 

@@ -1,12 +1,9 @@
 //! `k8s/components` and `k8s/monitoring`: the programs start as their pods would, pass their
 //! probes, and serve every metric that is queried. Also runs the example of docs/services/store.md.
 
-use std::{
-    collections::BTreeSet,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, process::Command};
 
+use anyhow::ensure;
 use k8s_openapi::api::{
     apps::v1::Deployment,
     core::v1::{ConfigMap, PodSpec, PodTemplateSpec},
@@ -26,9 +23,9 @@ use switchyard_tests::{
 use super::kustomize::apply;
 use crate::harness::{
     design::Design,
-    metrics::{address, assert_listed, get},
+    metrics::{address, assert_listed, get, scrape},
     repository::read,
-    wait::LIMIT,
+    wait::wait_for,
 };
 
 /// The Secret that docs/services/kubernetes.md tells users to create.
@@ -73,20 +70,17 @@ async fn programs_start_as_in_the_overlay_and_serve_what_dashboard_and_alerts_qu
     );
 
     // The end of a run or call may be counted after the client has seen it.
-    let addresses = [address(&planner), address(&first), address(&for_teams)];
+    let addresses = [address(&planner).await, address(&first).await, address(&for_teams).await];
     let queries = queries();
-    let began = Instant::now();
-    loop {
+    let metrics = wait_for(async || {
         let metrics = addresses.each_ref().map(|address| get(address, "/metrics")).join("\n");
         let missing: BTreeSet<_> =
             queries.iter().flat_map(|(query, text)| missing(query, text, &metrics)).collect();
-        if missing.is_empty() {
-            assert_listed(&metrics);
-            break;
-        }
-        assert!(began.elapsed() < LIMIT, "{missing:?} are not in\n{metrics}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        ensure!(missing.is_empty(), "{missing:?} are not in\n{metrics}");
+        Ok(metrics)
+    })
+    .await;
+    assert_listed(&metrics);
 }
 
 /// Checks that a program has several pods, which are spread, protected and open to Prometheus.
@@ -219,7 +213,7 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
                 chosen.contains("registration") && program == Program::Planner
             );
             if chosen.contains("monitoring") {
-                let metrics = get(&address(&running), "/metrics");
+                let metrics = scrape(&running).await;
                 let wanted = [
                     chosen.contains("ha") && program == Program::Executor,
                     chosen.contains("teams"),
@@ -244,7 +238,8 @@ async fn probe(running: &Running, container: &Value, probe: &Value) -> bool {
         container[place].to_string().contains(&format!("0.0.0.0:{}\"", handler["port"]))
     };
     assert!(listens("args") || listens("env"), "{probe}");
-    let address = if listens("args") { running.address().to_string() } else { address(running) };
+    let address =
+        if listens("args") { running.address().to_string() } else { address(running).await };
     match kind.as_str() {
         "tcpSocket" => std::net::TcpStream::connect(address).is_ok(),
         "httpGet" => get(&address, handler["path"].as_str().unwrap()).starts_with("HTTP/1.1 200"),

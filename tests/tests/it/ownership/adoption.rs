@@ -4,26 +4,25 @@ use serde_json::{Value, json};
 
 use crate::harness::{
     objects::{RBAC, documents, text, with},
+    wait::eventually,
     workspace::{Case, ScriptedCase},
 };
 
 const LABEL: &str = "design.meshery.io/id";
 
-impl Case {
-    /// Creates objects as somebody who uses kubectl.
-    async fn create_by_hand(&self, objects: &[&Value]) {
-        self.user.write("theirs.yaml", &documents(objects.iter().copied()));
-        self.user.run("kubectl create -f theirs.yaml").await.ends(0, &[]);
-    }
+/// Creates objects as somebody who uses kubectl.
+async fn create_by_hand(case: &Case, objects: &[&Value]) {
+    case.user.write("theirs.yaml", &documents(objects.iter().copied()));
+    case.user.run("kubectl create -f theirs.yaml").await.ends(0, &[]);
+}
 
-    async fn is_unowned(&self, object: &Value) -> bool {
-        self.live(object).await["metadata"]["labels"][LABEL].is_null()
-    }
+async fn is_unowned(case: &Case, object: &Value) -> bool {
+    case.live(object).await["metadata"]["labels"][LABEL].is_null()
+}
 
-    /// Runs the command with the file of the last run, and without `--yes`.
-    async fn run_again(&self, arguments: &str) -> crate::harness::user::Ran {
-        self.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", self.id)).await
-    }
+/// Runs the command with the file of the last run, and without `--yes`.
+async fn run_again(case: &Case, arguments: &str) -> crate::harness::user::Ran {
+    case.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", case.id)).await
 }
 
 #[tokio::test]
@@ -33,18 +32,18 @@ async fn existing_objects_are_refused_and_survive_the_undeploy() {
     let theirs = [case.object("Secret", "admin"), case.object("ConfigMap", "settings")];
     let [secret, settings] = &theirs;
     let new = case.object("ConfigMap", "new");
-    case.create_by_hand(&[secret, settings]).await;
+    create_by_hand(&case, &[secret, settings]).await;
 
     for flags in ["", "--force-conflicts", "--atomic", "--existing refuse-unmarked"] {
         let ran = case.run(&format!("deploy {flags}"), &[secret, settings, &new]).await;
         ran.ends(4, &["belongs to no deployment", "--existing adopt"]);
     }
-    case.run_again("deploy --dry-run")
+    run_again(&case, "deploy --dry-run")
         .await
         .ends(4, &[])
         .notes(&["2 existing objects belong to no deployment"]);
     case.run("undeploy", &[]).await.ends(0, &[]);
-    assert!(case.is_unowned(secret).await && case.is_unowned(settings).await);
+    assert!(is_unowned(&case, secret).await && is_unowned(&case, settings).await);
 
     case.run("deploy --existing adopt", &[secret, settings, &new]).await.ends(0, &[]);
     case.run("deploy", &[secret, settings, &new]).await.ends(0, &["3 unchanged"]);
@@ -56,11 +55,11 @@ async fn existing_objects_are_refused_and_survive_the_undeploy() {
 async fn approval_adopts_the_objects_that_its_preview_lists() {
     let case = Case::new("approved-adoption").await;
     let settings = case.object("ConfigMap", "settings");
-    case.create_by_hand(&[&settings]).await;
+    create_by_hand(&case, &[&settings]).await;
     case.run("deploy", &[&settings]).await.ends(4, &[]);
 
     let digest_of = async |preview: &str| {
-        let ran = case.run_again(preview).await;
+        let ran = run_again(&case, preview).await;
         let shown = format!("{}{}", ran.out, ran.err);
         let digest =
             shown.split("--digest ").nth(1).and_then(|rest| rest.split_whitespace().next());
@@ -71,8 +70,8 @@ async fn approval_adopts_the_objects_that_its_preview_lists() {
 
     let (digest, shown) = digest_of("diff").await;
     assert!(shown.contains("Approving this preview adopts it"), "{shown}");
-    case.run_again(&format!("deploy --digest {}", digest.unwrap())).await.ends(0, &[]);
-    assert!(!case.is_unowned(&settings).await);
+    run_again(&case, &format!("deploy --digest {}", digest.unwrap())).await.ends(0, &[]);
+    assert!(!is_unowned(&case, &settings).await);
 }
 
 #[tokio::test]
@@ -91,20 +90,21 @@ async fn existing_namespace_is_used_and_never_deleted() {
     let namespace = with(&case.cluster_scoped("Namespace"), "metadata labels team", "shop");
     let account = with(&case.object("ServiceAccount", "default"), "metadata labels team", "shop");
     let settings = case.object("ConfigMap", "settings");
-    crate::harness::wait::until(async || case.api.get(&account).await.is_some()).await;
+    eventually("the default ServiceAccount", async || case.api.get(&account).await.is_some()).await;
 
     for flags in ["", "--existing adopt", "--take-ownership"] {
         let all = [&namespace, &account, &settings];
         case.run(&format!("deploy {flags}"), &all).await.ends(0, &[]);
         assert_eq!(case.live(&namespace).await["metadata"]["labels"]["team"], "shop");
-        case.run_again("diff").await.ends(0, &[]);
+        run_again(&case, "diff").await.ends(0, &[]);
 
         case.run("undeploy", if flags.is_empty() { &all } else { &[] }).await.ends(0, &[]);
         let metadata = &case.live(&namespace).await["metadata"];
         assert!(metadata["deletionTimestamp"].is_null());
         assert!(!metadata["labels"].to_string().contains("switchyard.dev"), "{metadata}");
-        assert!(case.is_unowned(&namespace).await && case.api.get(&settings).await.is_none());
-        crate::harness::wait::until(async || case.api.get(&account).await.is_some()).await;
+        assert!(is_unowned(&case, &namespace).await && case.api.get(&settings).await.is_none());
+        eventually("the default ServiceAccount", async || case.api.get(&account).await.is_some())
+            .await;
     }
 }
 
@@ -112,13 +112,13 @@ async fn existing_namespace_is_used_and_never_deleted() {
 async fn existing_crd_is_used_if_it_matches() {
     let case = Case::new("existing-crd").await;
     let crd = case.crd(json!({"size": {"type": "integer"}}));
-    case.create_by_hand(&[&crd]).await;
+    create_by_hand(&case, &[&crd]).await;
 
     case.run("deploy", &[&crd]).await.ends(0, &["left as it is"]);
     case.run("undeploy", &[&crd]).await.ends(0, &[]);
     let larger = case.crd(json!({"size": {"type": "integer"}, "color": {"type": "string"}}));
     case.run("deploy", &[&larger]).await.ends(4, &["--existing adopt"]);
-    assert!(case.is_unowned(&crd).await);
+    assert!(is_unowned(&case, &crd).await);
 }
 
 #[tokio::test]
@@ -149,7 +149,7 @@ async fn secret_that_may_be_patched_but_not_read_is_not_adopted() {
     ]);
     binding["roleRef"] = json!({"apiGroup": RBAC, "kind": "Role", "name": "ci"});
     binding["subjects"] = json!([{"apiGroup": RBAC, "kind": "User", "name": case.id}]);
-    case.create_by_hand(&[&theirs, &role, &binding]).await;
+    create_by_hand(&case, &[&theirs, &role, &binding]).await;
     let as_ci = "kubectl config view --raw --minify --flatten -o json";
     let mut config: Value = serde_json::from_str(&case.user.run(as_ci).await.out).unwrap();
     config["users"][0]["user"]["as"] = text(&binding["subjects"][0]["name"]).into();
@@ -158,7 +158,7 @@ async fn secret_that_may_be_patched_but_not_read_is_not_adopted() {
     let deploy = "deploy --kubeconfig ci.json --history-max 0";
     case.run(deploy, &[&ours]).await.ends(0, &[]);
     case.run(deploy, &[&ours, &theirs]).await.ends(4, &["--existing adopt"]);
-    assert!(case.is_unowned(&theirs).await);
+    assert!(is_unowned(&case, &theirs).await);
 }
 
 #[tokio::test]
@@ -170,7 +170,7 @@ async fn claim_keeps_the_fields_that_its_manifest_leaves_to_the_cluster() {
         Value::Null,
     );
     let assigned = with(&with(&claim, "spec volumeName", "disk"), "spec storageClassName", "fast");
-    case.create_by_hand(&[&assigned]).await;
+    create_by_hand(&case, &[&assigned]).await;
 
     for flags in ["--take-over-managers kubectl-create", "", "--write-always"] {
         case.run(&format!("deploy {flags} --dry-run"), &[&claim]).await.ends(0, &[]);

@@ -12,7 +12,6 @@ use crate::harness::{
     design::design,
     objects::{object, text, with},
     request::Request,
-    wait::until,
     world::World,
 };
 

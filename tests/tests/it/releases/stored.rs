@@ -19,7 +19,7 @@ use crate::harness::{
     repository::read,
     request::Request,
     user::User,
-    wait::until,
+    wait::eventually,
     world::World,
 };
 
@@ -145,7 +145,7 @@ async fn objects_are_migrated_once_and_no_pod_restarts() {
             stored.request().run(Succeeded).await.targets().all(|target| target.attempts == 0),
             "{release}"
         );
-        until(async || {
+        eventually("the first revision of the Deployment", async || {
             stored.live(1).await["metadata"]["annotations"]["deployment.kubernetes.io/revision"]
                 == "1"
         })

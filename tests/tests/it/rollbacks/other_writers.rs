@@ -11,7 +11,7 @@ use crate::harness::{
     objects::{with, workload},
     random::Dice,
     seeds::seeds,
-    wait::until,
+    wait::eventually,
     workspace::Case,
 };
 
@@ -60,50 +60,48 @@ fn value((.., values): Field, index: usize) -> Value {
     serde_json::from_str(values[index]).unwrap()
 }
 
-impl Case {
-    fn objects(&self, version: &Version, image: &str) -> [Value; 2] {
-        let config = with(&self.object("ConfigMap", "settings"), "data image", image);
-        let mut web = workload(&self.object("Deployment", "web"), image, &[&config]);
-        web["spec"].as_object_mut().unwrap().remove("replicas");
-        let mut objects = [config, web];
-        for ((kind, keys, _), value) in version {
-            *place(objects.iter_mut().find(|object| object["kind"] == *kind).unwrap(), keys) =
-                value.clone();
-        }
-        objects
+fn objects_of(case: &Case, version: &Version, image: &str) -> [Value; 2] {
+    let config = with(&case.object("ConfigMap", "settings"), "data image", image);
+    let mut web = workload(&case.object("Deployment", "web"), image, &[&config]);
+    web["spec"].as_object_mut().unwrap().remove("replicas");
+    let mut objects = [config, web];
+    for ((kind, keys, _), value) in version {
+        *place(objects.iter_mut().find(|object| object["kind"] == *kind).unwrap(), keys) =
+            value.clone();
     }
+    objects
+}
 
-    async fn values(&self, objects: &[Value; 2]) -> Version {
-        let mut live = [self.live(&objects[0]).await, self.live(&objects[1]).await];
-        let mut value = |(kind, keys, _): Field| {
-            place(live.iter_mut().find(|one| one["kind"] == kind).unwrap(), keys).clone()
-        };
-        FIELDS.into_iter().map(|field| (field, value(field))).collect()
-    }
+async fn live_values(case: &Case, objects: &[Value; 2]) -> Version {
+    let mut live = [case.live(&objects[0]).await, case.live(&objects[1]).await];
+    let mut value = |(kind, keys, _): Field| {
+        place(live.iter_mut().find(|one| one["kind"] == kind).unwrap(), keys).clone()
+    };
+    FIELDS.into_iter().map(|field| (field, value(field))).collect()
+}
 
-    /// Sets or removes a field as `kubectl edit` does, or as `kubectl scale` and an autoscaler do.
-    async fn set(&self, field: Field, value: &Value) {
-        let namespace = &self.id;
-        let web = format!("/apis/apps/v1/namespaces/{namespace}/deployments/web");
-        let path = match field {
-            REPLICAS => format!("{web}/scale"),
-            ("Deployment", ..) => web,
-            _ => format!("/api/v1/namespaces/{namespace}/configmaps/settings"),
-        };
-        until(async || {
-            let mut object = self.api.send("GET", &path, &Value::Null).await.unwrap();
-            let (parent, key) = field.1.rsplit_once(' ').unwrap();
-            let parent = place(&mut object, parent);
-            parent[key] = value.clone();
-            parent.as_object_mut().unwrap().retain(|_, member| !member.is_null());
-            self.api
-                .send("PUT", &path, &object)
-                .await
-                .inspect_err(|code| assert_eq!(*code, 409))
-                .is_ok()
-        })
-        .await;
-    }
+/// Sets or removes a field as `kubectl edit` does, or as `kubectl scale` and an autoscaler do.
+async fn set_field(case: &Case, field: Field, value: &Value) {
+    let namespace = &case.id;
+    let web = format!("/apis/apps/v1/namespaces/{namespace}/deployments/web");
+    let path = match field {
+        REPLICAS => format!("{web}/scale"),
+        ("Deployment", ..) => web,
+        _ => format!("/api/v1/namespaces/{namespace}/configmaps/settings"),
+    };
+    eventually("an update without a conflict", async || {
+        let mut object = case.api.send("GET", &path, &Value::Null).await.unwrap();
+        let (parent, key) = field.1.rsplit_once(' ').unwrap();
+        let parent = place(&mut object, parent);
+        parent[key] = value.clone();
+        parent.as_object_mut().unwrap().retain(|_, member| !member.is_null());
+        case.api
+            .send("PUT", &path, &object)
+            .await
+            .inspect_err(|code| assert_eq!(*code, 409))
+            .is_ok()
+    })
+    .await;
 }
 
 /// Returns what is wrong after the history with this seed.
@@ -122,10 +120,10 @@ async fn play(seed: u64) -> Vec<String> {
         first.extend(declared.map(|value| (field, value)));
         second.extend(next.map(|value| (field, value)));
     }
-    let [config, web] = &case.objects(&first, "v1");
+    let [config, web] = &objects_of(&case, &first, "v1");
     case.run("deploy", &[config, web]).await.ends(0, &[]);
-    let objects = case.objects(&second, "v2");
-    let before = case.values(&objects).await;
+    let objects = objects_of(&case, &second, "v2");
+    let before = live_values(&case, &objects).await;
     let blocker = workload(&case.object("Deployment", "blocker"), "never", &[]);
     let mut going =
         case.start("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker]).await;
@@ -137,15 +135,15 @@ async fn play(seed: u64) -> Vec<String> {
         if (field == REPLICAS || first.get(&field) == second.get(&field)) && dice.percent(50) {
             let removes = field != REPLICAS && dice.percent(25);
             let edit = if removes { Value::Null } else { value(field, 2 + dice.below(2)) };
-            case.set(field, &edit).await;
+            set_field(&case, field, &edit).await;
             edits.insert(field, edit);
         }
     }
-    let left = case.values(&objects).await;
+    let left = live_values(&case, &objects).await;
     going.interrupt();
     let ran = going.end().await;
 
-    let after = case.values(&objects).await;
+    let after = live_values(&case, &objects).await;
     let expected =
         |field: &Field| if edits.contains_key(field) { &left[field] } else { &before[field] };
     let wrong = FIELDS.iter().filter(|field| after[*field] != *expected(field));

@@ -6,7 +6,7 @@ use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
 use crate::harness::{
     api::set_image,
     objects::{PVC, image, with, workload},
-    wait::{RUNS_OUT, until},
+    wait::{RUNS_OUT, eventually},
     workspace::Case,
 };
 
@@ -38,7 +38,7 @@ async fn workload_that_cannot_be_reverted_keeps_what_it_mounts() {
     let next = [&config, &claim, &workload(&web, "v2", &[&config, &claim]), &other];
     let going = case.start("deploy --atomic --timeout 10m", &next).await;
     case.until_image(&web, "v2").await;
-    until(async || case.api.has(&other).await).await;
+    eventually("the other object", async || case.api.has(&other).await).await;
     assert!(set_image(&case.api, &web, "hotfix").await);
     going.interrupt();
     going.end().await.ends(130, &[", partly changed in", "changed during the run, and stays"]);
@@ -57,12 +57,12 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
         first.ends(0, &[]).json().last().unwrap()["summary"]["runId"].as_str().unwrap().to_owned();
     let never = workload(&case.object("Deployment", "web"), "never", &[]);
     let going = case.start("deploy --atomic --timeout 10m", &[&new, &never]).await;
-    until(async || case.api.has(&never).await).await;
+    eventually("the workload that never starts", async || case.api.has(&never).await).await;
     let theirs = case.object("Widget", "theirs");
     case.api.restore(&theirs).await.unwrap();
     // The API server takes a moment to serve the new schema.
     let set = json!({"spec": {"backup": "daily"}});
-    until(async || {
+    eventually("the new field to be stored", async || {
         case.api.patch(&theirs, &set).await.is_ok_and(|patched| patched["spec"] == set["spec"])
     })
     .await;
@@ -187,7 +187,7 @@ async fn stateful_set_that_keeps_its_bad_pod_is_named_without_a_wait() {
     };
     let set = format!("/apis/apps/v1/namespaces/{}/statefulsets/db", case.id);
     case.run("deploy", &[&db("never")]).await.ends(0, &[]);
-    until(async || {
+    eventually("the pod of the StatefulSet", async || {
         case.api.send("GET", &set, &json!(null)).await.unwrap()["status"]["replicas"] == 1
     })
     .await;

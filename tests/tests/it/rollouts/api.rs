@@ -169,8 +169,7 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
         within(rollout.rest()).await.unwrap();
     assert_eq!(site.contents().await, ["one=1"; 3]);
 
-    let counts = metrics::get(&metrics::address(&executor), "/metrics")
-        .replace(",otel_scope_name=\"switchyard\"", "");
+    let counts = metrics::scrape(&executor).await.replace(",otel_scope_name=\"switchyard\"", "");
     for wanted in [
         "switchyard_rollouts_total{state=\"succeeded\"} 1",
         "switchyard_rollout_clusters_total{state=\"passed\"} 3",

@@ -158,8 +158,7 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     assert_eq!(shown(&end.clusters[0].checks[0]), (CheckState::Passed, Some(0.0), 0));
     assert_eq!(shown(&end.clusters[1].checks_before[0]), (CheckState::Failed, Some(1.0), 0));
     assert_eq!(shown(&end.clusters[1].checks[0]), (CheckState::Failed, Some(1.0), 2));
-    let counts = metrics::get(&metrics::address(&executor), "/metrics")
-        .replace(",otel_scope_name=\"switchyard\"", "");
+    let counts = metrics::scrape(&executor).await.replace(",otel_scope_name=\"switchyard\"", "");
     assert!(counts.contains("switchyard_rollout_checks_total{state=\"failed\"} 3"), "{counts}");
     // The dry run and each failure have a span, and only the one that stops the rollout is red.
     let has_verdict = |trace: &Trace| trace.named("check errors on b: failed").count() == 1;

@@ -11,6 +11,7 @@ use crate::harness::{
     manifests::config_map,
     repository::examples,
     rollouts::{Site, fleet, web},
+    wait::eventually,
 };
 
 const APPROVAL: &str = "approval: true";
@@ -525,10 +526,11 @@ async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     let going = site.user.start(&format!("{short} switchyard rollout resume killed")).await;
     site.proxies[1].wait_for(1, |request| request.is_apply_of("/deployments/web")).await.unwrap();
     drop(going);
-    while !site.rollout("status").await.ends(0, &["running"]).out.contains("nothing works on it") {
-        assert!(site.proxies[1].seen()[0].at.elapsed() < crate::harness::wait::LIMIT);
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    }
+    eventually("the claim to expire", async || {
+        let status = site.rollout("status").await;
+        status.ends(0, &["running"]).out.contains("nothing works on it")
+    })
+    .await;
     site.rollout("resume").await.ends(0, &["succeeded"]);
     assert_eq!(site.contents().await, [SECOND; 3]);
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::join_all;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, RolloutState};
 use switchyard_tests::{
@@ -26,42 +27,40 @@ use crate::harness::{
 const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], stages: [{name: \
                           first, select: is=a}, {name: second, approval: true}]}";
 
-impl Site {
-    /// Writes a file of webhooks. Each has a name, which is also the end of its path, and further
-    /// keys.
-    fn write_webhooks(&self, file: &str, webhooks: &[(&str, &str)]) {
-        let receiver = &self.proxies[2];
-        self.user.write("ca.pem", receiver.authority());
-        let item = |(name, keys): &(&str, &str)| {
-            format!(
-                "- {{name: {name}, url: '{}/planted/{file}/{name}?key=planted', ca: ca.pem, \
-                 {keys}}}\n",
-                receiver.url()
-            )
-        };
-        self.user.write(file, &webhooks.iter().map(item).collect::<String>());
-    }
+/// Writes a file of webhooks. Each has a name, which is also the end of its path, and further
+/// keys.
+fn write_webhooks(site: &Site, file: &str, webhooks: &[(&str, &str)]) {
+    let receiver = &site.proxies[2];
+    site.user.write("ca.pem", receiver.authority());
+    let item = |(name, keys): &(&str, &str)| {
+        format!(
+            "- {{name: {name}, url: '{}/planted/{file}/{name}?key=planted', ca: ca.pem, \
+             {keys}}}\n",
+            receiver.url()
+        )
+    };
+    site.user.write(file, &webhooks.iter().map(item).collect::<String>());
+}
 
-    /// Replaces what the receiver does with all requests.
-    fn receive(&self, fault: Fault) {
-        self.proxies[2].clear();
-        self.proxies[2].add(Rule::any("/planted/", fault));
-    }
+/// Replaces what the receiver does with all requests.
+fn receive(site: &Site, fault: Fault) {
+    site.proxies[2].clear();
+    site.proxies[2].add(Rule::any("/planted/", fault));
+}
 
-    fn requests_to(&self, end: &str) -> Vec<Seen> {
-        self.proxies[2].seen().into_iter().filter(|request| request.path.ends_with(end)).collect()
-    }
+fn requests_to(site: &Site, end: &str) -> Vec<Seen> {
+    site.proxies[2].seen().into_iter().filter(|request| request.path.ends_with(end)).collect()
+}
 
-    fn events_to(&self, end: &str) -> Vec<Value> {
-        self.requests_to(end)
-            .iter()
-            .map(|request| serde_json::from_slice(&request.body).unwrap())
-            .collect()
-    }
+fn events_to(site: &Site, end: &str) -> Vec<Value> {
+    requests_to(site, end)
+        .iter()
+        .map(|request| serde_json::from_slice(&request.body).unwrap())
+        .collect()
+}
 
-    fn types_to(&self, end: &str) -> Vec<String> {
-        self.events_to(end).iter().map(|event| event["type"].as_str().unwrap().to_owned()).collect()
-    }
+fn types_to(site: &Site, end: &str) -> Vec<String> {
+    events_to(site, end).iter().map(|event| event["type"].as_str().unwrap().to_owned()).collect()
 }
 
 fn status(code: u16) -> Fault {
@@ -76,14 +75,16 @@ fn fields(event: &Value) -> [BTreeSet<String>; 2] {
 #[tokio::test]
 async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
     let mut site = Site::scripted("told").await;
-    site.write_webhooks(
+    write_webhooks(
+        &site,
         "own.yaml",
         &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
     );
-    site.write_webhooks("other.yaml", &[("chat", "")]);
-    site.receive(Fault::Respond(
-        Canned::status(308).header("location", "/planted/moved").text("planted"),
-    ));
+    write_webhooks(&site, "other.yaml", &[("chat", "")]);
+    receive(
+        &site,
+        Fault::Respond(Canned::status(308).header("location", "/planted/moved").text("planted")),
+    );
 
     let line = site.line(&config_map("one", "1"), TWO_STAGES);
     let waiting =
@@ -96,9 +97,9 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         "{}",
         waiting.err
     );
-    let refused = site.events_to("/own.yaml/chat").remove(0);
+    let refused = events_to(&site, "/own.yaml/chat").remove(0);
 
-    site.receive(status(204));
+    receive(&site, status(204));
     site.proxies[2].forget();
     let failing = ["rollout.awaiting_approval for webhook chat is still to be sent", "308"];
     site.rollout("status --webhooks other.yaml").await.ends(0, &failing);
@@ -115,7 +116,7 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         .ends(0, &["succeeded"])
         .notes(&["a webhook that this command was not given"]);
     assert_eq!(
-        site.types_to("/chat"),
+        types_to(&site, "/chat"),
         ["rollout.approved", "rollout.succeeded"],
         "a new webhook gets no earlier events"
     );
@@ -131,12 +132,12 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         let sent = site.rollout("status").await;
         assert!(!sent.ends(0, &[]).err.contains("webhook"), "{}", sent.err);
         let types = ["rollout.awaiting_approval", "rollout.approved", "rollout.succeeded"];
-        assert_eq!(site.types_to("/chat"), types);
+        assert_eq!(types_to(&site, "/chat"), types);
     }
     assert!(!site.rollout("status").await.out.contains("webhook"));
-    let events = site.events_to("/chat");
+    let events = events_to(&site, "/chat");
     assert_eq!(events[0], refused);
-    assert_eq!(site.events_to("/short"), [json!({"text": events[2]["text"]})]);
+    assert_eq!(events_to(&site, "/short"), [json!({"text": events[2]["text"]})]);
     assert_eq!(events[1]["data"]["digest"], refused["data"]["digest"]);
     let approve = format!(
         "switchyard rollout approve {:.8} --store x",
@@ -165,7 +166,7 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     let url = postgres.database().await.unwrap();
     let signed = format!("secret: {}", "A".repeat(32));
     let with_file = |executor: Preparation, file: &str| {
-        site.write_webhooks(file, &[("chat", &signed), ("elsewhere", "deployments: [other]")]);
+        write_webhooks(&site, file, &[("chat", &signed), ("elsewhere", "deployments: [other]")]);
         executor.arg("--webhooks").arg(site.user.folder.path().join(file))
     };
     let executor = api::reaching(&site, fleet::executor(&url, &key)).traced(&collector.otlp_url());
@@ -175,7 +176,7 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
         .unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &killed.url()).await.unwrap();
-    site.receive(Fault::Ignore);
+    receive(&site, Fault::Ignore);
 
     let parts =
         api::plan(&client, &site, config_map("one", "1"), &fleet(["", "approval: true", ""], ""))
@@ -201,10 +202,10 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
         RolloutState::Aborted,
         "a receiver that is silent delays nothing"
     );
-    eventually("an attempt", async || !site.requests_to("/chat").is_empty()).await;
+    eventually("an attempt", async || !requests_to(&site, "/chat").is_empty()).await;
     assert!(!killed.log().contains("planted"));
     killed.process().kill();
-    let pending = site.events_to("/chat").remove(0);
+    let pending = events_to(&site, "/chat").remove(0);
 
     site.proxies[2].clear();
     site.proxies[2].forget();
@@ -221,24 +222,21 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     .await;
 
     let types = ["awaiting_approval", "awaiting_approval", "paused", "rolling_back", "aborted"];
-    assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
-    assert!(site.requests_to("/elsewhere").is_empty());
-    let events = site.events_to("/chat");
+    assert_eq!(types_to(&site, "/chat"), types.map(|name| format!("rollout.{name}")));
+    assert!(requests_to(&site, "/elsewhere").is_empty());
+    let events = events_to(&site, "/chat");
     assert_eq!(events[1], pending);
     assert!(events[2]["text"].as_str().unwrap().contains("the database is slow"), "{}", events[2]);
     assert_eq!(events[4]["data"]["sequence"], end.last_sequence);
-    for (request, event) in site.requests_to("/chat").iter().zip(&events) {
+    for (request, event) in requests_to(&site, "/chat").iter().zip(&events) {
         assert_eq!(request.headers["webhook-id"], event["id"].as_str().unwrap());
         assert!(
             request.headers.contains_key("webhook-signature") && request.query == "key=planted"
         );
     }
+    let pages = join_all(successors.members().map(metrics::scrape)).await.concat();
     let count = |result: &str| -> u32 {
         let series = format!("switchyard_webhook_events_total{{result=\"{result}\"");
-        let pages: String = successors
-            .members()
-            .map(|member| metrics::get(&metrics::address(member), "/metrics"))
-            .collect();
         let lines = pages.lines().filter(|line| line.starts_with(&series));
         lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()).sum()
     };
@@ -259,10 +257,10 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn refused_event_is_given_up_only_once_a_later_one_is_accepted() {
     let mut site = Site::scripted("refused-event").await;
-    site.write_webhooks("own.yaml", &[("chat", "")]);
+    write_webhooks(&site, "own.yaml", &[("chat", "")]);
     site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
     let refusal = || Fault::Respond(Canned::status(400).text("invalid_payload for planted"));
-    site.receive(refusal());
+    receive(&site, refusal());
     site.roll_out(&config_map("one", "1"), TWO_STAGES).await.ends(6, &[]);
     site.rollout("pause").await.ends(0, &[]);
     site.rollout("resume").await.ends(6, &[]).notes(&["invalid_payload for [redacted]"]);
@@ -282,7 +280,7 @@ async fn refused_event_is_given_up_only_once_a_later_one_is_accepted() {
         .notes(&["rollout.awaiting_approval of", "given up"]);
 
     let types = ["awaiting_approval", "paused", "awaiting_approval", "rolling_back", "aborted"];
-    assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
+    assert_eq!(types_to(&site, "/chat"), types.map(|name| format!("rollout.{name}")));
     site.rollout("status").await.ends(0, &["for webhook chat was given up", "400 Bad Request"]);
 }
 
@@ -294,15 +292,15 @@ async fn receiver_that_is_gone_or_asks_for_a_pause_gets_no_request_from_any_exec
         ("throttled", Canned::status(429).retry_after(3600), "has asked to wait"),
     ] {
         let site = Site::scripted(name).await;
-        site.write_webhooks("own.yaml", &[("chat", "")]);
-        site.receive(Fault::Respond(response));
+        write_webhooks(&site, "own.yaml", &[("chat", "")]);
+        receive(&site, Fault::Respond(response));
         let line = site.line(&config_map("one", "1"), TWO_STAGES);
         site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
 
-        site.receive(status(200));
+        receive(&site, status(200));
         site.rollout("abort --yes --webhooks own.yaml").await.ends(0, &[]).notes(&[wanted]);
         site.user.run(&format!("{line} --yes --webhooks own.yaml")).await.ends(6, &[]);
         site.rollout("status").await.ends(0, &["is still to be sent (no attempt)", wanted]);
-        assert_eq!(site.requests_to("/chat").len(), 1, "{name}");
+        assert_eq!(requests_to(&site, "/chat").len(), 1, "{name}");
     }
 }

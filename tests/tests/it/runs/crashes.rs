@@ -7,7 +7,7 @@
 //! later lives it is killed once in each of the three runs. All lives use the same names and plans,
 //! so the states after each run can be compared as they are.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use rustix::process::{Pid, Signal, kill_process};
@@ -18,11 +18,16 @@ use switchyard_tests::{
     fault::{Fault, Proxy, Rule},
     programs::{Program, Running},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::harness::{
-    control_planes::heavy, design::Design, random::Dice, seeds::seeds, wait::LIMIT, world::World,
+    control_planes::heavy,
+    design::Design,
+    random::Dice,
+    seeds::seeds,
+    wait::{LIMIT, eventually, wait_for},
+    world::World,
 };
 
 /// Number of concurrent trials, each with its own design.
@@ -203,11 +208,7 @@ impl Trial {
         self.run(executor, plan).await.ok();
         executor.process().kill();
         self.proxy.clear();
-        let deadline = Instant::now() + LIMIT;
-        while self.proxy.in_flight() > 0 {
-            assert!(Instant::now() < deadline, "requests of a killed executor go on");
-            sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the last requests of the executor", async || self.proxy.in_flight() == 0).await;
         // Its Lease would be held for half a minute more.
         // `locks::lock_of_a_dead_executor_ends_by_itself` is about that.
         if let Some(lease) = self.lease().await {
@@ -222,16 +223,11 @@ impl Trial {
 
     /// Runs a plan as soon as no other run holds the design's Lease.
     async fn run_when_free(&self, executor: &Running, plan: &PlanParts) -> Outcome {
-        let deadline = Instant::now() + LIMIT;
-        loop {
-            match self.run(executor, plan).await {
-                Ok(outcome) => return outcome,
-                Err(status) if status.code() == Code::Aborted && Instant::now() < deadline => {
-                    sleep(Duration::from_millis(200)).await;
-                }
-                Err(status) => panic!("{status:?}"),
-            }
-        }
+        wait_for(async || match self.run(executor, plan).await {
+            Err(status) if status.code() == Code::Aborted => Err(status.into()),
+            response => Ok(response.unwrap()),
+        })
+        .await
     }
 
     async fn run(&self, executor: &Running, plan: &PlanParts) -> Result<Outcome, Status> {

@@ -379,6 +379,7 @@ async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = async {
         stage.proxies[0].wait_for(1, |seen| seen.path.contains("/leases")).await.unwrap();
+        // The length of the fault: the database stays locked for most of a term.
         tokio::time::sleep(Duration::from_secs(TERM - 2)).await;
         other.close().unwrap();
     };
@@ -387,8 +388,14 @@ async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     stage.hold("map-0", &gate);
     let ((id, execution), ()) =
         tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
-    // Beyond the time for which the first claim would have lasted.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+
+    // A claim that counted from before the wait would last for only two more seconds.
+    let reader = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
+    let expires =
+        || -> i64 { reader.query_row("SELECT expires FROM runs", [], |row| row.get(0)).unwrap() };
+    let first = expires();
+    eventually("renewals for three seconds", async || expires() >= first + 3_000).await;
+
     gate.open();
     within(execution.finish()).await.unwrap();
     assert_eq!(stage.get(&id).await.run.unwrap().epoch, 1);

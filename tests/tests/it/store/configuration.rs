@@ -4,7 +4,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -28,7 +27,7 @@ use tokio::{
 };
 use tonic::Status;
 
-use crate::harness::wait::LIMIT;
+use crate::harness::wait::{LIMIT, eventually};
 
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;
@@ -266,17 +265,14 @@ async fn runs_are_deleted_after_the_retention() {
 
         let deleting = store.executor(&[1]).arg("--retention=1s").start_serving().await.unwrap();
         let rows = "SELECT (SELECT count(*) FROM run_parts) + (SELECT count(*) FROM plan_chunks)";
-        let deleted = async {
-            while !list(&keeping, ListRunsRequest::default()).await.is_empty()
-                || matches!(
-                    &store.postgres,
-                    Some(postgres) if postgres.sql(&store.url, rows).await.unwrap() != "0",
-                )
-            {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::time::timeout(LIMIT, deleted).await.expect("the run is deleted");
+        eventually("the deletion of the run", async || {
+            list(&keeping, ListRunsRequest::default()).await.is_empty()
+        })
+        .await;
+        if let Some(postgres) = &store.postgres {
+            let is_empty = async || postgres.sql(&store.url, rows).await.unwrap() == "0";
+            eventually("the deletion of its events and its plan", is_empty).await;
+        }
         deleting.stop().await;
         assert_eq!(get(&keeping, &first).await.unwrap_err().code(), tonic::Code::NotFound);
         assert_ne!(run(&keeping, "again").await.summary.run_id, first, "its request id is free");

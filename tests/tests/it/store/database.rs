@@ -21,8 +21,8 @@ use crate::harness::{metrics, wait::eventually};
 const METRICS: &[&str] = &["--metrics-listen=127.0.0.1:0"];
 const OURS: &str = "FROM pg_stat_activity WHERE application_name = 'switchyard'";
 
-fn metric(stage: &Stage, name: &str) -> u64 {
-    let all = metrics::get(&metrics::address(stage.fleet.members().next().unwrap()), "/metrics");
+async fn metric(stage: &Stage, name: &str) -> u64 {
+    let all = metrics::scrape(stage.fleet.members().next().unwrap()).await;
     all.lines()
         .find(|line| line.starts_with(name))
         .unwrap()
@@ -130,12 +130,8 @@ async fn full_database_is_reported_and_outlasted() {
     gate.open();
     let expires = async || stage.sql("SELECT expires FROM runs").await.parse::<u64>().unwrap();
     let first = expires().await;
-    eventually("renewals for longer than a term", async || {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        expires().await > first + 15_000
-    })
-    .await;
-    assert_eq!((metric(&stage, "switchyard_store_up"), app.values().await.len()), (0, 2));
+    eventually("renewals for longer than a term", async || expires().await > first + 15_000).await;
+    assert_eq!((metric(&stage, "switchyard_store_up").await, app.values().await.len()), (0, 2));
     stage.set_full(false).await;
 
     let outcome = stage.watch(&id).await;
@@ -149,11 +145,13 @@ async fn read_only_database_is_reported_without_any_run() {
         return;
     };
     stage.set_read_only(true).await;
-    eventually("the metric to fall", async || metric(&stage, "switchyard_store_up") == 0).await;
+    eventually("the metric to fall", async || metric(&stage, "switchyard_store_up").await == 0)
+        .await;
     stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap();
-    assert_eq!(metric(&stage, "switchyard_store_up"), 0, "a read proves nothing");
+    assert_eq!(metric(&stage, "switchyard_store_up").await, 0, "a read proves nothing");
     stage.set_read_only(false).await;
-    eventually("the metric to rise", async || metric(&stage, "switchyard_store_up") == 1).await;
+    eventually("the metric to rise", async || metric(&stage, "switchyard_store_up").await == 1)
+        .await;
     assert_eq!(
         stage.sql("SELECT (SELECT count(*) FROM plans) + (SELECT count(*) FROM run_parts)").await,
         "0"

@@ -1,7 +1,8 @@
 //! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
+use anyhow::ensure;
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     client::{self, Client},
@@ -13,8 +14,8 @@ use switchyard_tests::{
 use crate::harness::{
     clusters::{access, scripted},
     design::Design,
-    metrics::{address, assert_listed, get},
-    wait::LIMIT,
+    metrics::{address, assert_listed, get, scrape},
+    wait::{eventually, wait_for},
 };
 
 async fn start(program: Program) -> Running {
@@ -56,18 +57,17 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     };
     assert_eq!(deploy(3).await, Verdict::Partial);
 
-    let of_planner = address(&planner);
-    let of_executor = address(&executor);
+    let of_planner = address(&planner).await;
+    let of_executor = address(&executor).await;
     // The end of a run or call may be counted after the client has seen it.
-    let began = std::time::Instant::now();
     let calls = |address: &str| {
         value(&get(address, "/metrics"), "rpc_server_call_duration_seconds_count", &[])
     };
     let runs = || value(&get(&of_executor, "/metrics"), "switchyard_runs_active", &[]);
-    while calls(&of_planner) == 0.0 || calls(&of_executor) == 0.0 || runs() > 0.0 {
-        assert!(began.elapsed() < LIMIT, "the ends are not counted");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the ends of the calls and the run to be counted", async || {
+        calls(&of_planner) > 0.0 && calls(&of_executor) > 0.0 && runs() == 0.0
+    })
+    .await;
     let text = get(&of_executor, "/metrics");
     assert_listed(&text);
     assert_eq!(
@@ -141,7 +141,7 @@ async fn clusters_of_the_executors_own_are_distinguished() {
         &["east", "a-secret-name"],
     );
     client.run(request, access("a-secret-name", &west)).await.unwrap();
-    let text = get(&address(&executor), "/metrics");
+    let text = scrape(&executor).await;
     let labels = |cluster: &'static str| {
         [cluster, "http_request_method=\"PATCH\"", "http_response_status_code=\"201\""]
     };
@@ -169,15 +169,15 @@ async fn lost_spans_are_reported_and_counted() {
         .plan(client::deploy(Design::new().config_map("a", "default", &[]).text(), &["east"]))
         .await
         .unwrap();
-    let address = address(&planner);
-    let began = std::time::Instant::now();
+    let address = address(&planner).await;
     let lost = |text: &str| {
         value(text, "switchyard_telemetry_spans_lost_total", &["reason=\"export_failed\""])
     };
-    while lost(&get(&address, "/metrics")) == 0.0
-        || !planner.log().contains("BatchSpanProcessor.ExportError")
-    {
-        assert!(began.elapsed() < LIMIT, "{}", planner.log());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_for(async || {
+        let log = planner.log();
+        ensure!(lost(&get(&address, "/metrics")) > 0.0, "no lost span is counted:\n{log}");
+        ensure!(log.contains("BatchSpanProcessor.ExportError"), "no error is logged:\n{log}");
+        Ok(())
+    })
+    .await;
 }

@@ -9,8 +9,13 @@ use switchyard_tests::{
 };
 use tonic_types::StatusExt as _;
 
-use super::{deploy, eventually, post};
-use crate::harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT};
+use super::{deploy, post};
+use crate::harness::{
+    control_planes::heavy,
+    design::Design,
+    pair::Pair,
+    wait::{LIMIT, eventually},
+};
 
 fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), ..deploy(design) }

@@ -12,7 +12,7 @@ use crate::harness::{
     api::Api,
     objects::{lease, object, path, text, with},
     random::Dice,
-    wait::until,
+    wait::eventually,
 };
 
 const FINALIZER: &str = "example.com/hold";
@@ -126,7 +126,10 @@ impl<'a> Site<'a> {
             }
             6 if is_namespaced && !is_held(object) => {
                 self.api.delete(object).await;
-                until(async || self.api.get(object).await.is_none()).await;
+                eventually("the deletion of the object", async || {
+                    self.api.get(object).await.is_none()
+                })
+                .await;
                 self.api.restore(object).await.unwrap();
                 "deleted and restored".into()
             }
@@ -180,7 +183,7 @@ impl<'a> Site<'a> {
         let replica_set = with(&component(&self.tag, 5), "kind", "ReplicaSet");
         let kinds: Vec<_> =
             (1..COMPONENTS.len()).map(|ix| component(&self.tag, ix)).chain([replica_set]).collect();
-        until(async || {
+        eventually("the controllers to settle", async || {
             let mut lists = join_all(kinds.iter().map(|kind| self.list(kind))).await;
             let replica_sets = lists.pop().unwrap();
             self.now = lists.concat().into_iter().map(|object| (path(&object), object)).collect();

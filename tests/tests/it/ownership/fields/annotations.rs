@@ -3,6 +3,7 @@
 use switchyard_proto::v1::Expectation;
 
 use super::*;
+use crate::harness::wait::eventually;
 
 #[tokio::test]
 async fn ignored_field_is_set_at_creation_and_never_again() {
@@ -120,7 +121,10 @@ async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
     let uid = async || text(&place.get(&job).await["metadata"]["uid"]).to_owned();
     let first = uid().await;
     let of_first = kube::api::ListParams::default().labels(&format!("controller-uid={first}"));
-    until(async || !pods.list(&of_first).await.unwrap().items.is_empty()).await;
+    eventually("a pod of the first Job", async || {
+        !pods.list(&of_first).await.unwrap().items.is_empty()
+    })
+    .await;
 
     let next = container(&job, "image", "two");
     assert_refused(&place.request(&[&next]), "IMMUTABLE", "recreate_immutable").await;
@@ -140,7 +144,10 @@ async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
     assert!(dry.recreated && run.recreated && !dry.diff.is_empty(), "{dry:#?}{run:#?}");
     assert_warn(&[dry], &["would recreate"]);
     assert_ne!(uid().await, first);
-    until(async || pods.list(&of_first).await.unwrap().items.is_empty()).await;
+    eventually("the deletion of its pods", async || {
+        pods.list(&of_first).await.unwrap().items.is_empty()
+    })
+    .await;
     let by_annotation = annotated(&job, "on-immutable", "recreate");
     assert!(agreed(&place.request(&[&by_annotation]), &job, Change::Configured).await[1].recreated);
 }

@@ -4,6 +4,7 @@ use switchyard_proto::v1::Existing;
 use switchyard_tests::sandbox::closed_address;
 
 use super::*;
+use crate::harness::wait::eventually;
 
 fn variables(object: &Value, names: &[&str]) -> Value {
     container(
@@ -159,7 +160,8 @@ async fn placeholders_do_not_overwrite_what_controllers_fill_in() {
         hook("Cg=="),
     );
     place.request(&[&role, &hooks]).run(Verdict::Succeeded).await;
-    until(async || place.get(&role).await["rules"][0].is_object()).await;
+    eventually("the aggregated rules", async || place.get(&role).await["rules"][0].is_object())
+        .await;
     place.edit("injector", &hooks, json!({"webhooks": hook("Y2E=")})).await;
     assert_proven(&place.request(&[&role, &hooks]), &role).await;
     let [role, hooks] = [role, hooks].map(|object| with(&object, "metadata labels a", "b"));
