@@ -16,6 +16,7 @@ pub mod console;
 pub mod embedded;
 pub mod fault;
 pub mod fleet;
+pub mod harness;
 pub mod plan;
 pub mod pods;
 pub mod prerequisites;

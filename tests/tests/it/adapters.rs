@@ -26,12 +26,11 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, Outcome},
     fault::Proxy,
+    harness::{
+        design::Design,
+        pair::{self, Pair, SHOP, ScriptedPair},
+    },
     sandbox::Cluster,
-};
-
-use crate::harness::{
-    design::Design,
-    pair::{self, Pair, SHOP, ScriptedPair},
 };
 
 const CONFIG_MAP: (&str, &str) = ("v1", "ConfigMap");

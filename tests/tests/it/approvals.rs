@@ -9,21 +9,20 @@ use switchyard_proto::v1::{self, Change, PlanRequest, Verdict, execute_request::
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Proxy, Rule, Seen},
+    harness::{
+        objects::config_map,
+        outcomes::{changes, left_overs},
+        random::Dice,
+        request::with_options,
+        seeds::seeds,
+        stage::{
+            Stage,
+            runs::{by_name, execute, request},
+        },
+        wait::within,
+    },
 };
 use tonic::Status;
-
-use crate::harness::{
-    objects::config_map,
-    outcomes::{changes, left_overs},
-    random::Dice,
-    request::with_options,
-    seeds::seeds,
-    stage::{
-        Stage,
-        runs::{by_name, execute, request},
-    },
-    wait::within,
-};
 
 const OBJECTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const KEEP: &str = "switchyard.dev/keep";

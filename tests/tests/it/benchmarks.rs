@@ -93,7 +93,7 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
 async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Result<()> {
     /// Enough objects to make the fixed costs of a run negligible.
     const OBJECTS: usize = 1000;
-    let _turn = crate::harness::control_planes::heavy().await;
+    let _turn = switchyard_tests::harness::control_planes::heavy().await;
     let control_plane = ControlPlane::builder().start().await?;
     let cluster = control_plane.first();
     let admin = cluster.client().await?;
@@ -173,7 +173,7 @@ apiVersion: v1
 kind: Namespace
 metadata: {name: shop}
 ";
-    let _turn = crate::harness::control_planes::heavy().await;
+    let _turn = switchyard_tests::harness::control_planes::heavy().await;
     let folder = Folder::new("compare-apps")?;
     let out = Folder::new("compare-out")?;
     std::fs::create_dir_all(folder.path().join("shop/setup"))?;
@@ -238,12 +238,12 @@ fn asked(cluster: &Cluster) -> anyhow::Result<usize> {
 #[tokio::test]
 #[cfg_attr(not(long), ignore = "long")]
 async fn list_takes_one_request() -> anyhow::Result<()> {
-    let _turn = crate::harness::control_planes::heavy().await;
+    let _turn = switchyard_tests::harness::control_planes::heavy().await;
     let out = Folder::new("compare-records")?;
     let mut compare = tokio::process::Command::new(env!("CARGO_BIN_EXE_compare"));
     compare
         .arg("records")
-        .arg(crate::harness::repository::root().join("tests/examples/web.yaml"))
+        .arg(switchyard_tests::harness::repository::root().join("tests/examples/web.yaml"))
         .arg("--out")
         .arg(out.path());
     compare.args(["--rounds", "1", "--deployments", "3"]);

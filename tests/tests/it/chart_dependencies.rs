@@ -38,17 +38,16 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     chart::{Chart, Host, Registry},
     client::{self, Client, Execution, Outcome, TraceParent},
+    harness::{
+        design::Design,
+        pair::{Pair, SHOP, ScriptedPair},
+        wait::{LIMIT, eventually, wait_for},
+    },
     programs::{Preparation, Program, Running},
     sandbox::{Cluster, Folder, Tool, Toolbox, certs::Authority},
 };
 use tokio::sync::OnceCell;
 use uuid::Uuid;
-
-use crate::harness::{
-    design::Design,
-    pair::{Pair, SHOP, ScriptedPair},
-    wait::{LIMIT, eventually, wait_for},
-};
 
 const BOTH: [&str; 2] = ["east", "west"];
 

@@ -18,16 +18,15 @@ use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_tests::{
     clients::{Client, Language},
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        design::Design,
+        pair::{SHOP, ScriptedPair},
+        wait::wait_for,
+    },
     relay::Relay,
     sandbox::{Folder, Process},
 };
 use uuid::Uuid;
-
-use crate::harness::{
-    design::Design,
-    pair::{SHOP, ScriptedPair},
-    wait::wait_for,
-};
 
 /// Longer than any step here takes.
 const LIMIT: Duration = Duration::from_secs(120);

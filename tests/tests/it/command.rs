@@ -21,13 +21,14 @@ mod traces;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
-use switchyard_tests::sandbox::Cluster;
-
-use crate::harness::{
-    clusters::TestCluster,
-    manifests::{NEVER_READY, config_map},
-    user::User,
-    world::World,
+use switchyard_tests::{
+    harness::{
+        clusters::TestCluster,
+        manifests::{NEVER_READY, config_map},
+        user::User,
+        world::World,
+    },
+    sandbox::Cluster,
 };
 
 async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {

@@ -14,14 +14,13 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::{
+    harness::wait::wait_for,
     prerequisites::Prerequisite,
     programs::{self, Program},
     sandbox::{ControlPlane, Folder, Tool, Toolbox},
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 use uuid::Uuid;
-
-use crate::harness::wait::wait_for;
 
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);

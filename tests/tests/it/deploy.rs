@@ -19,10 +19,9 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
+    harness::{design::Design, pair::Pair, stage::Stage},
     programs::Program,
 };
-
-use crate::harness::{design::Design, pair::Pair, stage::Stage};
 
 const CONFIG_MAP: (&str, &str) = ("v1", "ConfigMap");
 
@@ -258,7 +257,7 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
 
 #[tokio::test]
 async fn unknown_field_is_named_with_its_path() {
-    let world = crate::harness::world::World::shared().await;
+    let world = switchyard_tests::harness::world::World::shared().await;
     let design = Design::new().component("stray", CONFIG_MAP, &[], "{data: {k: v}, rules: []}");
     for dry_run in [true, false] {
         let request = switchyard_proto::v1::PlanRequest {

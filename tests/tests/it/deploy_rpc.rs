@@ -11,18 +11,17 @@ use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client, TraceParent},
     fault::Seen,
+    harness::{
+        clusters::scripted_cluster,
+        design::Design,
+        pair::{SHOP, ScriptedPair},
+        serve::Served,
+        wait::{LIMIT, eventually},
+    },
     programs::Program,
     sandbox::Collector,
 };
 use tonic::Status;
-
-use crate::harness::{
-    clusters::scripted_cluster,
-    design::Design,
-    pair::{SHOP, ScriptedPair},
-    serve::Served,
-    wait::{LIMIT, eventually},
-};
 
 /// East is the canary, and west needs an approval.
 const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary"}}, {"name": "west"}],

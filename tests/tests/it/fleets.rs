@@ -16,10 +16,9 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::Proxy,
+    harness::{clusters::scripted, manifests::config_map, repository::examples, user::User},
     sandbox::{Sandbox, Tool},
 };
-
-use crate::harness::{clusters::scripted, manifests::config_map, repository::examples, user::User};
 
 const WEB: &str = "apiVersion: apps/v1
 kind: Deployment

@@ -7,20 +7,19 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Rule},
+    harness::{
+        design::design,
+        objects::with,
+        outcomes::{changes, left_overs},
+        request::with_options,
+        stage::{
+            Stage,
+            runs::{deployments, execute, request},
+        },
+    },
     sandbox::Folder,
 };
 use tonic::Status;
-
-use crate::harness::{
-    design::design,
-    objects::with,
-    outcomes::{changes, left_overs},
-    request::with_options,
-    stage::{
-        Stage,
-        runs::{deployments, execute, request},
-    },
-};
 
 fn store_in(folder: &Folder) -> String {
     format!("--store=sqlite://{}/runs.db", folder.path().display())
@@ -227,10 +226,10 @@ async fn revert_keeps_a_bound_claim_and_restores_the_hooks_of_each_cluster() {
     assert_eq!(claim["metadata"]["deletionTimestamp"], json!(null));
 
     // The delete hook that an undeploy by name runs is the recorded one.
-    let undeploy =
-        with_options(crate::harness::stage::runs::by_name(&stage, &stage.namespace), |options| {
-            options.step_timeout = Some(prost_types::Duration { seconds: 1, nanos: 0 })
-        });
+    let undeploy = with_options(
+        switchyard_tests::harness::stage::runs::by_name(&stage, &stage.namespace),
+        |options| options.step_timeout = Some(prost_types::Duration { seconds: 1, nanos: 0 }),
+    );
     stage.run_design(undeploy).await;
     for cluster in [&stage.east, &stage.west] {
         let applies: Vec<_> = cluster

@@ -8,15 +8,16 @@ use std::time::Duration;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome, Verdict};
-use switchyard_tests::fault::{Canned, Fault, Rule};
-
-use crate::harness::{
-    objects::{image, in_shop, path, with, workload},
-    outcomes::{assert_failed, changed},
-    request::manifests,
-    stage::controlled_stage,
-    wait::eventually,
-    workspace::{Case, ScriptedCase},
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        objects::{image, in_shop, path, with, workload},
+        outcomes::{assert_failed, changed},
+        request::manifests,
+        stage::controlled_stage,
+        wait::eventually,
+        workspace::{Case, ScriptedCase},
+    },
 };
 
 const PRE: &str = "pre-install,pre-upgrade";

@@ -15,6 +15,14 @@ use switchyard_tests::{
     client,
     embedded::Executor,
     fault::{Canned, Fault, Gate, Loss, Rule},
+    harness::{
+        outcomes::{refused, unusable},
+        stage::{
+            Stage,
+            runs::{chain, run_id},
+        },
+        wait::{eventually, within},
+    },
     plan::Draft,
     programs::Program,
     sandbox::Sandbox,
@@ -22,15 +30,6 @@ use switchyard_tests::{
 use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
-
-use crate::harness::{
-    outcomes::{refused, unusable},
-    stage::{
-        Stage,
-        runs::{chain, run_id},
-    },
-    wait::{eventually, within},
-};
 
 /// Returns the executor's Leases of a design on the clusters east or west.
 async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {

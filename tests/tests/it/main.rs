@@ -20,7 +20,6 @@ mod deploy_rpc;
 mod errors;
 mod fleets;
 mod follow_ups;
-mod harness;
 mod hooks;
 mod input;
 mod installation;

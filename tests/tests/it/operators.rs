@@ -7,16 +7,15 @@ use switchyard_proto::v1::{DeploymentState, OnFailure, Outcome, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule},
+    harness::{
+        objects::{CRD, image, in_shop, object, path, pod, with, workload},
+        outcomes::warnings,
+        request::{Request, manifests},
+        stage::{Stage, controlled_stage, define_widgets, exists},
+        wait::eventually,
+    },
 };
 use tokio::time::{Instant, sleep};
-
-use crate::harness::{
-    objects::{CRD, image, in_shop, object, path, pod, with, workload},
-    outcomes::warnings,
-    request::{Request, manifests},
-    stage::{Stage, controlled_stage, define_widgets, exists},
-    wait::eventually,
-};
 
 const DOWN: &str = "Internal error occurred: failed calling webhook \"check.example.com\": failed to \
                     call webhook: Post \"https://hook.shop.svc:443/\": connection refused";
@@ -294,7 +293,7 @@ async fn resource_that_is_not_ready_gets_its_cause_from_what_it_owns_and_from_it
             .scripted()
             .edit(&path(&widget), |live| live["status"] = not_ready("it is ordered"));
         let request = with(&in_shop("Widget", "request"), "status", not_ready("no such issuer"));
-        crate::harness::stage::create_owned(&stage, &widget, &request);
+        switchyard_tests::harness::stage::create_owned(&stage, &widget, &request);
         stage.east.add(Rule::patch("/widgets/", refusal(DENIED)));
     };
     let request = manifests(&[&widget]).timeout(10).options(|options| options.require_ready = true);

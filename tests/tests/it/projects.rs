@@ -15,12 +15,13 @@ mod stages;
 mod variables;
 
 use futures::future::join_all;
-use switchyard_tests::sandbox::{Cluster, Kubeconfig, Sandbox, Tool};
-
-use crate::harness::{
-    clusters::TestCluster,
-    user::{Going, Ran, User},
-    world::World,
+use switchyard_tests::{
+    harness::{
+        clusters::TestCluster,
+        user::{Going, Ran, User},
+        world::World,
+    },
+    sandbox::{Cluster, Kubeconfig, Sandbox, Tool},
 };
 
 /// An object that every API server refuses, and so do the scripted clusters of a [`Team`].

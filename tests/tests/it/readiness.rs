@@ -20,13 +20,10 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Execution},
     fault::{Canned, Fault, Rule, Seen},
+    harness::{controllers::reconcile, design::Design, stage::Stage, wait::within, world::World},
     sandbox::Cluster,
 };
 use tokio::time::{Instant, sleep};
-
-use crate::harness::{
-    controllers::reconcile, design::Design, stage::Stage, wait::within, world::World,
-};
 
 /// Deploys and waits for each object, up to this number of seconds.
 fn waiting(design: &Design, seconds: i64) -> PlanRequest {

@@ -16,8 +16,7 @@ mod verdicts;
 mod webhooks;
 
 use serde_json::json;
-
-use crate::harness::{manifests::config_map, rollouts::web};
+use switchyard_tests::harness::{manifests::config_map, rollouts::web};
 
 fn hook(name: &str, events: &str) -> String {
     let spec =

@@ -22,11 +22,10 @@ use kube::{
     api::{DeleteParams, PostParams},
 };
 use serde_json::json;
-use switchyard_tests::sandbox::{
-    ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite,
+use switchyard_tests::{
+    harness::{wait::eventually, world::World},
+    sandbox::{ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite},
 };
-
-use crate::harness::{wait::eventually, world::World};
 
 /// Generous limit for a busy machine.
 const SOON: Duration = Duration::from_secs(300);

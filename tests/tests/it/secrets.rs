@@ -4,9 +4,10 @@ mod credentials;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;
-use switchyard_tests::client::{self, TraceParent};
-
-use crate::harness::{design::Design, pair::Pair, wait::LIMIT};
+use switchyard_tests::{
+    client::{self, TraceParent},
+    harness::{design::Design, pair::Pair, wait::LIMIT},
+};
 
 /// Values that must not appear anywhere; each one is in another place of the design.
 const CANARIES: [&str; 6] = [

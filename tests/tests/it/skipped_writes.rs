@@ -10,10 +10,9 @@ use switchyard_proto::v1::{Change, Evidence, Existing, Outcome, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
+    harness::{outcomes::assert_applied, stage::Stage},
     plan::Draft,
 };
-
-use crate::harness::{outcomes::assert_applied, stage::Stage};
 
 fn is_patch(seen: &Seen) -> bool {
     seen.method == Method::PATCH && !seen.path.contains("/leases/")

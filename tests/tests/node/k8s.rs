@@ -9,11 +9,12 @@ use serde_json::json;
 use switchyard_proto::v1::{DeployRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
+    harness::user::Going,
     programs::Program,
     sandbox::{Image, Node, Postgres},
 };
 
-use crate::{objects::*, team::Team, user::Going};
+use crate::{objects::*, team::Team};
 
 const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 

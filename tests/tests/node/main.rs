@@ -11,13 +11,5 @@ mod k8s;
 mod objects;
 mod operator;
 mod output;
-#[path = "../it/harness/random.rs"]
-mod random;
-#[path = "../it/harness/seeds.rs"]
-#[expect(dead_code, reason = "the other end-to-end tests use the rest")]
-mod seeds;
 mod team;
-#[path = "../it/harness/user.rs"]
-#[expect(dead_code, reason = "the other end-to-end tests use the rest")]
-mod user;
 mod waiting;

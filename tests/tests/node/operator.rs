@@ -12,14 +12,17 @@ mod version;
 use std::{cell::RefCell, fmt::Write as _, panic::AssertUnwindSafe};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use switchyard_tests::sandbox::{Image, Node, Tool, Toolbox};
+use switchyard_tests::{
+    harness::{seeds::seeds, user::Ran},
+    sandbox::{Image, Node, Tool, Toolbox},
+};
 use tokio::time::Instant;
 
 use self::{
     history::{API_VERSIONS, BadDay, Fault, History, Layout, Repair, Upgrade},
     version::{IMAGE, Version, group},
 };
-use crate::{objects::manifests, seeds::seeds, team::Team, user::Ran};
+use crate::{objects::manifests, team::Team};
 
 /// Number of histories that share the node at a time.
 const AT_ONCE: usize = 4;

@@ -3,16 +3,16 @@
 use std::{ops::Deref, os::unix::fs::symlink, time::Duration};
 
 use serde_json::Value;
-use switchyard_tests::sandbox::{Kubeconfig, Node, Tool, Toolbox};
+use switchyard_tests::{
+    harness::user::{Ran, User},
+    sandbox::{Kubeconfig, Node, Tool, Toolbox},
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, sleep},
 };
 
-use crate::{
-    objects::manifests,
-    user::{Ran, User},
-};
+use crate::objects::manifests;
 
 /// Longer than any condition takes, so that one that never holds fails the test.
 const LIMIT: Duration = Duration::from_secs(240);

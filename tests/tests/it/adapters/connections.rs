@@ -11,6 +11,11 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
+    harness::{
+        design::{Design, ThroughAdapter},
+        pair::{SHOP, ScriptedPair, log_with},
+        wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
+    },
     prerequisites::Prerequisite,
     sandbox::{Collector, Trace},
 };
@@ -23,11 +28,6 @@ use tonic::Code;
 use super::{
     CONFIG_MAP, again_and_down, config_map, deploy, failure, of, planning_client,
     scripted_up_and_down, within,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter},
-    pair::{SHOP, ScriptedPair, log_with},
-    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
 };
 
 /// Many components of an unreachable adapter fail at once, and the run goes on.

@@ -8,17 +8,17 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
+    harness::{
+        design::{Design, ThroughAdapter},
+        pair::{Pair, SHOP, ScriptedPair},
+        wait::LIMIT,
+    },
     sandbox::{Cluster, Collector, Trace},
 };
 
 use super::{
     CONFIG_MAP, MESH, again_and_down, by_adapter, config_map, deploy, failure, get, namespace, of,
     ownership, planning_client, run, stored, undeploy, up_and_down,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter},
-    pair::{Pair, SHOP, ScriptedPair},
-    wait::LIMIT,
 };
 
 const ADAPTER: &str = "reference-adapter";

@@ -10,16 +10,19 @@ use kube::{
 };
 use serde_json::json;
 use switchyard_proto::v1::{Change, Existing, Outcome, PlanRequest, RunOptions, Verdict};
-use switchyard_tests::{client, sandbox::Cluster};
+use switchyard_tests::{
+    client,
+    harness::{
+        design::{Design, ThroughAdapter},
+        pair::Pair,
+        wait::RUNS_OUT,
+    },
+    sandbox::Cluster,
+};
 
 use super::{
     CONFIG_MAP, adapter, by_adapter, config_map, deploy, failure, get, namespace, of, run, seen,
     undeploy, up_and_down, within,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter},
-    pair::Pair,
-    wait::RUNS_OUT,
 };
 
 fn routes_and_front(namespace: &str) -> Design {

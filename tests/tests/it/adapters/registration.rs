@@ -12,13 +12,10 @@ use switchyard_tests::{
     adapter::Adapter,
     client::{self, Client},
     fault::Proxy,
+    harness::{clusters::scripted_cluster, design::Design, pair::SHOP, user::User, wait::RUNS_OUT},
     programs::{Preparation, Program, Running},
     registration::{ROUTE, body, listed, register, send, server},
     sandbox::Folder,
-};
-
-use crate::harness::{
-    clusters::scripted_cluster, design::Design, pair::SHOP, user::User, wait::RUNS_OUT,
 };
 
 fn planner(registry: &Folder) -> Preparation {

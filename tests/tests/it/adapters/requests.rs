@@ -8,17 +8,17 @@ use switchyard_proto::{
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
+    harness::{
+        design::{Design, ThroughAdapter},
+        pair::{Pair, SHOP, ScriptedPair},
+        wait::LIMIT,
+    },
     sandbox::{Folder, Sandbox, Trace, certs::Authority},
 };
 
 use super::{
     CONFIG_MAP, POLICY, again_and_down, config_map, deploy, failure, namespace, of, policy,
     scripted_up_and_down, undeploy, up_and_down,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter},
-    pair::{Pair, SHOP, ScriptedPair},
-    wait::LIMIT,
 };
 
 /// Returns the methods of the calls that reached an adapter, including unknown ones.

@@ -5,13 +5,13 @@ use serde_json::json;
 use switchyard_proto::v1::{
     self, Change, DeploymentState, PlanRequest, Verdict, fleet_input::Source,
 };
+use switchyard_tests::harness::{
+    design::{Design, ThroughAdapter as _},
+    pair::{SHOP, ScriptedPair},
+};
 
 use super::{
     CONFIG_MAP, adapter, by_adapter, config_map, deploy, namespace, of, run, seen, stored, undeploy,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter as _},
-    pair::{SHOP, ScriptedPair},
 };
 
 /// Gives the ConfigMap `one` other data on a cluster.

@@ -3,18 +3,22 @@
 use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, Verdict};
-use switchyard_tests::{chart, client, fault::Proxy, sandbox::Cluster};
+use switchyard_tests::{
+    chart, client,
+    fault::Proxy,
+    harness::{
+        clusters::scripted_cluster,
+        design::{Design, ThroughAdapter},
+        pair::{Pair, SHOP, ScriptedPair},
+        user::User,
+        wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
+    },
+    sandbox::Cluster,
+};
 
 use super::{
     CONFIG_MAP, MESH, POLICY, adapter, again_and_down, by_adapter, config_map, deploy, failure,
     namespace, of, policy, run, scripted_up_and_down, seen, stored, undeploy, up_and_down, within,
-};
-use crate::harness::{
-    clusters::scripted_cluster,
-    design::{Design, ThroughAdapter},
-    pair::{Pair, SHOP, ScriptedPair},
-    user::User,
-    wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
 };
 
 fn routes_and_front(namespace: &str) -> Design {

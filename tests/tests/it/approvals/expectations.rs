@@ -6,11 +6,10 @@ use switchyard_proto::v1::{Expectation, Verdict};
 use switchyard_tests::{
     client,
     fault::{Fault, Rule, Seen},
+    harness::{outcomes::assert_failed, stage::Stage, wait::within},
     plan::Draft,
 };
 use tonic::{Code, Status};
-
-use crate::harness::{outcomes::assert_failed, stage::Stage, wait::within};
 
 /// Returns what a dry run or a comparison observed.
 fn observed(outcome: &client::Outcome) -> Vec<Expectation> {

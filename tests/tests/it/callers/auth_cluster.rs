@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use switchyard_proto::v1::{ExecutorServiceGetCapabilitiesRequest, ListRunsRequest};
 use switchyard_tests::{
+    harness::wait::eventually,
     programs::{Program, Running},
     relay::Relay,
     sandbox::{Credential, Kubeconfig},
@@ -10,7 +11,6 @@ use switchyard_tests::{
 };
 
 use super::fixture::{DENIED, Stage, connect, parts, refused, run};
-use crate::harness::wait::eventually;
 
 /// Starts an executor whose contexts `c0`, `c1` and so on all lead to the auth cluster at `url`.
 async fn start(stage: &Stage, url: &str, contexts: usize, cache: &str) -> Running {

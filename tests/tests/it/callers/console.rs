@@ -5,16 +5,16 @@ use std::process::Command;
 use switchyard_proto::v1::RolloutState;
 use switchyard_tests::{
     console::{self, Visitor},
+    harness::{
+        console::{digest_on, page_with},
+        wait::within,
+    },
     programs,
     rollout::Rollout,
     tenants::Tenant,
 };
 
 use super::fixture::{Stage, connect, parts, run};
-use crate::harness::{
-    console::{digest_on, page_with},
-    wait::within,
-};
 
 const PROXY: &str = "https://console.example";
 

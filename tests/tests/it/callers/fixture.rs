@@ -14,6 +14,7 @@ use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{Client, Execution, Outcome},
     fault::{Fault, Gate, Proxy, Rule},
+    harness::wait::{wait_for, within},
     plan::Draft,
     programs::{Preparation, Running},
     sandbox::{Credential, Folder, Sandbox},
@@ -22,8 +23,6 @@ use switchyard_tests::{
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
-
-use crate::harness::wait::{wait_for, within};
 
 /// The code and the reason of a refusal.
 pub(super) type Refusal = (Code, &'static str);

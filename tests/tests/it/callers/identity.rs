@@ -9,6 +9,7 @@ use switchyard_tests::{
     client::{self, Client, TraceParent},
     fault::{Canned, Fault, Rule},
     fleet::{self, KeyFile},
+    harness::wait::LIMIT,
     programs::Program,
     sandbox::{Sandbox, certs::Authority},
     work::{Shape, Work},
@@ -25,7 +26,6 @@ use super::{
     },
     raw_calls::{Call, Protocol, WEB},
 };
-use crate::harness::wait::LIMIT;
 
 const UNAVAILABLE: Refusal = (Code::Unavailable, "AUTH_UNAVAILABLE");
 

@@ -13,6 +13,7 @@ use switchyard_tests::{
     chart::{Chart, Host},
     client::{self, Client, Outcome},
     fault::{Canned, Fault, Proxy, Rule},
+    harness::{design::Design, wait::LIMIT},
     plan::Draft,
     programs::Program,
     sandbox::{
@@ -20,8 +21,6 @@ use switchyard_tests::{
     },
     tenants::Tenants,
 };
-
-use crate::harness::{design::Design, wait::LIMIT};
 
 const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 

@@ -3,6 +3,7 @@
 use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt};
 
 use switchyard_tests::{
+    harness::user::User,
     prerequisites::Prerequisite,
     programs::{self, Program, Running},
     registration,
@@ -13,8 +14,6 @@ use tokio::{
     net::TcpSocket,
     process::Command,
 };
-
-use crate::harness::user::User;
 
 const NOBODY: u32 = 65534;
 const LIST_RUNS: &str = "switchyard.v1.ExecutorService/ListRuns";
@@ -107,7 +106,8 @@ async fn console_refuses_another_user_who_has_seen_its_code() {
     let user = User::new(&switchyard_tests::sandbox::Kubeconfig::new().to_string());
     let executor = Program::Executor.prepare().start_serving().await.unwrap();
     let (_console, url) =
-        crate::harness::console::start(&user, &format!("--executor {}", executor.url())).await;
+        switchyard_tests::harness::console::start(&user, &format!("--executor {}", executor.url()))
+            .await;
 
     assert!(get(NOBODY, &url).await.contains(REFUSAL));
     assert!(get(0, &url).await.contains("set-cookie"));

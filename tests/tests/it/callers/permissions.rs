@@ -6,12 +6,12 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Client},
     fault::Gate,
+    harness::wait::within,
     programs::Program,
 };
 use tonic::Code;
 
 use super::fixture::{Stage, UNKNOWN, connect, get, missing, parts, refused, run};
-use crate::harness::wait::within;
 
 #[tokio::test]
 async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {

@@ -8,10 +8,9 @@ use http::{HeaderMap, HeaderName, Request, header};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use switchyard_tests::harness::wait::within;
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
-
-use crate::harness::wait::within;
 
 /// The flag that lets a service accept these calls over gRPC-Web.
 pub(super) const WEB: &str = "--grpc-web-origins=https://deploy.example.com";

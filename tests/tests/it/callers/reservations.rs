@@ -6,6 +6,7 @@ use switchyard_tests::{
     client::Client,
     fault::{Fault, Gate, Rule},
     fleet::{self, KeyFile},
+    harness::wait::within,
     plan::Draft,
     programs::Running,
     rollout::Rollout,
@@ -14,7 +15,6 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::fixture::{Refusal, Stage, connect, parts, refused, rollout_of, run};
-use crate::harness::wait::within;
 
 const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");
 const REVIEWS: &str = "/selfsubjectaccessreviews";

@@ -7,6 +7,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     fault::{Fault, Gate, Rule},
+    harness::wait::{eventually, within},
     programs::Program,
     rollout::Rollout,
 };
@@ -16,7 +17,6 @@ use super::{
     fixture::{DENIED, Stage, connect, get, parts, refused, rollout_of},
     raw_calls::{Call, Protocol, WEB},
 };
-use crate::harness::wait::{eventually, within};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

@@ -12,6 +12,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     client,
+    harness::design::Design,
     plan::Draft,
     programs::{self, Program},
     rollout::Rollout,
@@ -24,7 +25,6 @@ use super::{
     fixture::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
     raw_calls::{Call, Protocol, WEB},
 };
-use crate::harness::design::Design;
 
 const NOBODY: &str = "nobody";
 const TEAM_EAST: &str = "team-east";

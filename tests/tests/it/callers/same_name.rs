@@ -6,6 +6,7 @@ use switchyard_tests::{
     client::Client,
     fault::{Fault, Gate, Rule},
     fleet::{self, Fleet, KeyFile},
+    harness::{api::Api, objects::lease, user::User, wait::within},
     plan::Draft,
     programs::{Program, Running},
     sandbox::Sandbox,
@@ -14,7 +15,6 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::fixture::{Stage, connect, ended, parts, refused, run};
-use crate::harness::{api::Api, objects::lease, user::User, wait::within};
 
 struct Teams {
     stage: Stage,

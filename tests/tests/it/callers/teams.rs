@@ -9,6 +9,7 @@ use switchyard_tests::{
     client::Client,
     fault::Gate,
     fleet::{self, Fleet, KeyFile},
+    harness::wait::within,
     programs::{Program, Running},
     sandbox::Postgres,
     tenants::Tenant,
@@ -18,7 +19,6 @@ use super::{
     fixture::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run},
     identity::has_token,
 };
-use crate::harness::wait::within;
 
 #[tokio::test]
 async fn teams_are_apart_without_a_store() {

@@ -5,12 +5,12 @@ use switchyard_proto::v1::{ListRunsRequest, Verdict, WatchRunRequest};
 use switchyard_tests::{
     fault::Gate,
     fleet::{self, KeyFile},
+    harness::{user::User, wait::within},
     programs::Program,
     sandbox::Postgres,
 };
 
 use super::fixture::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run};
-use crate::harness::{user::User, wait::within};
 
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {

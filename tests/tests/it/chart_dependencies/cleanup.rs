@@ -5,10 +5,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use anyhow::ensure;
 use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
-use switchyard_tests::chart::Serving;
+use switchyard_tests::{
+    chart::Serving,
+    harness::wait::{eventually, wait_for},
+};
 
 use super::*;
-use crate::harness::wait::{eventually, wait_for};
 
 /// Returns the processes that work below a folder, without zombies.
 fn processes_in(folder: &std::path::Path) -> Vec<i32> {

@@ -1,9 +1,9 @@
 //! Slow charts beside others.
 
 use switchyard_proto::v1::{Change, Outcome, execute_response::Event};
+use switchyard_tests::harness::{control_planes::heavy, wait::eventually};
 
 use super::*;
-use crate::harness::{control_planes::heavy, wait::eventually};
 
 /// A run whose charts all hang leaves slots for others.
 #[tokio::test]

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 
 use switchyard_proto::v1::{Outcome, Verdict};
-use switchyard_tests::sandbox::closed_address;
+use switchyard_tests::{harness::control_planes::heavy, sandbox::closed_address};
 
 use super::{install::install_by_hand, *};
-use crate::harness::control_planes::heavy;
 
 /// A failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]

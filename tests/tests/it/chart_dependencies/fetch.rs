@@ -4,11 +4,11 @@ use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     chart::{Archive, Serving},
+    harness::control_planes::heavy,
     sandbox::closed_address,
 };
 
 use super::*;
-use crate::harness::control_planes::heavy;
 
 /// A host that is silent, slow, redirects in a circle or has no chart is reported within the time,
 /// and the component is applied.

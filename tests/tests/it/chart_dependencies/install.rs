@@ -3,10 +3,12 @@
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use switchyard_proto::v1::{Change, Outcome, Verdict};
-use switchyard_tests::adapter::{self, Adapter};
+use switchyard_tests::{
+    adapter::{self, Adapter},
+    harness::wait::eventually,
+};
 
 use super::*;
-use crate::harness::wait::eventually;
 
 /// One install per cluster for ten components of a kind that the chart defines, before the first of
 /// them. One model's chart is in a registry, the other's on a host.

@@ -4,10 +4,9 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
-use switchyard_tests::chart::Serving;
+use switchyard_tests::{chart::Serving, harness::control_planes::heavy};
 
 use super::*;
-use crate::harness::control_planes::heavy;
 
 const PASSWORD: &str = "canary-P4ss:w0rd";
 /// The credentials as they are written in a URL.

@@ -1,9 +1,9 @@
 //! Charts in an undeploy.
 
 use switchyard_proto::v1::{Change, Outcome, Verdict};
+use switchyard_tests::harness::wait::eventually;
 
 use super::*;
-use crate::harness::wait::eventually;
 
 fn removing(request: &PlanRequest) -> PlanRequest {
     with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
@@ -167,7 +167,7 @@ async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
     let east = stand.pair.world.east();
 
     // This cluster has no controller that binds the PVC, or that clears its finalizer.
-    let api = crate::harness::api::Api::of(east).await;
+    let api = switchyard_tests::harness::api::Api::of(east).await;
     let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data");
     let binding = async {
         let patch =

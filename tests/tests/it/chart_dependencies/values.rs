@@ -1,9 +1,9 @@
 //! Values of a chart: when they cause an upgrade, and that they are never shown.
 
 use switchyard_proto::v1::Change;
+use switchyard_tests::harness::{control_planes::heavy, user::User};
 
 use super::{secrets::watched, *};
-use crate::harness::{control_planes::heavy, user::User};
 
 /// Returns a chart that writes its values as JSON into the ConfigMap `settings`. It fails with the
 /// value `fails` as its message, and uses the value `key` as a key, which the API server quotes if

@@ -3,9 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use switchyard_proto::v1::Change;
+use switchyard_tests::harness::control_planes::heavy;
 
 use super::{install::install_by_hand, values::upgrading, *};
-use crate::harness::control_planes::heavy;
 
 /// Returns a chart whose ConfigMap `settings` has these entries.
 fn chart(name: &str, version: &str, data: &str) -> Chart {

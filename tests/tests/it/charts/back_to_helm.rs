@@ -1,9 +1,8 @@
 //! From a deployment back to a release of Helm.
 
-use switchyard_tests::sandbox::Tool;
+use switchyard_tests::{harness::manifests::config_map, sandbox::Tool};
 
 use super::case::{Case, WEB, hook, when};
-use crate::harness::manifests::config_map;
 
 const DEPLOY: &str = "deploy -y --chart chart";
 

@@ -1,13 +1,15 @@
 //! A user with helm on the shared cluster, or on a scripted one.
 
 use serde_json::Value;
-use switchyard_tests::{fault::Proxy, sandbox::Tool};
-
-use crate::harness::{
-    clusters::TestCluster,
-    objects::{object, path, with},
-    user::{Ran, User},
-    world::World,
+use switchyard_tests::{
+    fault::Proxy,
+    harness::{
+        clusters::TestCluster,
+        objects::{object, path, with},
+        user::{Ran, User},
+        world::World,
+    },
+    sandbox::Tool,
 };
 
 pub(super) const WEB: &str = "apiVersion: apps/v1

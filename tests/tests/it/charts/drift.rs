@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     fault::{Fault, Gate, Rule, Seen},
+    harness::manifests::config_map,
     sandbox::Tool,
 };
 
 use super::case::{Case, WEB, hook};
-use crate::harness::manifests::config_map;
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const EDIT: &str = r#"kubectl patch configmap settings -p '{"data": {"mode": "by-hand"}}'"#;

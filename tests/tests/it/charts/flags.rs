@@ -2,10 +2,9 @@
 
 use switchyard_tests::{
     chart::{Chart, Host, Registry, Serving},
+    harness::{manifests::config_map, user::User},
     sandbox::{Tool, certs::Authority},
 };
-
-use crate::harness::{manifests::config_map, user::User};
 
 const RENDER: &str = "switchyard render shop --offline";
 

@@ -4,18 +4,18 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     chart::{Chart, Host, Registry, widget_crd},
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{
+        api::Api,
+        manifests::config_map,
+        objects::{object, path, with},
+        user::User,
+        wait::eventually,
+        world::World,
+    },
     sandbox::{Sandbox, Tool, certs::Authority},
 };
 
 use super::case::{Case, WEB};
-use crate::harness::{
-    api::Api,
-    manifests::config_map,
-    objects::{object, path, with},
-    user::User,
-    wait::eventually,
-    world::World,
-};
 
 pub(super) const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
 apiVersion: v1

@@ -1,10 +1,13 @@
 //! Charts beside the releases of Helm, and beside other copies of themselves.
 
 use serde_json::json;
-use switchyard_tests::{chart::widget_crd, sandbox::Tool};
+use switchyard_tests::{
+    chart::widget_crd,
+    harness::{manifests::config_map, objects::with},
+    sandbox::Tool,
+};
 
 use super::case::{Case, WEB, hook, when};
-use crate::harness::{manifests::config_map, objects::with};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 

@@ -4,17 +4,18 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::{Cluster, ControlPlane, Tool};
-
-use crate::harness::{
-    api::Api,
-    control_planes::heavy,
-    controllers::end_job,
-    objects::{text, with},
-    random::Dice,
-    seeds::seeds,
-    user::User,
-    wait::LIMIT,
+use switchyard_tests::{
+    harness::{
+        api::Api,
+        control_planes::heavy,
+        controllers::end_job,
+        objects::{text, with},
+        random::Dice,
+        seeds::seeds,
+        user::User,
+        wait::LIMIT,
+    },
+    sandbox::{Cluster, ControlPlane, Tool},
 };
 
 const EVENTS: [&str; 9] = [

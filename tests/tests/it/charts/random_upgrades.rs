@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::{Cluster, ControlPlane, Tool};
+use switchyard_tests::{
+    harness::{
+        api::Api, control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User,
+    },
+    sandbox::{Cluster, ControlPlane, Tool},
+};
 
 use super::{
     case::when,
     random_hooks::{list, run_jobs},
-};
-use crate::harness::{
-    api::Api, control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User,
 };
 
 const DEPLOY: &str = "deploy shop -y --prune --chart chart";

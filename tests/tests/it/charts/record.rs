@@ -1,10 +1,13 @@
 //! What a cluster records of a chart, and what follows from that for the next command.
 
 use serde_json::json;
-use switchyard_tests::{chart::widget_crd, sandbox::Tool};
+use switchyard_tests::{
+    chart::widget_crd,
+    harness::{manifests::config_map, objects::object},
+    sandbox::Tool,
+};
 
 use super::case::{Case, WEB, hook, when};
-use crate::harness::{manifests::config_map, objects::object};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\

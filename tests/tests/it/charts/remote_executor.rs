@@ -4,6 +4,11 @@ use switchyard_proto::v1::{self, deployment_service_client::DeploymentServiceCli
 use switchyard_tests::{
     chart::widget_crd,
     fault::{Canned, Fault, Rule},
+    harness::{
+        clusters::TestCluster,
+        manifests::config_map,
+        user::{Ran, User},
+    },
     programs::{Program, Running},
     sandbox::Tool,
 };
@@ -12,11 +17,6 @@ use tonic::{Code, Response, Status};
 use super::{
     case::{Case, WEB, hook, when},
     input::PASSWORD,
-};
-use crate::harness::{
-    clusters::TestCluster,
-    manifests::config_map,
-    user::{Ran, User},
 };
 
 const DEPLOY: &str = "deploy -y --chart chart";

@@ -1,14 +1,16 @@
 //! Secrets that are planted in random places appear in no output, while ordinary values do.
 
 use serde_json::{Map, Value, json};
-use switchyard_tests::sandbox::Tool;
+use switchyard_tests::{
+    harness::{
+        console::{all_pages, visit},
+        random::Dice,
+        seeds::seeds,
+    },
+    sandbox::Tool,
+};
 
 use super::case::Case;
-use crate::harness::{
-    console::{all_pages, visit},
-    random::Dice,
-    seeds::seeds,
-};
 
 const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData:\n  \
                       config: {{ toYaml .Values.file | quote }}\n  \

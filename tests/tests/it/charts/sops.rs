@@ -1,15 +1,15 @@
 //! Files that SOPS has encrypted.
 
 use switchyard_tests::{
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        wait::{LIMIT, eventually},
+    },
     prerequisites::Prerequisite,
     sandbox::{Sandbox, Tool, sops},
 };
 
 use super::case::Case;
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    wait::{LIMIT, eventually},
-};
 
 const SECRET: &str =
     "apiVersion: v1\nkind: Secret\nmetadata:\n  name: login\nstringData:\n  pin: canary-pin\n";

@@ -1,10 +1,13 @@
 //! An unchanged chart needs no helm. Whenever the command does without it, helm has to agree.
 
 use serde_json::{Value, json};
-use switchyard_tests::{chart::widget_crd, sandbox::Tool};
+use switchyard_tests::{
+    chart::widget_crd,
+    harness::{manifests::config_map, random::Dice, seeds::seeds},
+    sandbox::Tool,
+};
 
 use super::case::Case;
-use crate::harness::{manifests::config_map, random::Dice, seeds::seeds};
 
 const DEPLOY: &str = "deploy -y --chart chart --helm ./logging --values values.yaml";
 const OUTSIDE: &str = "/api/v1/namespaces/default/configmaps/outside";

@@ -10,17 +10,16 @@ use serde_json::json;
 use switchyard_tests::{
     browser::flags,
     clients::{Client, Language},
+    harness::{
+        design::Design,
+        pair::{SHOP, ScriptedPair},
+        wait::within,
+    },
     prerequisites::{Prerequisite, chromium},
     sandbox::{Folder, Process, certs::Authority},
 };
 use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::harness::{
-    design::Design,
-    pair::{SHOP, ScriptedPair},
-    wait::within,
-};
 
 /// Submits the form once for each of `designs`, and posts the text of each output to the page's
 /// server.

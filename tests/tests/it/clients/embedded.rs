@@ -11,10 +11,13 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient,
 };
 use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
-use switchyard_tests::{client::Outcome, fault::Proxy, plan::Draft};
+use switchyard_tests::{
+    client::Outcome,
+    fault::Proxy,
+    harness::{clusters::scripted_cluster, pair::SHOP, world::World},
+    plan::Draft,
+};
 use tonic::{Streaming, service::Routes};
-
-use crate::harness::{clusters::scripted_cluster, pair::SHOP, world::World};
 
 async fn start(kubeconfig: &str, lock_namespace: &str) -> Embedded {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -3,13 +3,14 @@
 use std::{net::SocketAddr, process::Stdio};
 
 use switchyard_proto::v1;
-use switchyard_tests::sandbox::{Tool, Toolbox};
-use tokio::{io::AsyncWriteExt as _, process::Command};
-
-use crate::harness::{
-    design::Design,
-    pair::{SHOP, ScriptedPair, planner},
+use switchyard_tests::{
+    harness::{
+        design::Design,
+        pair::{SHOP, ScriptedPair, planner},
+    },
+    sandbox::{Tool, Toolbox},
 };
+use tokio::{io::AsyncWriteExt as _, process::Command};
 
 async fn grpcurl() -> std::path::PathBuf {
     Toolbox::get(&[Tool::Grpcurl]).await.unwrap().path(Tool::Grpcurl).unwrap().to_owned()

@@ -7,6 +7,10 @@ use switchyard_tests::{
     clients::GO_ENVIRONMENT,
     fault::{Fault, Gate, Rule},
     fleet::with_term,
+    harness::{
+        repository::{examples, read, root},
+        serve::Served,
+    },
     prerequisites::Prerequisite,
     relay::Relay,
     sandbox::{Folder, Process, suite},
@@ -14,10 +18,6 @@ use switchyard_tests::{
 };
 
 use super::{ended, says};
-use crate::harness::{
-    repository::{examples, read, root},
-    serve::Served,
-};
 
 const PAGE: &str = "docs/services/clients.md";
 

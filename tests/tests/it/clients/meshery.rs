@@ -7,11 +7,10 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     adapter::Adapter,
     clients::{Client, Language},
+    harness::pair::Pair,
 };
 use tokio::io::AsyncWriteExt as _;
 use uuid::Uuid;
-
-use crate::harness::pair::Pair;
 
 async fn stage(input: &Value, options: Value) -> Value {
     let Client::Ready(client) = Language::Go.client().await.unwrap() else { panic!("no Go") };

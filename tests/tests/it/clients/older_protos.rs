@@ -2,14 +2,15 @@
 
 use prost::{Message, Oneof};
 use switchyard_proto::v1::{self, ExecuteResponse, PlanRequest, execute_response::Event};
-use switchyard_tests::client;
+use switchyard_tests::{
+    client,
+    harness::{
+        design::Design,
+        pair::{SHOP, ScriptedPair},
+    },
+};
 use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
-
-use crate::harness::{
-    design::Design,
-    pair::{SHOP, ScriptedPair},
-};
 
 /// One message for Plan's response and Execute's request, as in protos whose header had no options.
 #[derive(Clone, PartialEq, Message)]

@@ -9,14 +9,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Failure, Outcome, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::{
     client,
+    harness::{
+        control_planes::SharedPlane,
+        design::Design,
+        pair::Pair,
+        wait::{LIMIT, eventually},
+    },
     sandbox::{Cluster, ControlPlane, audit},
-};
-
-use crate::harness::{
-    control_planes::SharedPlane,
-    design::Design,
-    pair::Pair,
-    wait::{LIMIT, eventually},
 };
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";

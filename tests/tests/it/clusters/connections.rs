@@ -8,16 +8,15 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
+    harness::{
+        control_planes::heavy,
+        objects::config_map,
+        outcomes::{assert_applied, failure, unusable},
+        stage::Stage,
+        wait::{RUNS_OUT_MS, eventually, within},
+    },
     plan::Draft,
     sandbox::{ControlPlane, Credential, Kubeconfig, Sandbox},
-};
-
-use crate::harness::{
-    control_planes::heavy,
-    objects::config_map,
-    outcomes::{assert_applied, failure, unusable},
-    stage::Stage,
-    wait::{RUNS_OUT_MS, eventually, within},
 };
 
 /// Adds many objects, each as an independent component.

@@ -7,13 +7,12 @@ use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{
+        outcomes::{assert_applied, assert_failed, failure, waits_reported},
+        stage::Stage,
+        wait::{RUNS_OUT_MS, eventually},
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    outcomes::{assert_applied, assert_failed, failure, waits_reported},
-    stage::Stage,
-    wait::{RUNS_OUT_MS, eventually},
 };
 
 /// Returns a group that no other test uses.

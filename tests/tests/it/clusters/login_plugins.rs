@@ -7,17 +7,16 @@ use switchyard_proto::v1::{Change, Verdict};
 use switchyard_tests::{
     client::Client,
     fault::{Canned, Fault, Rule},
+    harness::{
+        outcomes::{assert_applied, unusable},
+        stage::Stage,
+        wait::{eventually, within},
+    },
     plan::Draft,
     programs::{Program, Running},
     sandbox::{Folder, Sandbox},
 };
 use tonic::Status;
-
-use crate::harness::{
-    outcomes::{assert_applied, unusable},
-    stage::Stage,
-    wait::{eventually, within},
-};
 
 /// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each
 /// with a plugin of its own. A plugin runs a line of shell.

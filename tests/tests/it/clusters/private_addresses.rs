@@ -2,9 +2,11 @@
 
 use std::net::TcpListener;
 
-use switchyard_tests::{client, plan::Draft};
-
-use crate::harness::{outcomes::unusable, stage::Stage};
+use switchyard_tests::{
+    client,
+    harness::{outcomes::unusable, stage::Stage},
+    plan::Draft,
+};
 
 const DENIED: &str = "this address is not allowed (--deny-private-addresses)";
 

@@ -7,14 +7,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Loss, Proxy, Rule},
+    harness::{
+        outcomes::{assert_applied, assert_failed, failure, waits_reported},
+        stage::Stage,
+        wait::RUNS_OUT_MS,
+    },
     plan::Draft,
     sandbox::closed_address,
-};
-
-use crate::harness::{
-    outcomes::{assert_applied, assert_failed, failure, waits_reported},
-    stage::Stage,
-    wait::RUNS_OUT_MS,
 };
 
 /// The result of a write whose response is lost in any way is found out, and the object is stored

@@ -5,10 +5,12 @@ use std::{collections::BTreeSet, convert::Infallible};
 use http_body_util::Empty;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use switchyard_proto::v1::{AdapterProtocol, Operation, PlanRequest, RunOptions, Verdict};
-use switchyard_tests::{adapter, client, sandbox::audit};
+use switchyard_tests::{
+    adapter, client,
+    harness::{design::Design, pair::Pair, wait::LIMIT, world::World},
+    sandbox::audit,
+};
 use tokio::sync::mpsc;
-
-use crate::harness::{design::Design, pair::Pair, wait::LIMIT, world::World};
 
 /// Writes, reads, watches, discovery and the Lease: all requests of a run name program and run.
 #[tokio::test]

@@ -5,14 +5,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
+    harness::{
+        control_planes::heavy,
+        design::Design,
+        pair::Pair,
+        wait::{LIMIT, wait_for},
+    },
     sandbox::{Builder, Cluster, ControlPlane, Tool, Toolbox},
-};
-
-use crate::harness::{
-    control_planes::heavy,
-    design::Design,
-    pair::Pair,
-    wait::{LIMIT, wait_for},
 };
 
 /// Returns a namespace, a CRD, an object that needs both, and a workload.

@@ -3,10 +3,9 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     fault::{Canned, Fault, Rule, Seen},
+    harness::{stage::Stage, wait::RUNS_OUT_MS},
     plan::Draft,
 };
-
-use crate::harness::{stage::Stage, wait::RUNS_OUT_MS};
 
 /// More than are watched individually.
 const NAMESPACES: usize = 14;

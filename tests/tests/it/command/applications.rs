@@ -2,9 +2,10 @@
 
 use std::{path::PathBuf, process::Command};
 
-use switchyard_tests::sandbox::{ControlPlane, Tool, Toolbox};
-
-use crate::harness::{api::Api, control_planes::heavy, objects::object, user::User};
+use switchyard_tests::{
+    harness::{api::Api, control_planes::heavy, objects::object, user::User},
+    sandbox::{ControlPlane, Tool, Toolbox},
+};
 
 #[tokio::test]
 #[ignore = "needs the corpus: SWITCHYARD_CORPUS names its folder"]

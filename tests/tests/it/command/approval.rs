@@ -1,6 +1,6 @@
 //! The preview and the question, on a terminal.
 
-use crate::harness::{manifests::config_map, user::User};
+use switchyard_tests::harness::{manifests::config_map, user::User};
 
 const ASKS: &str = "[y/N]";
 

@@ -2,15 +2,18 @@
 //! `rollouts::ci` has those for rollouts, and `tests/dist` the steps of the GitHub Action.
 
 use serde_json::Value;
-use switchyard_tests::{programs, sandbox::Tool};
+use switchyard_tests::{
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        repository::{examples, read, root},
+        user::User,
+        world::World,
+    },
+    programs,
+    sandbox::Tool,
+};
 
 use super::records;
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    repository::{examples, read, root},
-    user::User,
-    world::World,
-};
 
 const PAGE: &str = "docs/guides/ci.md";
 

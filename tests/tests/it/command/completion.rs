@@ -1,8 +1,9 @@
 //! Completion, through the script for Bash.
 
-use switchyard_tests::fault::{Canned, Fault, Loss, Rule};
-
-use crate::harness::{clusters::TestCluster, manifests::config_map, user::User};
+use switchyard_tests::{
+    fault::{Canned, Fault, Loss, Rule},
+    harness::{clusters::TestCluster, manifests::config_map, user::User},
+};
 
 /// A timeout that is waited for in full, and suffices for all else on a busy machine.
 const ENOUGH: &str = "15s";

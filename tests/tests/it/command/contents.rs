@@ -1,6 +1,6 @@
 //! What a preview shows of the objects that it would create.
 
-use crate::harness::{clusters::TestCluster, manifests::config_map, user::User};
+use switchyard_tests::harness::{clusters::TestCluster, manifests::config_map, user::User};
 
 const WITH_SECRETS: &str = r#"
 apiVersion: v1

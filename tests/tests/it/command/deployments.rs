@@ -3,14 +3,14 @@
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::derived;
-
-use super::config_maps;
-use crate::harness::{
+use switchyard_tests::harness::{
     clusters::TestCluster,
     manifests::{NEVER_READY, config_map},
     user::User,
     world::World,
 };
+
+use super::config_maps;
 
 /// Returns the deployments with this name as JSON.
 pub(super) async fn deployments_named(user: &User, name: &str) -> Vec<Value> {
@@ -173,7 +173,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     user.run(list).await.ends(0, &["shop shop - - in progress"]);
 
     going.kill().await;
-    crate::harness::wait::eventually("the Lease to expire", async || {
+    switchyard_tests::harness::wait::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         deployments_named(&user, "shop").await[0]["inProgress"].is_null()
     })
@@ -191,7 +191,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
         found.len()
     };
     assert_eq!(revisions().await, 1);
-    user.write("a.yaml", &crate::harness::manifests::config_map("one", "a"));
+    user.write("a.yaml", &switchyard_tests::harness::manifests::config_map("one", "a"));
     user.run("switchyard deploy -f a.yaml --name shop -y").await.ends(0, &[]);
     assert_eq!(revisions().await, 1);
 }

@@ -1,9 +1,10 @@
 //! What a reviewer sees of a change.
 
 use serde_json::json;
-use switchyard_tests::sandbox::Credential;
-
-use crate::harness::{manifests::config_map, user::User, world::World};
+use switchyard_tests::{
+    harness::{manifests::config_map, user::User, world::World},
+    sandbox::Credential,
+};
 
 fn role(resources: &[&str]) -> String {
     let rules: Vec<_> = resources

@@ -1,8 +1,7 @@
 //! How the command reads files, and the subcommands that need no cluster.
 
 use switchyard_proto::MAX_STEPS;
-
-use crate::harness::{manifests::config_map, repository::read, user::User};
+use switchyard_tests::harness::{manifests::config_map, repository::read, user::User};
 
 #[tokio::test]
 async fn problem_shows_file_line_and_source() {

@@ -5,15 +5,17 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 use futures::future::join_all;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
-use switchyard_tests::programs::Program;
+use switchyard_tests::{
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        user::User,
+        wait::eventually,
+        world::World,
+    },
+    programs::Program,
+};
 
 use super::config_maps;
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    user::User,
-    wait::eventually,
-    world::World,
-};
 
 fn state_folder(user: &User) -> PathBuf {
     user.folder.path().join("state/switchyard")

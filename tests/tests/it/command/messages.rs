@@ -1,11 +1,12 @@
 //! The command's messages and help.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Rule};
-
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    user::User,
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        user::User,
+    },
 };
 
 #[tokio::test]
@@ -30,7 +31,7 @@ async fn short_help_has_only_the_usual_flags_and_the_version_names_a_commit() {
     let version = user.run("switchyard --version").await;
     let mut git = std::process::Command::new("git");
     git.args(["ls-files", "--error-unmatch", "Cargo.toml"])
-        .current_dir(crate::harness::repository::root());
+        .current_dir(switchyard_tests::harness::repository::root());
     let is_in_git = git.output().is_ok_and(|output| output.status.success());
     let pattern = if is_in_git {
         r"^switchyard [\d.]+ \([0-9a-f]{7,}(-modified)?\)\n$"

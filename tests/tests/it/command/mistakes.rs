@@ -6,14 +6,16 @@
 //! snapshots.
 
 use regex::Regex;
-use switchyard_tests::sandbox::{ControlPlane, Tool};
+use switchyard_tests::{
+    harness::{
+        control_planes::heavy,
+        repository::{read, root},
+        user::User,
+    },
+    sandbox::{ControlPlane, Tool},
+};
 
 use super::snapshots::{entry, without_varying};
-use crate::harness::{
-    control_planes::heavy,
-    repository::{read, root},
-    user::User,
-};
 
 const FOLDER: &str = "tests/tests/it/command/mistakes";
 const WITHOUT_CLUSTER: [&str; 5] = ["habits", "flags", "files", "charts", "projects"];

@@ -2,16 +2,18 @@
 
 use serde_json::json;
 use switchyard_proto::v1::{self, execute_request::Part, follow_up::Action};
-use switchyard_tests::{client, sandbox::Folder};
-
-use crate::harness::{
-    manifests::config_map,
-    stage::{
-        Stage,
-        runs::{deployments, execute},
+use switchyard_tests::{
+    client,
+    harness::{
+        manifests::config_map,
+        stage::{
+            Stage,
+            runs::{deployments, execute},
+        },
+        user::User,
+        world::World,
     },
-    user::User,
-    world::World,
+    sandbox::Folder,
 };
 
 fn workload(name: &str, image: &str) -> String {

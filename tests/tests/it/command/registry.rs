@@ -2,9 +2,12 @@
 //! design.
 
 use serde_json::{Value, json};
-use switchyard_tests::{chart, registration, sandbox::Sandbox};
-
-use crate::harness::{manifests::config_map, user::User};
+use switchyard_tests::{
+    chart,
+    harness::{manifests::config_map, user::User},
+    registration,
+    sandbox::Sandbox,
+};
 
 fn model(name: &str, version: &str, registrant: &str) -> Value {
     json!({

@@ -4,17 +4,19 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::derived;
-use switchyard_tests::sandbox::Sandbox;
+use switchyard_tests::{
+    harness::{
+        api::Api,
+        clusters::TestCluster,
+        manifests::{NEVER_READY, config_map},
+        objects::lease,
+        user::User,
+        world::World,
+    },
+    sandbox::Sandbox,
+};
 
 use super::{deployments::deployments_named, mode, records};
-use crate::harness::{
-    api::Api,
-    clusters::TestCluster,
-    manifests::{NEVER_READY, config_map},
-    objects::lease,
-    user::User,
-    world::World,
-};
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
     let found = deployments_named(&user, name).await;

@@ -1,13 +1,15 @@
 //! Users with rights in one namespace, beside an administrator.
 
-use switchyard_tests::sandbox::Cluster;
+use switchyard_tests::{
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        user::User,
+        world::World,
+    },
+    sandbox::Cluster,
+};
 
 use super::{deployments::deployments_named, mode, records};
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    user::User,
-    world::World,
-};
 
 async fn member(
     cluster: &Cluster,

@@ -1,10 +1,13 @@
 //! The command as a client of the two servers.
 
-use switchyard_tests::{programs::Program, relay::Relay, sandbox::certs::Authority};
-
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    user::User,
+use switchyard_tests::{
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        user::User,
+    },
+    programs::Program,
+    relay::Relay,
+    sandbox::certs::Authority,
 };
 
 #[tokio::test]

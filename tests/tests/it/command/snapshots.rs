@@ -4,8 +4,7 @@
 //! in `snapshots/`.
 
 use regex::Regex;
-
-use crate::harness::{
+use switchyard_tests::harness::{
     clusters::TestCluster,
     manifests::config_map,
     recordings,
@@ -71,7 +70,10 @@ async fn user_with_store(file: &str) -> User {
 #[tokio::test]
 async fn files_are_validated_and_planned() {
     let user = User::new("");
-    user.write("app.yaml", &(config_map("one", "a") + crate::harness::manifests::NEVER_READY));
+    user.write(
+        "app.yaml",
+        &(config_map("one", "a") + switchyard_tests::harness::manifests::NEVER_READY),
+    );
     user.write("broken.yaml", &(config_map("one", "a") + &config_map("one", "b")));
     user.write("fleet.yaml", "clusters:\n- name: east\n- name: west\n");
     let lines = [

@@ -1,9 +1,11 @@
 //! The traces of the command.
 
-use switchyard_tests::{programs::Program, sandbox::Collector};
+use switchyard_tests::{
+    harness::{manifests::config_map, user::User, wait::LIMIT},
+    programs::Program,
+    sandbox::Collector,
+};
 use tokio::net::TcpSocket;
-
-use crate::harness::{manifests::config_map, user::User, wait::LIMIT};
 
 #[tokio::test]
 async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() {

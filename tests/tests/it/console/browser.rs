@@ -4,13 +4,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use switchyard_tests::{
     browser::{Browser, Tab},
+    harness::{
+        console::start,
+        manifests::config_map,
+        rollouts::{Site, fleet, web},
+    },
     prerequisites::{Prerequisite, chromium},
-};
-
-use crate::harness::{
-    console::start,
-    manifests::config_map,
-    rollouts::{Site, fleet, web},
 };
 
 const APPROVE: &str = "button[value=approve]";

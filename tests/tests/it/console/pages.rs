@@ -2,13 +2,14 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
-use switchyard_tests::sandbox::Sandbox;
-
-use crate::harness::{
-    console::{all_pages, link, page_with, visit},
-    manifests::{NEVER_READY, config_map},
-    rollouts::{Site, fleet},
-    user::User,
+use switchyard_tests::{
+    harness::{
+        console::{all_pages, link, page_with, visit},
+        manifests::{NEVER_READY, config_map},
+        rollouts::{Site, fleet},
+        user::User,
+    },
+    sandbox::Sandbox,
 };
 
 const MARKUP: &str = r#""><img src=x>"#;

@@ -4,15 +4,14 @@ use futures::future::join_all;
 use switchyard_tests::{
     console::{self, Visitor},
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        console::{digest_on, link, page_with, start, visit},
+        manifests::config_map,
+        rollouts::{Site, fleet},
+        user::User,
+        wait::eventually,
+    },
     programs,
-};
-
-use crate::harness::{
-    console::{digest_on, link, page_with, start, visit},
-    manifests::config_map,
-    rollouts::{Site, fleet},
-    user::User,
-    wait::eventually,
 };
 
 fn is_list_of_records(request: &Seen) -> bool {

@@ -7,16 +7,15 @@ use switchyard_proto::v1::{self, DeploymentState, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Rule},
-};
-
-use crate::harness::{
-    outcomes::left_overs,
-    request::with_options,
-    stage::{
-        Stage,
-        runs::{by_name, deployments, request},
+    harness::{
+        outcomes::left_overs,
+        request::with_options,
+        stage::{
+            Stage,
+            runs::{by_name, deployments, request},
+        },
+        wait::within,
     },
-    wait::within,
 };
 
 const ID: &str = "0b1f6c3e-58f3-4c0e-9d5b-1c2a3b4c5d6e";
@@ -67,9 +66,10 @@ async fn name_of_two_designs_undeploys_neither() {
     stage.run_design(design(&stage, &ID.replace('0', "f"), "b")).await;
 
     let plan = client::plan_in_process(by_name(&stage, "My Shop")).await.unwrap();
-    let status = crate::harness::stage::runs::execute(&stage, plan.into_parts().collect())
-        .await
-        .unwrap_err();
+    let status =
+        switchyard_tests::harness::stage::runs::execute(&stage, plan.into_parts().collect())
+            .await
+            .unwrap_err();
 
     assert!(status.message().contains(ID), "{status:?}");
     assert!(exists(&stage, "a") && exists(&stage, "b"));
@@ -113,7 +113,9 @@ async fn deployments_of_one_name_in_two_namespaces_do_not_meet() {
     let meanwhile = async {
         stage.east.wait_for(1, |seen| seen.is_apply_of("/other/configmaps/a")).await.unwrap();
         let plan = client::plan_in_process(other.clone()).await.unwrap();
-        let same = crate::harness::stage::runs::execute(&stage, plan.into_parts().collect()).await;
+        let same =
+            switchyard_tests::harness::stage::runs::execute(&stage, plan.into_parts().collect())
+                .await;
         let outcome = stage.run_design(own.clone()).await;
         gate.open();
         (same.unwrap_err(), outcome)

@@ -6,10 +6,9 @@ use switchyard_proto::v1::{Change, Evidence, Outcome, Prune, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{outcomes::assert_failed, stage::Stage, wait::eventually},
     plan::Draft,
 };
-
-use crate::harness::{outcomes::assert_failed, stage::Stage, wait::eventually};
 
 /// Most requests of a run in addition to its DELETEs, for example for version, discovery, the lists
 /// and the Lease.

@@ -8,14 +8,13 @@ use switchyard_proto::v1::Change;
 use switchyard_tests::{
     client::Outcome,
     fault::{Canned, Fault, Gate, Rule},
+    harness::{
+        objects::config_map,
+        outcomes::{assert_applied, assert_failed},
+        stage::Stage,
+        wait::eventually,
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    objects::config_map,
-    outcomes::{assert_applied, assert_failed},
-    stage::Stage,
-    wait::eventually,
 };
 
 fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {

@@ -5,18 +5,18 @@ use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
 use switchyard_tests::{
     client::Outcome,
     fault::{Canned, Fault, Loss, Proxy, Rule},
+    harness::{
+        objects::{CRD, PVC, RBAC, bound, in_shop, object, owned_by, path, with, workload},
+        outcomes::{deleted_data, left_overs, warnings},
+        request::{Request, manifests},
+        stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+        wait::eventually,
+        workspace::{Case, ScriptedCase},
+    },
 };
 use tokio::time::{Duration, sleep};
 
 use super::owner_references::removals;
-use crate::harness::{
-    objects::{CRD, PVC, RBAC, bound, in_shop, object, owned_by, path, with, workload},
-    outcomes::{deleted_data, left_overs, warnings},
-    request::{Request, manifests},
-    stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
-    wait::eventually,
-    workspace::{Case, ScriptedCase},
-};
 
 fn with_data(request: PlanRequest) -> PlanRequest {
     Request(request).options(|options| options.delete_data = true).0

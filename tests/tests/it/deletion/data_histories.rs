@@ -11,18 +11,17 @@ use switchyard_proto::v1::{Existing, OnFailure, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Proxy, Rule},
-};
-
-use crate::harness::{
-    api::Api,
-    control_planes::heavy,
-    objects::{CRD, documents, object, path, text, with, workload},
-    outcomes::left_overs,
-    random::Dice,
-    request::Request,
-    seeds::{has_fixed_seeds, seeds},
-    wait::eventually,
-    world::World,
+    harness::{
+        api::Api,
+        control_planes::heavy,
+        objects::{CRD, documents, object, path, text, with, workload},
+        outcomes::left_overs,
+        random::Dice,
+        request::Request,
+        seeds::{has_fixed_seeds, seeds},
+        wait::eventually,
+        world::World,
+    },
 };
 
 const RUNS: usize = 5;

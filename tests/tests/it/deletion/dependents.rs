@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, PlanRequest, Verdict};
-use switchyard_tests::fault::{Canned, Fault, Rule};
-use tokio::time::{Instant, sleep};
-
-use crate::harness::{
-    objects::{CRD, FINALIZER, in_shop, object, path, pod, with, workload},
-    outcomes::warnings,
-    request::manifests,
-    stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        objects::{CRD, FINALIZER, in_shop, object, path, pod, with, workload},
+        outcomes::warnings,
+        request::manifests,
+        stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+    },
 };
+use tokio::time::{Instant, sleep};
 
 const A_WHILE: Duration = Duration::from_secs(5);
 

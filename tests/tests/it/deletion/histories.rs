@@ -16,6 +16,17 @@ use switchyard_proto::{
 use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Canned, Fault, Proxy, Rule},
+    harness::{
+        api::Api,
+        control_planes::heavy,
+        design::design,
+        objects::{object, with},
+        outcomes::left_overs,
+        random::Dice,
+        request::Request,
+        seeds::{has_fixed_seeds, seeds},
+        wait::HISTORY_TIMEOUT,
+    },
     programs::Program,
     sandbox::ControlPlane,
 };
@@ -23,17 +34,6 @@ use switchyard_tests::{
 use self::{
     cluster::{COMPONENTS, Site, namespace, placed},
     model::Run,
-};
-use crate::harness::{
-    api::Api,
-    control_planes::heavy,
-    design::design,
-    objects::{object, with},
-    outcomes::left_overs,
-    random::Dice,
-    request::Request,
-    seeds::{has_fixed_seeds, seeds},
-    wait::HISTORY_TIMEOUT,
 };
 
 const RUNS: usize = 7;
@@ -254,7 +254,7 @@ impl History<'_> {
         self.log.push(format!(
             "  {what}: {:?} {:?} {notes:?}",
             outcome.verdict(),
-            crate::harness::outcomes::fates(outcome)
+            switchyard_tests::harness::outcomes::fates(outcome)
         ));
     }
 }

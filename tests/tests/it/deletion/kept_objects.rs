@@ -8,16 +8,15 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Loss, Proxy, Rule},
-};
-
-use crate::harness::{
-    api::Api,
-    design::design,
-    objects::{lease, object, with},
-    outcomes::fates,
-    request::Request,
-    wait::{RUNS_OUT, eventually},
-    world::World,
+    harness::{
+        api::Api,
+        design::design,
+        objects::{lease, object, with},
+        outcomes::fates,
+        request::Request,
+        wait::{RUNS_OUT, eventually},
+        world::World,
+    },
 };
 
 const PVC: &str = "PersistentVolumeClaim";
@@ -481,7 +480,7 @@ async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole() {
-    let _turn = crate::harness::control_planes::heavy().await;
+    let _turn = switchyard_tests::harness::control_planes::heavy().await;
     let control_plane = switchyard_tests::sandbox::ControlPlane::builder()
         .controller_manager()
         .start()

@@ -5,16 +5,15 @@ use switchyard_proto::v1::{Change, Design, Files, OnFailure, Verdict, design::So
 use switchyard_tests::{
     client::Outcome,
     fault::{Fault, Proxy, Rule},
+    harness::{
+        objects::{CRD, FINALIZER, PVC, RBAC, in_shop, object, path, with, workload},
+        outcomes::{changed, left_overs},
+        request::manifests,
+        stage::controlled_stage,
+        wait::eventually,
+        workspace::Case,
+    },
     sandbox::Cluster,
-};
-
-use crate::harness::{
-    objects::{CRD, FINALIZER, PVC, RBAC, in_shop, object, path, with, workload},
-    outcomes::{changed, left_overs},
-    request::manifests,
-    stage::controlled_stage,
-    wait::eventually,
-    workspace::Case,
 };
 
 #[tokio::test]

@@ -2,15 +2,16 @@
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{DeploymentState, OnFailure, PlanRequest, Verdict};
-use switchyard_tests::fault::{Canned, Fault, Rule};
-use tokio::time::{Duration, sleep};
-
-use crate::harness::{
-    objects::{CRD, PVC, bound, in_shop, object, with, workload},
-    outcomes::{deleted_data, left_overs, warnings},
-    request::{Request, manifests},
-    stage::{controlled_stage, create_owned, define_widgets, exists},
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        objects::{CRD, PVC, bound, in_shop, object, with, workload},
+        outcomes::{deleted_data, left_overs, warnings},
+        request::{Request, manifests},
+        stage::{controlled_stage, create_owned, define_widgets, exists},
+    },
 };
+use tokio::time::{Duration, sleep};
 
 fn kept(object: &Value) -> Value {
     with(object, "metadata annotations", json!({"switchyard.dev/keep": "true"}))

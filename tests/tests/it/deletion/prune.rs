@@ -8,11 +8,11 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule},
+    harness::stage::Stage,
     plan::Draft,
 };
 
 use super::contents::delete_during_restart;
-use crate::harness::stage::Stage;
 
 /// A design whose components can be dropped.
 struct Design {

@@ -8,13 +8,12 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Loss, Rule, Seen},
+    harness::{
+        outcomes::{assert_failed, check, failure},
+        stage::Stage,
+        wait::{RUNS_OUT_MS, eventually, within},
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    outcomes::{assert_failed, check, failure},
-    stage::Stage,
-    wait::{RUNS_OUT_MS, eventually, within},
 };
 
 fn owned_config_map(stage: &Stage, name: &str) -> Value {

@@ -2,13 +2,14 @@
 
 use serde_json::json;
 use switchyard_proto::v1::{Prune, Verdict};
-use switchyard_tests::fault::{Canned, Fault, Rule};
-
-use crate::harness::{
-    objects::{in_shop, workload},
-    outcomes::left_overs,
-    request::manifests,
-    stage::{controlled_stage, exists},
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        objects::{in_shop, workload},
+        outcomes::left_overs,
+        request::manifests,
+        stage::{controlled_stage, exists},
+    },
 };
 
 #[tokio::test(start_paused = true)]

@@ -1,9 +1,10 @@
 //! Two designs that share a namespace, from the designs as users write them.
 
 use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, RunOptions, Verdict};
-use switchyard_tests::client;
-
-use crate::harness::{design::Design, wait::LIMIT, world::World};
+use switchyard_tests::{
+    client,
+    harness::{design::Design, wait::LIMIT, world::World},
+};
 
 #[tokio::test]
 async fn designs_that_share_a_namespace_keep_what_is_theirs() {

@@ -6,12 +6,11 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Proxy, Rule},
+    harness::{
+        control_planes::heavy, design::design, objects::object, outcomes::fates, request::Request,
+        seeds::seeds, world::World,
+    },
     sandbox::{Cluster, ControlPlane},
-};
-
-use crate::harness::{
-    control_planes::heavy, design::design, objects::object, outcomes::fates, request::Request,
-    seeds::seeds, world::World,
 };
 
 /// Returns what a run reports, without times and attempts.

@@ -9,13 +9,14 @@ use serde_json::json;
 use switchyard_proto::v1::{
     Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict,
 };
-use switchyard_tests::client;
-
-use crate::harness::{
-    design::Design,
-    stage::Stage,
-    wait::{LIMIT, RUNS_OUT, eventually, within},
-    world::World,
+use switchyard_tests::{
+    client,
+    harness::{
+        design::Design,
+        stage::Stage,
+        wait::{LIMIT, RUNS_OUT, eventually, within},
+        world::World,
+    },
 };
 
 pub(crate) async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {

@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
+    harness::{
+        control_planes::heavy,
+        pair::Pair,
+        wait::{LIMIT, wait_for},
+    },
     sandbox::{Cluster, ControlPlane, Folder, Tool, Toolbox},
 };
 
 use self::objects::Names;
-use crate::harness::{
-    control_planes::heavy,
-    pair::Pair,
-    wait::{LIMIT, wait_for},
-};
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()

@@ -4,14 +4,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Existing, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{
+        objects::config_map,
+        outcomes::{assert_applied, assert_failed, failure},
+        stage::Stage,
+        wait::RUNS_OUT_MS,
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    objects::config_map,
-    outcomes::{assert_applied, assert_failed, failure},
-    stage::Stage,
-    wait::RUNS_OUT_MS,
 };
 
 fn deployment(stage: &Stage, name: &str, spec: &Value) -> Value {

@@ -14,19 +14,19 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Fault, Gate, Proxy, Rule},
+    harness::{
+        api::{Api, set_image},
+        control_planes::heavy,
+        objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
+        random::Dice,
+        seeds::{has_fixed_seeds, seeds},
+        wait::{HISTORY_TIMEOUT, eventually},
+    },
     programs::Program,
     sandbox::{Cluster, ControlPlane},
 };
 
 use self::model::{Run, Snapshot, lives};
-use crate::harness::{
-    api::{Api, set_image},
-    control_planes::heavy,
-    objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
-    random::Dice,
-    seeds::{has_fixed_seeds, seeds},
-    wait::{HISTORY_TIMEOUT, eventually},
-};
 
 const RUNS: usize = 4;
 const AT_ONCE: usize = 8;

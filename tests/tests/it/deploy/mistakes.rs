@@ -1,9 +1,10 @@
 //! A mistake that would lead to a wrong result refuses the run before it writes.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Rule};
-
-use crate::harness::{objects::with, workspace::ScriptedCase};
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{objects::with, workspace::ScriptedCase},
+};
 
 #[tokio::test]
 async fn misspelled_annotation_is_refused() {

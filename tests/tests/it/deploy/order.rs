@@ -7,19 +7,18 @@ use switchyard_proto::v1::{Change, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Proxy, Rule},
+    harness::{
+        controllers::reconcile,
+        design::design,
+        objects::{PVC, image, in_shop, object, path, with, workload},
+        outcomes::{changed, left_overs},
+        request::manifests,
+        stage::{Stage, controlled_stage},
+        wait::eventually,
+        workspace::{Case, ScriptedCase},
+    },
 };
 use tokio::time::sleep;
-
-use crate::harness::{
-    controllers::reconcile,
-    design::design,
-    objects::{PVC, image, in_shop, object, path, with, workload},
-    outcomes::{changed, left_overs},
-    request::manifests,
-    stage::{Stage, controlled_stage},
-    wait::eventually,
-    workspace::{Case, ScriptedCase},
-};
 
 /// Returns a rule by which the API server refuses the ConfigMap `settings` as invalid.
 fn invalid_settings() -> Rule {

@@ -3,9 +3,10 @@
 use switchyard_proto::v1::{
     Change, Evidence, Operation, Placement, PlanRequest, Prune, RunOptions, Verdict,
 };
-use switchyard_tests::client;
-
-use crate::harness::{design::Design, pair::Pair};
+use switchyard_tests::{
+    client,
+    harness::{design::Design, pair::Pair},
+};
 
 fn texts(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()

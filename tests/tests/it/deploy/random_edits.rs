@@ -11,20 +11,20 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Verdict};
 use switchyard_tests::{
     client::{self, Client},
+    harness::{
+        api::Api,
+        control_planes::heavy,
+        design::design,
+        objects::{object, text, with},
+        random::Dice,
+        request::Request,
+        seeds::{has_fixed_seeds, seeds},
+    },
     programs::Program,
     sandbox::ControlPlane,
 };
 
 use self::versions::{KINDS, Version};
-use crate::harness::{
-    api::Api,
-    control_planes::heavy,
-    design::design,
-    objects::{object, text, with},
-    random::Dice,
-    request::Request,
-    seeds::{has_fixed_seeds, seeds},
-};
 
 const RUNS: usize = 6;
 const OF_OTHERS: &str = "example.com/note";

@@ -13,13 +13,13 @@ use switchyard_tests::{
     client::{self, Client},
     embedded::Executor,
     fault::{Canned, Fault, Loss, Proxy, Rule},
+    harness::{
+        control_planes::heavy, design::Design, pair::Pair, random::Dice, seeds::seeds, wait::LIMIT,
+    },
     sandbox::{Cluster, ControlPlane},
 };
 
 use self::model::{Ending, Fate};
-use crate::harness::{
-    control_planes::heavy, design::Design, pair::Pair, random::Dice, seeds::seeds, wait::LIMIT,
-};
 
 const CLUSTERS: [&str; 3] = ["east", "west", "north"];
 /// Number of concurrent designs.

@@ -17,6 +17,7 @@ use switchyard_proto::{
 use switchyard_tests::{
     client::Client,
     fault::Seen,
+    harness::pair::ScriptedPair,
     programs::Program,
     sandbox::{Folder, certs::Authority},
 };
@@ -27,7 +28,6 @@ use tonic::{
 };
 
 use super::{assert_refused, request};
-use crate::harness::pair::ScriptedPair;
 
 #[derive(Clone, Copy)]
 enum Behaviour {

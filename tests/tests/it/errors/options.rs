@@ -4,9 +4,11 @@
 use serde_json::json;
 use switchyard_proto::v1::{Failure, NamedOption, Operation, PlanRequest, execute_response::Event};
 use switchyard_service::status::named_options;
-use switchyard_tests::{client, programs::Program};
-
-use crate::harness::{manifests::config_map, request::with_options, stage::Stage, user::User};
+use switchyard_tests::{
+    client,
+    harness::{manifests::config_map, request::with_options, stage::Stage, user::User},
+    programs::Program,
+};
 
 fn manifests(name: &str) -> PlanRequest {
     let hook = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: hook, annotations: \

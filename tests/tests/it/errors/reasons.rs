@@ -4,13 +4,12 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Loss, Rule, Seen},
+    harness::{
+        outcomes::{assert_applied, assert_failed, failure},
+        stage::Stage,
+        wait::RUNS_OUT_MS,
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    outcomes::{assert_applied, assert_failed, failure},
-    stage::Stage,
-    wait::RUNS_OUT_MS,
 };
 
 /// A 500 without details about the object is the server's own problem: it is retried a few times,

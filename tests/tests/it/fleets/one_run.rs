@@ -10,19 +10,19 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Proxy, Rule},
+    harness::{
+        api::Api,
+        manifests::config_map,
+        objects::{CRD, documents, object, path, with},
+        outcomes::left_overs,
+        pair::Pair,
+        stage::Stage,
+        wait::within,
+    },
     sandbox::Tool,
 };
 
 use super::{TWO, modes, on_scripted};
-use crate::harness::{
-    api::Api,
-    manifests::config_map,
-    objects::{CRD, documents, object, path, with},
-    outcomes::left_overs,
-    pair::Pair,
-    stage::Stage,
-    wait::within,
-};
 
 const CLUSTERS: [&str; 2] = ["east", "west"];
 
@@ -372,7 +372,7 @@ async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all()
 
 #[tokio::test]
 async fn chart_is_planned_with_the_values_of_each_cluster_and_a_problem_names_its_cluster() {
-    let user = crate::harness::user::User::new("");
+    let user = switchyard_tests::harness::user::User::new("");
     user.install(Tool::Helm, "helm").await;
     let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\n\
                data: {mode: '{{ .Values.mode }}'}\n{{ .Values.more }}\n";

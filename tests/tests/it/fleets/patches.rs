@@ -9,13 +9,16 @@ use switchyard_planner::{
 use switchyard_proto::v1::{
     self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route,
 };
-use switchyard_tests::{client, sandbox::Tool};
+use switchyard_tests::{
+    client,
+    harness::{
+        clusters::scripted, manifests::config_map, objects::documents, random::Dice,
+        repository::examples, user::User,
+    },
+    sandbox::Tool,
+};
 
 use super::{TWO, WEB, modes, on_scripted};
-use crate::harness::{
-    clusters::scripted, manifests::config_map, objects::documents, random::Dice,
-    repository::examples, user::User,
-};
 
 /// Number of objects that each get a random patch.
 const RANDOM: usize = 40;

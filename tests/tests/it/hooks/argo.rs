@@ -1,8 +1,7 @@
 //! Where hooks and waves of Argo CD differ from Helm's.
 
 use serde_json::{Value, json};
-
-use crate::harness::{
+use switchyard_tests::harness::{
     objects::{documents, in_shop, with},
     user::User,
     wait::eventually,

@@ -6,8 +6,7 @@
 use std::{collections::BTreeMap, env, fs};
 
 use serde_json::{Map, Value, json};
-
-use crate::harness::{
+use switchyard_tests::harness::{
     api::Api,
     repository::{read, root},
     world::World,

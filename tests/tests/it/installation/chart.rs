@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, process::Output};
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::{Folder, Tool, Toolbox};
-
-use crate::harness::repository::{examples, read, root};
+use switchyard_tests::{
+    harness::repository::{examples, read, root},
+    sandbox::{Folder, Tool, Toolbox},
+};
 
 /// Objects by kind, namespace and name.
 type Objects = BTreeMap<String, Value>;

@@ -16,17 +16,17 @@ use switchyard_proto::v1::{ListRunsRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     fleet::KeyFile,
+    harness::{
+        design::Design,
+        metrics::{address, assert_listed, get, scrape},
+        repository::read,
+        wait::wait_for,
+    },
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane, Folder, Postgres, Sandbox, Tool, Toolbox},
 };
 
 use super::kustomize::apply;
-use crate::harness::{
-    design::Design,
-    metrics::{address, assert_listed, get, scrape},
-    repository::read,
-    wait::wait_for,
-};
 
 /// The Secret that docs/services/kubernetes.md tells users to create.
 const SECRET: &str = "switchyard-store";

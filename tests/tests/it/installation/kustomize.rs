@@ -13,12 +13,11 @@ use kube::Api;
 use switchyard_proto::v1::{Operation, PlanRequest, Verdict, plan_step::Route};
 use switchyard_tests::{
     client::{self, Client},
+    harness::{design::Design, pair::Pair},
     programs::Program,
     sandbox::{Cluster, ControlPlane, Folder, Sandbox, Tool, Toolbox},
 };
 use tokio::sync::OnceCell;
-
-use crate::harness::{design::Design, pair::Pair};
 
 /// The executor's service account in the base.
 const EXECUTOR: &str = "system:serviceaccount:switchyard:switchyard-executor";

@@ -8,13 +8,13 @@ use switchyard_proto::v1::DeployRequest;
 use switchyard_tests::{
     client,
     clients::{Client, Language},
+    harness::{design::Design, repository::read, user::User},
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Tool, Toolbox},
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 
 use super::kustomize::apply;
-use crate::harness::{design::Design, repository::read, user::User};
 
 const TEAM_A: &str = "system:serviceaccount:team-a:deployer";
 

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Operation, Outcome, PlanRequest, Verdict};
 use switchyard_tests::{
     client,
+    harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT},
     sandbox::{Cluster, ControlPlane, Credential, Kubeconfig},
 };
 
 use super::kustomize::{apply, cluster_with_base};
-use crate::harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT};
 
 const ACCOUNT: &str = "switchyard-executor";
 

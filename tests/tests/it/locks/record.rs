@@ -9,15 +9,14 @@ use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        outcomes::refused,
+        stage::{Stage, runs::run_id},
+        wait::within,
+    },
     plan::Draft,
 };
 use tokio::time::sleep;
-
-use crate::harness::{
-    outcomes::refused,
-    stage::{Stage, runs::run_id},
-    wait::within,
-};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 

@@ -5,12 +5,12 @@ use std::{fs, os::unix::fs::symlink, sync::LazyLock};
 
 use regex::Regex;
 use switchyard_tests::{
+    harness::{control_planes::heavy, repository::read, user::User},
     prerequisites::Prerequisite,
     sandbox::{ControlPlane, Tool, sops},
 };
 
 use super::layout::pages_in;
-use crate::harness::{control_planes::heavy, repository::read, user::User};
 
 /// Pages whose examples need more than two empty clusters. `tests/dist` runs the first;
 /// `command::ci` and `rollouts::ci` the second; `ownership::fields::migrating` and `charts::back_to_helm` the

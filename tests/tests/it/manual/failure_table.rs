@@ -3,7 +3,7 @@
 
 use std::{env, fs, mem};
 
-use crate::harness::repository::{read, root};
+use switchyard_tests::harness::repository::{read, root};
 
 /// Returns name and comment of each value of an enum, without UNSPECIFIED.
 pub(crate) fn values(name: &str, prefix: &str) -> Vec<(String, String)> {

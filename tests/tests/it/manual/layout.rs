@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::harness::repository::{read, root};
+use switchyard_tests::harness::repository::{read, root};
 
 /// Returns the paths of the pages in these folders of `docs`, from the root of the repository.
 pub(super) fn pages_in(folders: &[&str]) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::harness::repository::root;
+use switchyard_tests::harness::repository::root;
 
 /// All links between pages work, those to a heading too.
 #[test]

@@ -7,7 +7,7 @@ mod current;
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::harness::repository::read;
+use switchyard_tests::harness::repository::read;
 
 const SEPARATOR: &str = " > ";
 /// Marks a flag's default value. The changelog names the flag when its default changes.

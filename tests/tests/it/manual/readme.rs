@@ -9,20 +9,19 @@ use switchyard_planner::{
     route::Route,
 };
 use switchyard_tests::{
+    harness::{
+        clusters::TestCluster,
+        design::design,
+        objects::{object, path},
+        pair::Pair,
+        repository::{examples, read, root},
+        serve::Served,
+        user::User,
+        world::World,
+    },
     programs::{Program, Running},
     sandbox::{Folder, Tool, Toolbox},
     scripted::ScriptedCluster,
-};
-
-use crate::harness::{
-    clusters::TestCluster,
-    design::design,
-    objects::{object, path},
-    pair::Pair,
-    repository::{examples, read, root},
-    serve::Served,
-    user::User,
-    world::World,
 };
 
 /// An executor whose contexts are the scripted clusters `east` and `west`.

@@ -13,9 +13,9 @@ use std::{env, fs};
 
 use clap::CommandFactory as _;
 use switchyard_service::instruments::{self, Metric};
+use switchyard_tests::harness::repository::{self, root};
 
 use self::markdown::{code, table, text};
-use crate::harness::repository::{self, root};
 
 fn assert_current(name: &str, page: &str) {
     let notice = "<!-- Generated from the code by `SWITCHYARD_UPDATE=1 cargo test --workspace \

@@ -1,8 +1,7 @@
 //! The page on the rules of Meshery's engine names tests that exist, and that always run.
 
 use regex::Regex;
-
-use crate::harness::repository::read;
+use switchyard_tests::harness::repository::read;
 
 #[test]
 fn each_rule_names_a_test_that_always_runs() {

@@ -1,8 +1,7 @@
 //! An existing object that no deployment owns is adopted only on request.
 
 use serde_json::{Value, json};
-
-use crate::harness::{
+use switchyard_tests::harness::{
     objects::{RBAC, documents, text, with},
     wait::eventually,
     workspace::{Case, ScriptedCase},
@@ -21,7 +20,7 @@ async fn is_unowned(case: &Case, object: &Value) -> bool {
 }
 
 /// Runs the command with the file of the last run, and without `--yes`.
-async fn run_again(case: &Case, arguments: &str) -> crate::harness::user::Ran {
+async fn run_again(case: &Case, arguments: &str) -> switchyard_tests::harness::user::Ran {
     case.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", case.id)).await
 }
 
@@ -165,7 +164,7 @@ async fn secret_that_may_be_patched_but_not_read_is_not_adopted() {
 async fn claim_keeps_the_fields_that_its_manifest_leaves_to_the_cluster() {
     let case = Case::new("assigned-fields").await;
     let claim = with(
-        &case.object(crate::harness::objects::PVC, "data"),
+        &case.object(switchyard_tests::harness::objects::PVC, "data"),
         "spec storageClassName",
         Value::Null,
     );

@@ -5,12 +5,11 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Existing, Outcome};
 use switchyard_tests::{
     fault::{Canned, Fault, Rule},
+    harness::{
+        outcomes::{assert_applied, assert_failed},
+        stage::Stage,
+    },
     plan::Draft,
-};
-
-use crate::harness::{
-    outcomes::{assert_applied, assert_failed},
-    stage::Stage,
 };
 
 /// The two designs of a test.

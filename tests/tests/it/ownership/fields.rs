@@ -7,8 +7,7 @@ mod migrating;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Evidence, Existing, RunOptions, TargetResult, Verdict};
-
-use crate::harness::{
+use switchyard_tests::harness::{
     design::design,
     objects::{object, text, with},
     request::Request,

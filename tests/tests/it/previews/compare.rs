@@ -8,10 +8,9 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
+    harness::{outcomes::check, stage::Stage, wait::within},
     plan::Draft,
 };
-
-use crate::harness::{outcomes::check, stage::Stage, wait::within};
 
 /// A stage with a design of ConfigMaps.
 struct Shop {

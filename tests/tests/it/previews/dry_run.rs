@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, api::ListParams};
 use switchyard_proto::v1::{Change, Operation, Outcome, PlanRequest};
-use switchyard_tests::{client, sandbox::Cluster};
-
-use crate::harness::{design::Design, outcomes::assert_failed, pair::Pair, stage::Stage};
+use switchyard_tests::{
+    client,
+    harness::{design::Design, outcomes::assert_failed, pair::Pair, stage::Stage},
+    sandbox::Cluster,
+};
 
 fn dry(design: &Design, clusters: &[&str]) -> PlanRequest {
     PlanRequest { dry_run: true, ..client::deploy(design.text(), clusters) }

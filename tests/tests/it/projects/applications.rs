@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::ControlPlane;
+use switchyard_tests::{
+    harness::{clusters::TestCluster, control_planes::heavy, objects::object, user::User},
+    sandbox::ControlPlane,
+};
 
 use super::{INVALID, Team};
-use crate::harness::{clusters::TestCluster, control_planes::heavy, objects::object, user::User};
 
 const APPLICATIONS: [(&str, &str); 4] = [
     ("ingress-nginx", "nginx"),

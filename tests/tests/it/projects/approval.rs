@@ -1,7 +1,8 @@
 //! One question for a project, and another if what was approved has changed.
 
+use switchyard_tests::harness::manifests::config_map;
+
 use super::{Team, crd, issuer};
-use crate::harness::manifests::config_map;
 
 const ASKS: &str = "[y/N]";
 

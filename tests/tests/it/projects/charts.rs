@@ -7,10 +7,12 @@ use std::{
     thread,
 };
 
-use switchyard_tests::sandbox::Tool;
+use switchyard_tests::{
+    harness::{manifests::config_map, user::User},
+    sandbox::Tool,
+};
 
 use super::variables::project;
-use crate::harness::{manifests::config_map, user::User};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

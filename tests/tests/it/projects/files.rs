@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 use switchyard_tests::{
+    harness::{manifests::config_map, repository, user::User},
     prerequisites::Prerequisite,
     sandbox::{Tool, sops},
 };
 
 use super::Team;
-use crate::harness::{manifests::config_map, repository, user::User};
 
 const PROJECT: &str = "\
 name: platform

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_tests::{
+    harness::{random::Dice, seeds::seeds, user::User},
     prerequisites::Prerequisite,
     sandbox::{Tool, helmfile},
 };
-
-use crate::harness::{random::Dice, seeds::seeds, user::User};
 
 /// Stands for a variable of the environment until the files are written.
 const VARIABLE: &str = "VARIABLE";

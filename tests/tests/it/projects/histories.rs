@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
+use switchyard_tests::harness::{manifests::config_map, seeds::seeds};
 
 use super::{INVALID, Team};
-use crate::harness::{manifests::config_map, seeds::seeds};
 
 const ENVIRONMENTS: [&str; 2] = ["staging", "prod"];
 const COMMANDS: usize = 6;

@@ -3,16 +3,16 @@
 use switchyard_tests::{
     adapter::Adapter,
     fault::{Fault, Gate, Proxy, Rule, Seen},
+    harness::{
+        manifests::{NEVER_READY, config_map},
+        wait::LIMIT,
+        world::World,
+    },
     programs::Program,
     sandbox::{Collector, Trace},
 };
 
 use super::{INVALID, Team, crd, issuer};
-use crate::harness::{
-    manifests::{NEVER_READY, config_map},
-    wait::LIMIT,
-    world::World,
-};
 
 const CHAIN: [&str; 3] = [
     "name: ID-a, manifests: a.yaml",

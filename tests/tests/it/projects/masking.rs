@@ -2,10 +2,13 @@
 
 use std::path::Path;
 
-use switchyard_tests::{prerequisites::Prerequisite, sandbox::sops};
+use switchyard_tests::{
+    harness::{manifests::config_map, random::Dice, seeds::seeds},
+    prerequisites::Prerequisite,
+    sandbox::sops,
+};
 
 use super::Team;
-use crate::harness::{manifests::config_map, random::Dice, seeds::seeds};
 
 /// The places of a project in which an encrypted value can land.
 const PLACES: [&str; 7] = ["data", "label", "chart", "dsn", "patch", "version", "query"];

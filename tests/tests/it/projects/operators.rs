@@ -1,10 +1,12 @@
 //! What a deployment of a project may expect of the operators in its needs.
 
 use serde_json::{Value, json};
-use switchyard_tests::fault::{Canned, Fault, Rule};
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{manifests::config_map, objects::object, wait::eventually},
+};
 
 use super::{Team, crd, issuer};
-use crate::harness::{manifests::config_map, objects::object, wait::eventually};
 
 const NEED_AND_USER: [&str; 2] =
     ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"];

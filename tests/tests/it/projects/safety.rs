@@ -1,10 +1,12 @@
 //! What a project's command must not delete, overwrite or call a success.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Rule};
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::manifests::{NEVER_READY, config_map},
+};
 
 use super::{INVALID, Team, crd, issuer};
-use crate::harness::manifests::{NEVER_READY, config_map};
 
 const TWO: [&str; 2] = ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml"];
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::Tool;
-
-use crate::harness::{repository, user::User};
+use switchyard_tests::{
+    harness::{repository, user::User},
+    sandbox::Tool,
+};
 
 const WEB: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web, labels: {a: b}}\n\
                    spec: {containers: [{name: web, image: web}]}\n";

@@ -1,7 +1,8 @@
 //! Environments with stages.
 
+use switchyard_tests::harness::manifests::config_map;
+
 use super::{INVALID, Team};
-use crate::harness::manifests::config_map;
 
 const BOTH: [&str; 2] =
     ["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"];

@@ -1,11 +1,12 @@
 //! Variables that come from outside, that merge, and that do not do what they seem to.
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::Tool;
-
-use crate::harness::{
-    manifests::config_map,
-    user::{Ran, User},
+use switchyard_tests::{
+    harness::{
+        manifests::config_map,
+        user::{Ran, User},
+    },
+    sandbox::Tool,
 };
 
 const APP: &str =

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use switchyard_proto::v1::{Change, PlanRequest, Readiness, Verdict};
-use switchyard_tests::{client, fault::Seen};
+use switchyard_tests::{
+    client,
+    fault::Seen,
+    harness::{design::Design, stage::Stage, user::User, wait::within, world::World},
+};
 use tokio::time::sleep;
 
 use super::{
     GROUP, IN_SHOP, Patch, PatchParams, Value, api, json, requiring, run, says, set_status, start,
     target, waiting,
 };
-use crate::harness::{design::Design, stage::Stage, user::User, wait::within, world::World};
 
 /// Returns the CRD of a kind. `more` replaces fields of its version.
 fn crd(group: &str, kind: &str, more: Value) -> Value {

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use serde_json::json;
 use switchyard_proto::v1::{Change, OnFailure, RunOptions, Verdict, execute_response::Event};
-use switchyard_tests::fault::{Canned, Fault, Proxy, Rule, Seen};
-use tokio::time::{Instant, sleep};
-
-use crate::harness::{
-    controllers::reconcile,
-    objects::{in_shop, path, with, workload},
-    outcomes::changed,
-    request::manifests,
-    stage::{Stage, controlled_stage, create_owned},
-    wait::eventually,
-    workspace::ScriptedCase,
+use switchyard_tests::{
+    fault::{Canned, Fault, Proxy, Rule, Seen},
+    harness::{
+        controllers::reconcile,
+        objects::{in_shop, path, with, workload},
+        outcomes::changed,
+        request::manifests,
+        stage::{Stage, controlled_stage, create_owned},
+        wait::eventually,
+        workspace::ScriptedCase,
+    },
 };
+use tokio::time::{Instant, sleep};
 
 /// Sets the options of `--atomic`.
 fn atomic(options: &mut RunOptions) {

@@ -3,8 +3,7 @@
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
-
-use crate::harness::{
+use switchyard_tests::harness::{
     objects::{in_shop, with, workload},
     request::manifests,
     stage::{controlled_stage, exists},

@@ -8,6 +8,7 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Fault, Proxy, Rule},
+    harness::{controllers::reconcile, design::Design, stage::Stage, wait::within, world::World},
     sandbox::Credential,
 };
 use tokio::time::{Instant, sleep};
@@ -15,9 +16,6 @@ use tokio::time::{Instant, sleep};
 use super::{
     PODS, Patch, PatchParams, Value, api, json, readiness, requiring, says, start, target, waiting,
     workload,
-};
-use crate::harness::{
-    controllers::reconcile, design::Design, stage::Stage, wait::within, world::World,
 };
 
 /// Makes the pods of a workload unschedulable.

@@ -2,15 +2,15 @@
 //! release opens whole.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-
-use super::since;
-use crate::harness::{
+use switchyard_tests::harness::{
     api::Api,
     objects::{object, with},
     recordings::{self, VARYING, replay},
     user::User,
     world::World,
 };
+
+use super::since;
 
 /// The first release that has the command.
 const FIRST: &str = "b525fc5";

@@ -4,10 +4,14 @@ use switchyard_proto::v1::{
     FollowUp, FollowUpPrune, FollowUpRevert, ListRunsRequest, Verdict, execute_request::Part,
     follow_up::Action,
 };
-use switchyard_tests::{client::Client, programs::Program, sandbox::Sandbox};
+use switchyard_tests::{
+    client::Client,
+    harness::recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE},
+    programs::Program,
+    sandbox::Sandbox,
+};
 
 use super::since;
-use crate::harness::recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

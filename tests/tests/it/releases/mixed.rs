@@ -6,6 +6,7 @@ use std::{
 };
 
 use switchyard_proto::v1;
+use switchyard_tests::harness::{manifests::config_map, user::User};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     Request, Response,
@@ -15,8 +16,6 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 use tower::service_fn;
-
-use crate::harness::{manifests::config_map, user::User};
 
 /// Answers any call with the capabilities of version 0.1.0. Both services send their version in the
 /// same field.

@@ -1,13 +1,15 @@
 //! The project files of a release give the same objects, and its deployments stay in their project.
 
-use switchyard_tests::sandbox::{Cluster, Sandbox};
+use switchyard_tests::{
+    harness::{
+        recordings::{self, VARYING, replay},
+        repository::root,
+        user::User,
+    },
+    sandbox::{Cluster, Sandbox},
+};
 
 use super::since;
-use crate::harness::{
-    recordings::{self, VARYING, replay},
-    repository::root,
-    user::User,
-};
 
 /// The first release that has projects.
 const FIRST: &str = "406ff50";

@@ -2,10 +2,12 @@
 //! of charts, fleets, images, installs and rollbacks that did not succeed, and what adapters have
 //! acknowledged.
 
-use switchyard_tests::sandbox::Sandbox;
+use switchyard_tests::{
+    harness::recordings::{self, VARYING, replay},
+    sandbox::Sandbox,
+};
 
 use super::since;
-use crate::harness::recordings::{self, VARYING, replay};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

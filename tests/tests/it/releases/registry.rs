@@ -3,15 +3,15 @@
 
 use serde_json::json;
 use switchyard_tests::{
+    harness::{
+        recordings::{self, replay},
+        repository::root,
+    },
     programs::Program,
     registration::{listed, register, server},
 };
 
 use super::since;
-use crate::harness::{
-    recordings::{self, replay},
-    repository::root,
-};
 
 #[tokio::test]
 async fn registrations_and_imports_route_as_they_did_and_take_further_kinds() {

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use switchyard_proto::v1::RolloutState;
 use switchyard_tests::{
+    harness::{
+        objects::text,
+        recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE, replay},
+        repository::read,
+        user::User,
+    },
     programs::Program,
     sandbox::{Postgres, Sandbox},
 };
 
 use super::{since, stubs::Stubs};
-use crate::harness::{
-    objects::text,
-    recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE, replay},
-    repository::read,
-    user::User,
-};
 
 /// The first release that has rollouts.
 const FIRST: &str = "a56267d";

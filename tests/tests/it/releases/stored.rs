@@ -9,19 +9,21 @@ use switchyard_proto::{
         Verdict::{Failed, Succeeded},
     },
 };
-use switchyard_tests::sandbox::Sandbox;
+use switchyard_tests::{
+    harness::{
+        api::Api,
+        objects::{lease, text, with},
+        recordings::{self, replay},
+        repository::read,
+        request::Request,
+        user::User,
+        wait::eventually,
+        world::World,
+    },
+    sandbox::Sandbox,
+};
 
 use super::{RELEASES, since};
-use crate::harness::{
-    api::Api,
-    objects::{lease, text, with},
-    recordings::{self, replay},
-    repository::read,
-    request::Request,
-    user::User,
-    wait::eventually,
-    world::World,
-};
 
 /// Reports whether a release wrote no tracking annotation, and derived an id from the name of a
 /// design in a Meshery response.

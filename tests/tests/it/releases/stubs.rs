@@ -14,11 +14,14 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use switchyard_tests::{fault::acceptor, programs::Preparation, sandbox::certs::Authority};
+use switchyard_tests::{
+    fault::acceptor,
+    harness::{recordings::tunnel, user::User},
+    programs::Preparation,
+    sandbox::certs::Authority,
+};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-
-use crate::harness::{recordings::tunnel, user::User};
 
 pub(super) struct Stubs {
     proxy: String,

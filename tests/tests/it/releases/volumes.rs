@@ -6,14 +6,18 @@ use switchyard_proto::v1::{
     FollowUp, FollowUpPrune, FollowUpRevert, ListRunsRequest, StoredPlan, Verdict,
     execute_request::Part, follow_up::Action,
 };
-use switchyard_tests::{client::Client, programs::Program, sandbox::Sandbox};
+use switchyard_tests::{
+    client::Client,
+    harness::{
+        api::Api,
+        recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE},
+        user::User,
+    },
+    programs::Program,
+    sandbox::Sandbox,
+};
 
 use super::since;
-use crate::harness::{
-    api::Api,
-    recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE},
-    user::User,
-};
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

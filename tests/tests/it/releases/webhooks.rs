@@ -1,15 +1,18 @@
 //! The events that a release could not deliver are sent as that release would have sent them.
 
 use serde_json::Value;
-use switchyard_tests::{programs::Program, sandbox::Postgres};
+use switchyard_tests::{
+    harness::{
+        objects::text,
+        recordings::{self, STORE},
+        repository::read,
+        wait::eventually,
+    },
+    programs::Program,
+    sandbox::Postgres,
+};
 
 use super::{since, stubs::Stubs};
-use crate::harness::{
-    objects::text,
-    recordings::{self, STORE},
-    repository::read,
-    wait::eventually,
-};
 
 /// The first release that has webhooks.
 const FIRST: &str = "406ff50";

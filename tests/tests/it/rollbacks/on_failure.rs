@@ -11,14 +11,13 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{
+        outcomes::check,
+        stage::{Stage, runs::run_id},
+        wait::{eventually, within},
+    },
     plan::Draft,
     programs::Program,
-};
-
-use crate::harness::{
-    outcomes::check,
-    stage::{Stage, runs::run_id},
-    wait::{eventually, within},
 };
 
 /// A design with several versions.

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
-
-use crate::harness::{
+use switchyard_tests::harness::{
     objects::{with, workload},
     random::Dice,
     seeds::seeds,
@@ -153,7 +152,7 @@ async fn play(seed: u64) -> Vec<String> {
         })
         .collect();
     if !ran.out.contains("cancelled, rolled back in")
-        || crate::harness::objects::image(&case.live(web).await) != "v1"
+        || switchyard_tests::harness::objects::image(&case.live(web).await) != "v1"
     {
         wrong.push(format!("seed {seed}: {}", ran.out));
     }

@@ -4,15 +4,17 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Readiness, SummaryRow, Verdict};
-use switchyard_tests::{client, plan::Draft};
-
-use crate::harness::{
-    api::Api,
-    design::design,
-    objects::{object, with},
-    request::Request,
-    wait::{LIMIT, RUNS_OUT, within},
-    world::World,
+use switchyard_tests::{
+    client,
+    harness::{
+        api::Api,
+        design::design,
+        objects::{object, with},
+        request::Request,
+        wait::{LIMIT, RUNS_OUT, within},
+        world::World,
+    },
+    plan::Draft,
 };
 
 /// Returns a request for these objects that requires readiness and rolls back.

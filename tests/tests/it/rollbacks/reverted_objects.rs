@@ -1,13 +1,14 @@
 //! What a rollback reverts, and what it leaves.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
-
-use crate::harness::{
-    api::set_image,
-    objects::{PVC, image, with, workload},
-    wait::{RUNS_OUT, eventually},
-    workspace::Case,
+use switchyard_tests::{
+    fault::{Canned, Fault, Proxy, Rule},
+    harness::{
+        api::set_image,
+        objects::{PVC, image, with, workload},
+        wait::{RUNS_OUT, eventually},
+        workspace::Case,
+    },
 };
 
 #[tokio::test]

@@ -10,17 +10,16 @@ use switchyard_proto::{
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client},
+    harness::{
+        manifests::config_map,
+        metrics,
+        repository::examples,
+        rollouts::{CLUSTERS, Site, fleet, web},
+        wait::{LIMIT, within},
+    },
     programs::{Preparation, Program, Running},
     rollout::{self, Rollout},
     sandbox::{Collector, Tool},
-};
-
-use crate::harness::{
-    manifests::config_map,
-    metrics,
-    repository::examples,
-    rollouts::{CLUSTERS, Site, fleet, web},
-    wait::{LIMIT, within},
 };
 
 const ALL_AT_ONCE: &str = "{clusters: [{name: '*'}], stages: [{name: all, soak: 1s}]}";

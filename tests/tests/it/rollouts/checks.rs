@@ -6,18 +6,18 @@ use switchyard_proto::v1::{self, CheckState, RolloutState, start_rollout_request
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     fault::{Canned, Fault, Rule},
+    harness::{
+        manifests::config_map,
+        metrics,
+        rollouts::{Site, fleet},
+        wait::{LIMIT, within},
+    },
     programs::Program,
     rollout::Rollout,
     sandbox::{Collector, Prometheus, Trace},
 };
 
 use super::api::{plan, serve};
-use crate::harness::{
-    manifests::config_map,
-    metrics,
-    rollouts::{Site, fleet},
-    wait::{LIMIT, within},
-};
 
 /// A query that is 1 on cluster `b`, and 0 on the others.
 const IS_B: &str =
@@ -196,9 +196,11 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     site.user.run("cat page.html").await.ends(0, &series);
 
     let flags = format!("--executor {}", executor.url());
-    let (_console, visitor) = crate::harness::console::visit(&site.user, &flags).await;
+    let (_console, visitor) = switchyard_tests::harness::console::visit(&site.user, &flags).await;
     let path = format!("/rollouts/{}", rollout.id);
-    let page = crate::harness::console::page_with(&visitor, &path, "check errors: 1, failed").await;
+    let page =
+        switchyard_tests::harness::console::page_with(&visitor, &path, "check errors: 1, failed")
+            .await;
     assert!(series.iter().all(|line| page.body.contains(line)), "{}", page.body);
 }
 

@@ -3,15 +3,15 @@
 
 use switchyard_tests::{
     fleet::KeyFile,
+    harness::{
+        repository::examples,
+        rollouts::{Site, fleet, kubeconfig},
+        user::{Ran, User},
+    },
     sandbox::{Kubeconfig, Postgres},
 };
 
 use super::{FIRST, SECOND, SECOND_UNPRUNED, version};
-use crate::harness::{
-    repository::examples,
-    rollouts::{Site, fleet, kubeconfig},
-    user::{Ran, User},
-};
 
 /// What all jobs of a pipeline have in common.
 struct Pipeline {

@@ -3,16 +3,16 @@
 use serde_json::json;
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
+    harness::{
+        manifests::config_map,
+        repository::examples,
+        rollouts::{Site, fleet, web},
+        wait::eventually,
+    },
     sandbox::{Kubeconfig, Tool},
 };
 
 use super::{FAILS_LAST, FIRST, SECOND, SECOND_UNPRUNED, hook, version};
-use crate::harness::{
-    manifests::config_map,
-    repository::examples,
-    rollouts::{Site, fleet, web},
-    wait::eventually,
-};
 
 const APPROVAL: &str = "approval: true";
 

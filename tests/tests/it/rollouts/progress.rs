@@ -1,6 +1,6 @@
 //! What a terminal and a log show while nothing moves.
 
-use crate::harness::{
+use switchyard_tests::harness::{
     recordings,
     rollouts::{Site, fleet, web},
 };

@@ -11,20 +11,20 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::Client,
     fleet::{self, Fleet, KeyFile},
+    harness::{
+        control_planes::heavy,
+        manifests::config_map,
+        random::Dice,
+        rollouts::{Site, fleet},
+        seeds::seed,
+        wait::{LIMIT, eventually, within},
+    },
     programs::Program,
     rollout::Rollout,
     sandbox::{Collector, Postgres, Trace},
 };
 
 use super::{FAILS_LAST, FIRST, SECOND, api, hook, version};
-use crate::harness::{
-    control_planes::heavy,
-    manifests::config_map,
-    random::Dice,
-    rollouts::{Site, fleet},
-    seeds::seed,
-    wait::{LIMIT, eventually, within},
-};
 
 /// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.
 async fn disturb(name: &'static str, seed: u64) {

@@ -5,17 +5,17 @@ use switchyard_proto::v1::{self, RolloutState, start_rollout_request::Part};
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
     client::{self, Client},
+    harness::{
+        manifests::config_map,
+        rollouts::{CLUSTERS, Site},
+        wait::within,
+    },
     programs::Program,
     rollout::{self, Rollout},
 };
 use tonic::Status;
 
 use super::api::serve;
-use crate::harness::{
-    manifests::config_map,
-    rollouts::{CLUSTERS, Site},
-    wait::within,
-};
 
 const WITH_APPROVAL: &str = "{clusters: [{name: '*'}], stages: [{name: all, approval: true}]}";
 

@@ -1,10 +1,12 @@
 //! A `deploy` that is repeated while its rollout is open.
 
-use switchyard_tests::{fault::Proxy, sandbox::Tool};
-
-use crate::harness::{
-    manifests::config_map,
-    rollouts::{Site, fleet, kubeconfig},
+use switchyard_tests::{
+    fault::Proxy,
+    harness::{
+        manifests::config_map,
+        rollouts::{Site, fleet, kubeconfig},
+    },
+    sandbox::Tool,
 };
 
 const JOINS: &str = "this command joins it";

@@ -11,16 +11,18 @@ use std::{
 use http::Response;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use switchyard_tests::{prerequisites::Prerequisite, sandbox::Prometheus};
-use tokio::{net::TcpListener, sync::watch};
-
-use crate::harness::{
-    manifests::config_map,
-    repository::examples,
-    rollouts::{Site, fleet},
-    user::Ran,
-    wait::within,
+use switchyard_tests::{
+    harness::{
+        manifests::config_map,
+        repository::examples,
+        rollouts::{Site, fleet},
+        user::Ran,
+        wait::within,
+    },
+    prerequisites::Prerequisite,
+    sandbox::Prometheus,
 };
+use tokio::{net::TcpListener, sync::watch};
 
 /// Serves the metrics that `page` returns. Returns the address, and the number of scrapes so far.
 async fn target(

@@ -7,16 +7,16 @@ use switchyard_proto::v1::{self, RolloutState, start_rollout_request::Part};
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
+    harness::{
+        rollouts::{Site, web},
+        wait::{LIMIT, within},
+    },
     programs::Program,
     rollout::{self, Rollout},
     sandbox::{Collector, Span, Trace},
 };
 
 use super::api::serve;
-use crate::harness::{
-    rollouts::{Site, web},
-    wait::{LIMIT, within},
-};
 
 const PASSWORD: &str = "planted-password";
 const FLEET: &str = "

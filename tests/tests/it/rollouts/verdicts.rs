@@ -1,13 +1,15 @@
 //! What passes, what goes back, and what only waits.
 
 use serde_json::json;
-use switchyard_tests::fault::{Canned, Fault, Rule};
+use switchyard_tests::{
+    fault::{Canned, Fault, Rule},
+    harness::{
+        manifests::config_map,
+        rollouts::{Site, fleet, kubeconfig, web},
+    },
+};
 
 use super::{FAILS_LAST, hook};
-use crate::harness::{
-    manifests::config_map,
-    rollouts::{Site, fleet, kubeconfig, web},
-};
 
 const APPROVAL: &str = "approval: true";
 const ALL_BACK: &str = "onFailure: rollBackAll";

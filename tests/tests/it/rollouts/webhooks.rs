@@ -10,19 +10,19 @@ use switchyard_tests::{
     client::Client,
     fault::{Canned, Fault, Rule, Seen},
     fleet::{self, Fleet, KeyFile},
+    harness::{
+        manifests::config_map,
+        metrics,
+        repository::examples,
+        rollouts::{Site, fleet},
+        wait::{LIMIT, eventually, within},
+    },
     programs::{Preparation, Program},
     rollout::Rollout,
     sandbox::{Collector, Postgres},
 };
 
 use super::api;
-use crate::harness::{
-    manifests::config_map,
-    metrics,
-    repository::examples,
-    rollouts::{Site, fleet},
-    wait::{LIMIT, eventually, within},
-};
 
 const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], stages: [{name: \
                           first, select: is=a}, {name: second, approval: true}]}";

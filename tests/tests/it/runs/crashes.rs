@@ -16,19 +16,18 @@ use switchyard_proto::v1::{Operation, PlanRequest, Prune, RunOptions, Verdict};
 use switchyard_tests::{
     client::{self, Client, Outcome, PlanParts},
     fault::{Fault, Proxy, Rule},
+    harness::{
+        control_planes::heavy,
+        design::Design,
+        random::Dice,
+        seeds::seeds,
+        wait::{LIMIT, eventually, wait_for},
+        world::World,
+    },
     programs::{Program, Running},
 };
 use tokio::time::timeout;
 use tonic::{Code, Status};
-
-use crate::harness::{
-    control_planes::heavy,
-    design::Design,
-    random::Dice,
-    seeds::seeds,
-    wait::{LIMIT, eventually, wait_for},
-    world::World,
-};
 
 /// Number of concurrent trials, each with its own design.
 const TRIALS: u64 = 3;

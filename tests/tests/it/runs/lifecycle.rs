@@ -9,19 +9,18 @@ use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        outcomes::{check, refused},
+        stage::{
+            Stage,
+            runs::{chain, run_id, wait_for_results, watch},
+        },
+        wait::{eventually, within},
+    },
     plan::Draft,
 };
 use tonic::Code;
 use tonic_types::StatusExt as _;
-
-use crate::harness::{
-    outcomes::{check, refused},
-    stage::{
-        Stage,
-        runs::{chain, run_id, wait_for_results, watch},
-    },
-    wait::{eventually, within},
-};
 
 /// If a client disconnects, nothing more is started; requests in flight end and are recorded.
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,15 @@ use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     client::{Client, Execution, Outcome},
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        control_planes::heavy,
+        outcomes::{check, refused},
+        stage::{
+            Stage,
+            runs::{chain, run_id, wait_for_results, watch},
+        },
+        wait::{eventually, within},
+    },
     plan::Draft,
     relay::Relay,
     sandbox::{Cluster, Sandbox},
@@ -17,16 +26,6 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
-
-use crate::harness::{
-    control_planes::heavy,
-    outcomes::{check, refused},
-    stage::{
-        Stage,
-        runs::{chain, run_id, wait_for_results, watch},
-    },
-    wait::{eventually, within},
-};
 
 fn start(request_id: &str, labels: &[(&str, &str)]) -> Start {
     let labels = labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();

@@ -8,20 +8,19 @@ use switchyard_service::{serve::Drained, status::ErrorReason};
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        control_planes::heavy,
+        outcomes::{check, refused},
+        stage::{
+            Stage,
+            runs::{chain, run_id, watch},
+        },
+        wait::{LIMIT, eventually, within},
+    },
     plan::Draft,
     programs::{Program, Running},
 };
 use tokio::time::Instant;
-
-use crate::harness::{
-    control_planes::heavy,
-    outcomes::{check, refused},
-    stage::{
-        Stage,
-        runs::{chain, run_id, watch},
-    },
-    wait::{LIMIT, eventually, within},
-};
 
 /// A client that does not read blocks nothing, costs little memory, and misses nothing when it
 /// reads again.

@@ -10,20 +10,19 @@ use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
+    harness::{
+        outcomes::{check, refused},
+        stage::{
+            Stage,
+            runs::{chain, run_id, watch},
+        },
+        wait::{RUNS_OUT, within},
+    },
     plan::Draft,
     sandbox::Folder,
 };
 use tonic::{Request, codec::CompressionEncoding};
 use tonic_types::StatusExt as _;
-
-use crate::harness::{
-    outcomes::{check, refused},
-    stage::{
-        Stage,
-        runs::{chain, run_id, watch},
-    },
-    wait::{RUNS_OUT, within},
-};
 
 /// Returns all parts for a plan.
 fn parts(draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {

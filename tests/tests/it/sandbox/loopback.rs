@@ -1,14 +1,15 @@
 //! The API servers of the sandbox connect to nothing but loopback.
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::{Sandbox, closed_address};
-use tokio::{net::TcpListener, sync::oneshot};
-
-use crate::harness::{
-    api::Api,
-    objects::{object, with},
-    wait::eventually,
+use switchyard_tests::{
+    harness::{
+        api::Api,
+        objects::{object, with},
+        wait::eventually,
+    },
+    sandbox::{Sandbox, closed_address},
 };
+use tokio::{net::TcpListener, sync::oneshot};
 
 /// Go does not take this address for loopback, but Linux leads it there. So even an API server
 /// without its proxy reaches only the listener of the test.

@@ -11,17 +11,16 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
+    harness::{
+        outcomes::{assert_applied, assert_failed, failure, unusable},
+        stage::Stage,
+        wait::eventually,
+    },
     plan::Draft,
     programs::Program,
     sandbox::{Folder, Sandbox},
 };
 use tokio::net::TcpListener;
-
-use crate::harness::{
-    outcomes::{assert_applied, assert_failed, failure, unusable},
-    stage::Stage,
-    wait::eventually,
-};
 
 /// A server that counts connections, and never answers on them.
 struct Trap {

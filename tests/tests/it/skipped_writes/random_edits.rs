@@ -20,9 +20,10 @@ use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
 use switchyard_executor::proof::{DESIGN_VERSION, Stamp, Stamped, Unproven, Wanted, prove};
-use switchyard_tests::sandbox::ControlPlane;
-
-use crate::harness::{control_planes::heavy, random::Dice, seeds::seed};
+use switchyard_tests::{
+    harness::{control_planes::heavy, random::Dice, seeds::seed},
+    sandbox::ControlPlane,
+};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 300;

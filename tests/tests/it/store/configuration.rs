@@ -16,6 +16,7 @@ use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Fault, Gate, Proxy, Rule},
     fleet::Watcher,
+    harness::wait::{LIMIT, eventually},
     plan::Draft,
     programs::{Preparation, Program, Running},
     sandbox::{Folder, Postgres, Sandbox},
@@ -26,8 +27,6 @@ use tokio::{
     net::TcpListener,
 };
 use tonic::Status;
-
-use crate::harness::wait::{LIMIT, eventually};
 
 /// The byte that the key of the fixtures consists of.
 const FIXTURE_KEY: u8 = 7;

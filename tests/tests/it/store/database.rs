@@ -9,6 +9,7 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     fault::{Fault, Gate, Rule},
     fleet::Watcher,
+    harness::{metrics, wait::eventually},
 };
 use tonic::Code;
 
@@ -16,7 +17,6 @@ use super::{
     fixture::{Stage, Store, TERM, resumed},
     takeover::stored,
 };
-use crate::harness::{metrics, wait::eventually};
 
 const METRICS: &[&str] = &["--metrics-listen=127.0.0.1:0"];
 const OURS: &str = "FROM pg_stat_activity WHERE application_name = 'switchyard'";

@@ -13,6 +13,7 @@ use switchyard_tests::{
     client::{self, Client, Execution, Outcome},
     fault::{Fault, Gate, Network, Proxy, Rule},
     fleet::{self, Fleet, KeyFile, Watcher},
+    harness::wait::within,
     plan::Draft,
     programs::{Preparation, Program},
     relay::Relay,
@@ -20,8 +21,6 @@ use switchyard_tests::{
     scripted::ScriptedCluster,
 };
 use tonic::Status;
-
-use crate::harness::wait::within;
 
 /// Seconds for which executors rely on a claim in tests that wait for its expiry. On a busy machine
 /// an executor may miss even this, so these tests allow for more takeovers than they cause.

@@ -11,17 +11,17 @@ use switchyard_tests::{
     client::{self, Execution},
     fault::{Fault, Gate, Rule, Seen},
     fleet::Watcher,
+    harness::{
+        control_planes::heavy,
+        objects::with,
+        random::Dice,
+        seeds::{has_fixed_seeds, seeds},
+        wait::{eventually, within},
+    },
     plan::Draft,
 };
 
 use super::fixture::{App, Stage, State, Store, TERM, resumed};
-use crate::harness::{
-    control_planes::heavy,
-    objects::with,
-    random::Dice,
-    seeds::{has_fixed_seeds, seeds},
-    wait::{eventually, within},
-};
 
 const COMPONENTS: usize = 300;
 

@@ -10,6 +10,11 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client,
     fault::{Fault, Gate, Rule, Seen},
+    harness::{
+        design::{Design, ThroughAdapter as _},
+        pair::Pair,
+        wait::{LIMIT, RUNS_OUT_MS, eventually, until_schema_is_published},
+    },
     plan::Draft,
     sandbox::Sandbox,
 };
@@ -17,11 +22,6 @@ use switchyard_tests::{
 use super::{
     fixture::{App, Stage, Store, TERM, begin, resumed},
     takeover::stored,
-};
-use crate::harness::{
-    design::{Design, ThroughAdapter as _},
-    pair::Pair,
-    wait::{LIMIT, RUNS_OUT_MS, eventually, until_schema_is_published},
 };
 
 /// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each

@@ -9,17 +9,17 @@ use switchyard_service::status::ErrorReason;
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
+    harness::{
+        api::Api,
+        user::User,
+        wait::{eventually, within},
+    },
     programs::Program,
     sandbox::Sandbox,
 };
 use tonic::Code;
 
 use super::fixture::{App, Stage, Store, TERM, begin, refused, resumed};
-use crate::harness::{
-    api::Api,
-    user::User,
-    wait::{eventually, within},
-};
 
 /// Waits until the result of a component is stored.
 pub(super) async fn stored(stage: &Stage, run_id: &str, component: &str) {
@@ -79,7 +79,7 @@ async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_delete
         .await
         .unwrap();
     assert!(api.has(&helper).await && !api.has(&app.config_map("map", "1")).await);
-    crate::harness::controllers::end_job(&api, &job, true).await;
+    switchyard_tests::harness::controllers::end_job(&api, &job, true).await;
 
     let outcome = stage.watch(&id).await;
     assert_eq!((outcome.verdict(), resumed(&outcome).len()), (Verdict::Succeeded, 1));

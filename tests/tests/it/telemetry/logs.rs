@@ -7,15 +7,15 @@ use switchyard_proto::v1::{AdapterProtocol, Verdict};
 use switchyard_tests::{
     adapter,
     client::{self, TraceParent},
+    harness::{
+        clusters::{access, scripted},
+        design::{Design, ThroughAdapter},
+        wait::{LIMIT, eventually},
+    },
     sandbox::{Sandbox, Trace},
 };
 
 use super::programs::Traced;
-use crate::harness::{
-    clusters::{access, scripted},
-    design::{Design, ThroughAdapter},
-    wait::{LIMIT, eventually},
-};
 
 /// Returns the lines of the executor's log that belong to a trace, once it has the message `last`.
 /// Lines may be written after the response.

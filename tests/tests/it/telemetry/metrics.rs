@@ -7,15 +7,14 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
+    harness::{
+        clusters::{access, scripted},
+        design::Design,
+        metrics::{address, assert_listed, get, scrape},
+        wait::{eventually, wait_for},
+    },
     programs::{Program, Running},
     sandbox::{Folder, closed_address},
-};
-
-use crate::harness::{
-    clusters::{access, scripted},
-    design::Design,
-    metrics::{address, assert_listed, get, scrape},
-    wait::{eventually, wait_for},
 };
 
 async fn start(program: Program) -> Running {

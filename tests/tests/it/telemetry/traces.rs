@@ -9,17 +9,17 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
     fault::{Canned, Fault, Gate, Proxy, Rule},
+    harness::{
+        clusters::{access, scripted},
+        design::{Design, ThroughAdapter},
+        pair::Pair,
+        wait::RUNS_OUT_MS,
+    },
     programs::Program,
     sandbox::{Span, Trace},
 };
 
 use super::programs::Traced;
-use crate::harness::{
-    clusters::{access, scripted},
-    design::{Design, ThroughAdapter},
-    pair::Pair,
-    wait::RUNS_OUT_MS,
-};
 
 /// API servers and etcd export their spans in batches, every five seconds.
 const LIMIT: Duration = Duration::from_secs(120);

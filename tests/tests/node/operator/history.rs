@@ -1,6 +1,6 @@
 //! What happens to an operator and its application, as drawn from a seed.
 
-use crate::random::Dice;
+use switchyard_tests::harness::random::Dice;
 
 /// The versions in which the API server serves Databases.
 pub(super) const API_VERSIONS: [&str; 2] = ["v1", "v1beta1"];

@@ -10,13 +10,12 @@ use switchyard_proto::v1::{
     deploy_response::Part as OfDeploy, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
+    harness::user::User,
     programs::Running,
     sandbox::{Tool, Toolbox},
 };
 use tokio::{io::AsyncWriteExt as _, process::Command};
 use tonic::transport::Channel;
-
-use crate::harness::user::User;
 
 pub(super) const CLUSTERS: [&str; 2] = ["east", "west"];
 /// East is the canary, and west needs an approval.
@@ -165,12 +164,15 @@ impl Visitor<'_> {
     }
 
     async fn until_it_awaits_approval(&self, rollout_id: String) {
-        crate::harness::wait::eventually("the rollout to wait for its approval", async || {
-            let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
-            let found: Vec<v1::GetRolloutResponse> =
-                self.call("RolloutService/GetRollout", vec![request]).await.unwrap();
-            found[0].rollout.as_ref().unwrap().state() == v1::RolloutState::AwaitingApproval
-        })
+        switchyard_tests::harness::wait::eventually(
+            "the rollout to wait for its approval",
+            async || {
+                let request = v1::GetRolloutRequest { rollout_id: rollout_id.clone() };
+                let found: Vec<v1::GetRolloutResponse> =
+                    self.call("RolloutService/GetRollout", vec![request]).await.unwrap();
+                found[0].rollout.as_ref().unwrap().state() == v1::RolloutState::AwaitingApproval
+            },
+        )
         .await;
     }
 

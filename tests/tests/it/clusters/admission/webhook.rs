@@ -5,17 +5,17 @@ use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     embedded::Executor,
+    harness::{
+        control_planes::heavy,
+        design::Design,
+        pair::Pair,
+        wait::{LIMIT, eventually},
+    },
     sandbox::{ControlPlane, closed_address},
 };
 use tonic_types::StatusExt as _;
 
 use super::{deploy, post};
-use crate::harness::{
-    control_planes::heavy,
-    design::Design,
-    pair::Pair,
-    wait::{LIMIT, eventually},
-};
 
 fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), ..deploy(design) }

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::Cluster;
+use switchyard_tests::{
+    harness::{
+        api::Api,
+        objects::{lease, object, path, text, with},
+        random::Dice,
+        wait::eventually,
+    },
+    sandbox::Cluster,
+};
 
 use super::model::{KEEP, Model, Snapshot, holds, is_terminating};
-use crate::harness::{
-    api::Api,
-    objects::{lease, object, path, text, with},
-    random::Dice,
-    wait::eventually,
-};
 
 const FINALIZER: &str = "example.com/hold";
 /// The kind of each component, and the component that it depends on. From [`NAMESPACED`] on they

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::ensure;
 use serde_json::Value;
 use switchyard_proto::v1::{self, Change, Verdict, target_result::Target};
-use switchyard_tests::client::Outcome;
-
-use crate::harness::{
-    objects::{path, text},
-    outcomes::{fate, left_overs},
+use switchyard_tests::{
+    client::Outcome,
+    harness::{
+        objects::{path, text},
+        outcomes::{fate, left_overs},
+    },
 };
 
 /// The objects of a history, by path.

@@ -3,9 +3,9 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::json;
+use switchyard_tests::harness::{design::Design, wait::RUNS_OUT, world::World};
 
 use super::{config_maps, deploy, undeploy};
-use crate::harness::{design::Design, wait::RUNS_OUT, world::World};
 
 /// A namespace whose deletion hangs fails at the timeout, with the controller's message about the
 /// cause.

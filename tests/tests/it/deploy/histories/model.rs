@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::ensure;
 use serde_json::Value;
 use switchyard_proto::v1::DeploymentState;
-
-use crate::harness::objects::text;
+use switchyard_tests::harness::objects::text;
 
 /// The objects of a history on one cluster, and its pods.
 #[derive(Clone, Default)]

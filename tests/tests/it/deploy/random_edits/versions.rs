@@ -1,8 +1,7 @@
 //! Versions of a design with one object of each of five kinds.
 
 use serde_json::{Value, json};
-
-use crate::harness::random::Dice;
+use switchyard_tests::harness::random::Dice;
 
 pub(super) const KINDS: [&str; 5] =
     ["Deployment", "StatefulSet", "Service", "Job", "HorizontalPodAutoscaler"];

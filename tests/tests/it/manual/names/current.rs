@@ -7,16 +7,14 @@ use clap::{Arg, Command, CommandFactory as _};
 use regex::Regex;
 use serde_json::Value;
 use switchyard_service::instruments;
+use switchyard_tests::harness::repository::read;
 
 use super::{DEFAULT_PREFIX, SEPARATOR, section};
-use crate::{
-    harness::repository::read,
-    manual::{
-        layout::pages_in,
-        reference::{
-            contract::{PACKAGE, POOL},
-            flags,
-        },
+use crate::manual::{
+    layout::pages_in,
+    reference::{
+        contract::{PACKAGE, POOL},
+        flags,
     },
 };
 

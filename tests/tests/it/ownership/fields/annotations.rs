@@ -1,9 +1,9 @@
 //! Ignored fields, and objects that are only created, paused or recreated.
 
 use switchyard_proto::v1::Expectation;
+use switchyard_tests::harness::wait::eventually;
 
 use super::*;
-use crate::harness::wait::eventually;
 
 #[tokio::test]
 async fn ignored_field_is_set_at_creation_and_never_again() {

@@ -1,10 +1,9 @@
 //! Fields of other tools, of controllers, and of the API server itself.
 
 use switchyard_proto::v1::Existing;
-use switchyard_tests::sandbox::closed_address;
+use switchyard_tests::{harness::wait::eventually, sandbox::closed_address};
 
 use super::*;
-use crate::harness::wait::eventually;
 
 fn variables(object: &Value, names: &[&str]) -> Value {
     container(

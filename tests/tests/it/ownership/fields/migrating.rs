@@ -1,9 +1,11 @@
 //! The page on moving from kubectl or Helm, followed with the real tools.
 
-use switchyard_tests::sandbox::Tool;
+use switchyard_tests::{
+    harness::{repository::read, user::User},
+    sandbox::Tool,
+};
 
 use super::*;
-use crate::harness::{repository::read, user::User};
 
 /// Returns a Deployment with these variables, as a file.
 fn web(variables: &[&str]) -> String {

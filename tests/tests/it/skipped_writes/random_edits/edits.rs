@@ -1,12 +1,12 @@
 //! Edits of an object by a second writer.
 
 use serde_json::{Value, json};
+use switchyard_tests::harness::random::Dice;
 
 use super::{
     Server,
     objects::{Drawn, fields},
 };
-use crate::harness::random::Dice;
 
 const MERGE: &str = "application/merge-patch+json";
 const APPLY: &str = "application/apply-patch+yaml";

@@ -2,12 +2,12 @@
 //! some with a minimum of fields.
 
 use serde_json::{Map, Value, json};
-
-use super::Server;
-use crate::harness::{
+use switchyard_tests::harness::{
     random::Dice,
     wait::{eventually, until_schema_is_published},
 };
+
+use super::Server;
 
 /// An object and its path.
 pub(super) struct Drawn {

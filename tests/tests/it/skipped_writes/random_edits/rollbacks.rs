@@ -3,10 +3,15 @@
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};
-use switchyard_tests::{client, embedded::Executor, plan::Draft, sandbox::ControlPlane};
+use switchyard_tests::{
+    client,
+    embedded::Executor,
+    harness::{control_planes::heavy, random::Dice, seeds::seeds},
+    plan::Draft,
+    sandbox::ControlPlane,
+};
 
 use super::{Server, edits, number, objects};
-use crate::harness::{control_planes::heavy, random::Dice, seeds::seeds};
 
 /// Number of objects; `SWITCHYARD_PROOF_OBJECTS` sets another one.
 const OBJECTS: u64 = 150;
@@ -61,7 +66,7 @@ async fn roll_back_random_changes(seed: u64) {
         let access =
             vec![client::kubeconfig("main", control_plane.first().kubeconfig_admin().to_string())];
         let run = async { client.execute(draft.seal(), access).await?.finish().await };
-        tokio::time::timeout(crate::harness::wait::LIMIT, run)
+        tokio::time::timeout(switchyard_tests::harness::wait::LIMIT, run)
             .await
             .expect("it ends in time")
             .unwrap()

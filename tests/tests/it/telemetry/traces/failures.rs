@@ -12,11 +12,6 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Outcome, TraceParent},
     fault::{Canned, Fault, Loss, Proxy, Rule},
-    sandbox::{Sandbox, Span, Trace, closed_address},
-};
-
-use super::LIMIT;
-use crate::{
     harness::{
         clusters::{access, scripted},
         controllers::reconcile,
@@ -24,8 +19,11 @@ use crate::{
         repository::read,
         wait::RUNS_OUT_MS,
     },
-    telemetry::programs::Traced,
+    sandbox::{Sandbox, Span, Trace, closed_address},
 };
+
+use super::LIMIT;
+use crate::telemetry::programs::Traced;
 
 /// Two clusters behind proxies, and a namespace of one test on `east`.
 struct Scene {

@@ -1,6 +1,6 @@
 //! Manifests as users write them.
 
-pub(crate) fn config_map(name: &str, value: &str) -> String {
+pub fn config_map(name: &str, value: &str) -> String {
     format!(
         "---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n\
          data:\n  mode: \"{value}\"\n"
@@ -8,7 +8,7 @@ pub(crate) fn config_map(name: &str, value: &str) -> String {
 }
 
 /// A Deployment whose pods find no node, so that it never becomes ready.
-pub(crate) const NEVER_READY: &str = "---
+pub const NEVER_READY: &str = "---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}

@@ -6,44 +6,45 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use switchyard_proto::v1::NamedOption;
 use switchyard_service::message::options;
-use switchyard_tests::{
-    programs,
-    sandbox::{Cluster, Folder, Kubeconfig, Tool, Toolbox},
-};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     process::{Child, Command},
 };
 
+use crate::{
+    programs,
+    sandbox::{Cluster, Folder, Kubeconfig, Tool, Toolbox},
+};
+
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// A home folder with a kubeconfig in kubectl's default place.
-pub(crate) struct User {
+pub struct User {
     /// The home folder, in which all lines run.
-    pub(crate) folder: Folder,
+    pub folder: Folder,
     variables: Vec<(&'static str, String)>,
 }
 
 /// A command that has ended.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub struct Ran {
     /// Its exit code.
-    pub(crate) code: i32,
+    pub code: i32,
     /// Its standard output.
-    pub(crate) out: String,
+    pub out: String,
     /// Its standard error.
-    pub(crate) err: String,
+    pub err: String,
 }
 
 /// A command that is still running. Both of its outputs arrive in one stream.
-pub(crate) struct Going {
+pub struct Going {
     child: Child,
     said: Vec<u8>,
 }
 
 impl User {
     /// Returns a user with this kubeconfig.
-    pub(crate) fn new(kubeconfig: &str) -> Self {
+    pub fn new(kubeconfig: &str) -> Self {
         let folder = Folder::new("command").unwrap();
         std::fs::create_dir(folder.path().join(".kube")).unwrap();
         folder.write(".kube/config", kubeconfig).unwrap();
@@ -51,13 +52,13 @@ impl User {
     }
 
     /// Returns an administrator whose context names a new namespace, and that namespace.
-    pub(crate) async fn of(cluster: &Cluster, test: &str) -> (Self, String) {
+    pub async fn of(cluster: &Cluster, test: &str) -> (Self, String) {
         let namespace = cluster.namespace_for(test).await.unwrap();
         (Self::in_namespace(&cluster.kubeconfig_admin(), &namespace), namespace)
     }
 
     /// Returns a user whose contexts name this namespace.
-    pub(crate) fn in_namespace(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
+    pub fn in_namespace(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
         Self::new(
             &kubeconfig
                 .to_string()
@@ -66,12 +67,12 @@ impl User {
     }
 
     /// Writes a file into the home folder.
-    pub(crate) fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         self.folder.write(name, text).unwrap();
     }
 
     /// Sets a variable for all further lines.
-    pub(crate) fn set(&mut self, variable: &'static str, value: &str) {
+    pub fn set(&mut self, variable: &'static str, value: &str) {
         self.variables.push((variable, value.to_owned()));
     }
 
@@ -96,7 +97,7 @@ impl User {
     }
 
     /// Runs a line of the shell without a terminal.
-    pub(crate) async fn run(&self, line: &str) -> Ran {
+    pub async fn run(&self, line: &str) -> Ran {
         let output = self.shell(line).await.stdin(Stdio::null()).output();
         let output = tokio::time::timeout(LIMIT, output).await.expect(line).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -111,7 +112,7 @@ impl User {
     }
 
     /// Starts a line of the shell without a terminal.
-    pub(crate) async fn start(&self, line: &str) -> Going {
+    pub async fn start(&self, line: &str) -> Going {
         let mut shell = self.shell(&format!("exec {line} 2>&1")).await;
         Going {
             child: shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(),
@@ -120,7 +121,7 @@ impl User {
     }
 
     /// Starts a line on a terminal, which script(1) of util-linux provides.
-    pub(crate) async fn on_terminal(&self, line: &str) -> Going {
+    pub async fn on_terminal(&self, line: &str) -> Going {
         self.start(&format!(
             "script --quiet --return --command 'stty cols 200 rows 50; {line}' /dev/null"
         ))
@@ -132,7 +133,7 @@ impl Ran {
     /// Asserts the exit code, and that standard output has these texts. Runs of spaces count as
     /// one.
     #[track_caller]
-    pub(crate) fn ends(&self, code: i32, wanted: &[&str]) -> &Self {
+    pub fn ends(&self, code: i32, wanted: &[&str]) -> &Self {
         assert_eq!(self.code, code, "{}{}", self.out, self.err);
         assert_has(&self.out, wanted);
         self
@@ -140,13 +141,13 @@ impl Ran {
 
     /// Asserts that standard error has these texts.
     #[track_caller]
-    pub(crate) fn notes(&self, wanted: &[&str]) -> &Self {
+    pub fn notes(&self, wanted: &[&str]) -> &Self {
         assert_has(&self.err, wanted);
         self
     }
 
     /// Returns the lines of standard output as JSON.
-    pub(crate) fn json(&self) -> Vec<Value> {
+    pub fn json(&self) -> Vec<Value> {
         self.out.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
     }
 }
@@ -172,12 +173,12 @@ fn assert_has(text: &str, wanted: &[&str]) {
 
 impl Going {
     /// Returns the id of its process.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id().unwrap()
     }
 
     /// Waits until the output has this text, and returns all of it so far.
-    pub(crate) async fn until(&mut self, wanted: &str) -> String {
+    pub async fn until(&mut self, wanted: &str) -> String {
         // A command that waits keeps writing lines, so a limit for each read would never be
         // reached.
         let deadline = tokio::time::Instant::now() + LIMIT;
@@ -196,22 +197,22 @@ impl Going {
     }
 
     /// Writes to its standard input.
-    pub(crate) async fn types(&mut self, text: &str) {
+    pub async fn types(&mut self, text: &str) {
         self.child.stdin.as_mut().unwrap().write_all(text.as_bytes()).await.unwrap();
     }
 
     /// Kills it, and waits until it is gone.
-    pub(crate) async fn kill(&mut self) {
+    pub async fn kill(&mut self) {
         self.child.kill().await.unwrap();
     }
 
     /// Does what Ctrl-C does.
-    pub(crate) fn interrupt(&self) {
+    pub fn interrupt(&self) {
         kill_process(Pid::from_raw(self.pid().cast_signed()).unwrap(), Signal::INT).unwrap();
     }
 
     /// Waits until it has ended.
-    pub(crate) async fn end(mut self) -> Ran {
+    pub async fn end(mut self) -> Ran {
         let rest = self.child.stdout.as_mut().unwrap().read_to_end(&mut self.said);
         tokio::time::timeout(LIMIT, rest).await.unwrap().unwrap();
         let code = self.child.wait().await.unwrap().code().unwrap();
@@ -221,7 +222,7 @@ impl Going {
 
 impl User {
     /// Puts a program on the user's `PATH`.
-    pub(crate) async fn install(&self, tool: Tool, name: &str) {
+    pub async fn install(&self, tool: Tool, name: &str) {
         let path = self.folder.path().join("bin").join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::remove_file(&path).ok();
@@ -230,14 +231,14 @@ impl User {
     }
 
     /// Writes a shell script that the user may run.
-    pub(crate) fn script(&self, name: &str, lines: &str) {
+    pub fn script(&self, name: &str, lines: &str) {
         self.write(name, &format!("#!/bin/sh\n{lines}\n"));
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(self.folder.path().join(name), executable).unwrap();
     }
 
     /// Writes the chart in the folder `chart`, or changes files of it.
-    pub(crate) fn chart(&self, files: &[(&str, &str)]) {
+    pub fn chart(&self, files: &[(&str, &str)]) {
         for (name, text) in
             [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files)
         {

@@ -9,28 +9,28 @@ use tokio::time::{Instant, sleep};
 /// Longer than any run here takes, so that a hanging run fails the test. It is also the step
 /// timeout of a run that deletes a namespace: on a busy machine, the namespace controller can need
 /// longer than the default of a minute.
-pub(crate) const LIMIT: Duration = Duration::from_secs(240);
+pub const LIMIT: Duration = Duration::from_secs(240);
 
 /// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run
 /// have the same timeout, and a last attempt may get only an eighth of it, so it is far longer than
 /// a request takes on a busy machine. It is longer with the exhaustive tests, because they keep the
 /// machine busier.
-pub(crate) const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
+pub const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
 
 /// The same in milliseconds.
-pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
+pub const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Fails after a time limit instead of waiting for ever.
-pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+pub async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, future).await.expect("it ends in time")
 }
 
 /// Calls `attempt` until it succeeds, and returns its value. After [`LIMIT`], the test fails with
 /// the last error.
-pub(crate) async fn wait_for<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> T {
+pub async fn wait_for<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> T {
     let deadline = Instant::now() + LIMIT;
     loop {
         let began = Instant::now();
@@ -46,7 +46,7 @@ pub(crate) async fn wait_for<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result
 }
 
 /// Polls until a condition is met. `subject` completes the message "still waiting for".
-pub(crate) async fn eventually(subject: &str, mut is_met: impl AsyncFnMut() -> bool) {
+pub async fn eventually(subject: &str, mut is_met: impl AsyncFnMut() -> bool) {
     wait_for(async || {
         ensure!(is_met().await, "still waiting for {subject}");
         Ok(())
@@ -57,7 +57,7 @@ pub(crate) async fn eventually(subject: &str, mut is_met: impl AsyncFnMut() -> b
 /// Waits until the API server publishes the schema of a new CRD, which it does some time after it
 /// serves the kind. An object that is applied before then lacks the annotation
 /// `switchyard.dev/applied`, so a later run writes it although nothing changed.
-pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
+pub async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
     eventually(&format!("the schema of {api_version}"), async || {
         let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
         let index = client.request::<Value>(request).await;
@@ -68,4 +68,4 @@ pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version
 
 /// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them
 /// wait for all of it.
-pub(crate) const HISTORY_TIMEOUT: i64 = 20;
+pub const HISTORY_TIMEOUT: i64 = 20;

@@ -1,6 +1,6 @@
 //! `switchyard serve` for a user with two scripted clusters.
 
-use switchyard_tests::{
+use crate::{
     client::Client,
     fault::Proxy,
     programs::{self, Running},
@@ -9,14 +9,14 @@ use switchyard_tests::{
 };
 
 /// `switchyard serve` without flags, for a user with two scripted clusters.
-pub(crate) struct Served {
-    pub(crate) clusters: [Proxy; 2],
-    pub(crate) home: Folder,
+pub struct Served {
+    pub clusters: [Proxy; 2],
+    pub home: Folder,
 }
 
 impl Served {
     /// `cluster` makes the cluster of a name.
-    pub(crate) async fn prepare(cluster: fn(&str) -> ScriptedCluster) -> Self {
+    pub async fn prepare(cluster: fn(&str) -> ScriptedCluster) -> Self {
         let east = Proxy::before_scripted(&cluster("east")).await.unwrap();
         let west = Proxy::before_scripted(&cluster("west")).await.unwrap();
         let home = Folder::new("serve").unwrap();
@@ -26,11 +26,11 @@ impl Served {
         Self { clusters: [east, west], home }
     }
 
-    pub(crate) fn server(&self) -> programs::Preparation {
+    pub fn server(&self) -> programs::Preparation {
         programs::serve(self.home.path())
     }
 
-    pub(crate) async fn start(&self) -> (Running, Client) {
+    pub async fn start(&self) -> (Running, Client) {
         // Users of the other subcommands may have this variable.
         let server = self.server().env("SWITCHYARD_PLANNER", "127.0.0.1:1").start().await.unwrap();
         let client = Client::connect(&server.url(), &server.url()).await.unwrap();

@@ -4,16 +4,16 @@
 use std::sync::LazyLock;
 
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
-use switchyard_tests::{
+use tokio::sync::OnceCell;
+
+use super::wait::LIMIT;
+use crate::{
     client::{self, Client},
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane},
 };
-use tokio::sync::OnceCell;
 
-use super::wait::LIMIT;
-
-pub(crate) struct World {
+pub struct World {
     control_plane: ControlPlane,
     planner: Running,
     executor: Running,
@@ -23,10 +23,10 @@ static WORLD: LazyLock<OnceCell<World>> = LazyLock::new(OnceCell::new);
 
 impl World {
     /// Token and name of a user that has no rights until a test grants some.
-    pub(crate) const DEPLOYER: (&str, &str) = ("token-of-the-deployer", "deployer");
+    pub const DEPLOYER: (&str, &str) = ("token-of-the-deployer", "deployer");
 
     /// Returns the environment, which is started on first use and ends with the process.
-    pub(crate) async fn shared() -> &'static Self {
+    pub async fn shared() -> &'static Self {
         let start = || async {
             let (token, user) = Self::DEPLOYER;
             let control_plane =
@@ -41,24 +41,24 @@ impl World {
     }
 
     /// Returns the cluster, which plans call `main`.
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &Cluster {
         self.control_plane.first()
     }
 
     /// Returns an administrator's access to it.
-    pub(crate) fn access(&self) -> Vec<ClusterAccess> {
+    pub fn access(&self) -> Vec<ClusterAccess> {
         vec![client::kubeconfig("main", self.cluster().kubeconfig_admin().to_string())]
     }
 
-    pub(crate) async fn client(&self) -> Client {
+    pub async fn client(&self) -> Client {
         Client::connect(&self.planner.url(), &self.executor.url()).await.expect("both listen")
     }
 
-    pub(crate) async fn run(&self, request: PlanRequest) -> client::Outcome {
+    pub async fn run(&self, request: PlanRequest) -> client::Outcome {
         self.run_with(request, self.access()).await
     }
 
-    pub(crate) async fn run_with(
+    pub async fn run_with(
         &self,
         request: PlanRequest,
         access: Vec<ClusterAccess>,

@@ -3,7 +3,7 @@
 
 use std::{env, ops::Range, process::Command, sync::LazyLock, thread};
 
-use switchyard_tests::sandbox::report;
+use crate::sandbox::report;
 
 /// Seeds of commits are in this range: above all fixed ones, and short enough for names of objects.
 const OF_COMMITS: Range<u64> = 100_000..1_000_000;
@@ -24,7 +24,7 @@ fn seed_of(commit: &str) -> u64 {
 
 /// Returns the seeds to play, and prints them: `count` seeds of this commit and, with the long
 /// tests, the `fixed` ones. Seeds that a variable chooses replace both.
-pub(crate) fn seeds(count: u64, fixed: Range<u64>) -> Vec<u64> {
+pub fn seeds(count: u64, fixed: Range<u64>) -> Vec<u64> {
     let played = chosen().unwrap_or(*OF_THIS_COMMIT..*OF_THIS_COMMIT + count);
     let fixed = if has_fixed_seeds() { fixed } else { 0..0 };
 
@@ -37,13 +37,13 @@ pub(crate) fn seeds(count: u64, fixed: Range<u64>) -> Vec<u64> {
 }
 
 /// Like [`seeds`], for a test that plays only one.
-pub(crate) fn seed() -> u64 {
+pub fn seed() -> u64 {
     seeds(1, 0..0)[0]
 }
 
 /// Reports whether the fixed seeds are played. They are known to reach every situation of their
 /// test, which a few others need not.
-pub(crate) fn has_fixed_seeds() -> bool {
+pub fn has_fixed_seeds() -> bool {
     cfg!(long) && chosen().is_none()
 }
 

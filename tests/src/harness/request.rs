@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Operation, PlanRequest, Prune, RunOptions, Verdict};
-use switchyard_tests::client::{self, Outcome};
 
 use super::{
     objects::{documents, text},
@@ -12,47 +11,48 @@ use super::{
     wait::LIMIT,
     world::World,
 };
+use crate::client::{self, Outcome};
 
 /// A request under construction.
 #[derive(Clone)]
-pub(crate) struct Request(pub(crate) PlanRequest);
+pub struct Request(pub PlanRequest);
 
 impl Request {
-    pub(crate) fn of(design: &Value) -> Self {
+    pub fn of(design: &Value) -> Self {
         Self(client::deploy(design.to_string(), &["main"])).options(|options| {
             options.create_namespaces = true;
             options.step_timeout = LIMIT.try_into().ok();
         })
     }
 
-    pub(crate) fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {
+    pub fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {
         change(self.0.options.get_or_insert_default());
         self
     }
 
-    pub(crate) fn prune(self) -> Self {
+    pub fn prune(self) -> Self {
         self.options(|options| options.set_prune(Prune::Delete))
     }
 
-    pub(crate) fn undeploy(self) -> Self {
+    pub fn undeploy(self) -> Self {
         Self(PlanRequest { operation: Operation::Undeploy.into(), ..self.0 })
     }
 
-    pub(crate) fn dry(&self) -> PlanRequest {
+    pub fn dry(&self) -> PlanRequest {
         PlanRequest { dry_run: true, ..self.0.clone() }
     }
 
-    pub(crate) fn default_namespace(self, namespace: &str) -> Self {
+    pub fn default_namespace(self, namespace: &str) -> Self {
         self.options(|options| options.default_namespace = namespace.into())
     }
 
-    pub(crate) fn timeout(self, seconds: i64) -> Self {
+    pub fn timeout(self, seconds: i64) -> Self {
         self.options(|options| {
             options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 })
         })
     }
 
-    pub(crate) async fn run(&self, verdict: Verdict) -> Outcome {
+    pub async fn run(&self, verdict: Verdict) -> Outcome {
         let outcome = World::shared().await.run(self.0.clone()).await;
         assert_eq!(
             outcome.verdict(),
@@ -65,7 +65,7 @@ impl Request {
     }
 
     /// Checks that the dry run, the comparison and the run all report these [`fates`].
-    pub(crate) async fn expect(&self, verdict: Verdict, wanted: &[(&Value, &str)]) -> Outcome {
+    pub async fn expect(&self, verdict: Verdict, wanted: &[(&Value, &str)]) -> Outcome {
         let world = World::shared().await;
         let wanted: BTreeMap<_, _> = wanted
             .iter()
@@ -90,12 +90,12 @@ impl Request {
 }
 
 /// Returns a request to deploy these manifests to the cluster east of a stage in memory.
-pub(crate) fn manifests(objects: &[&Value]) -> Request {
+pub fn manifests(objects: &[&Value]) -> Request {
     let request = client::deploy(documents(objects.iter().copied()), &["east"]);
     Request(PlanRequest { name: "shop".into(), ..request }).default_namespace("shop")
 }
 
-pub(crate) fn with_options(
+pub fn with_options(
     mut request: PlanRequest,
     change: impl FnOnce(&mut v1::RunOptions),
 ) -> PlanRequest {

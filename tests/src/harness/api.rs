@@ -1,24 +1,24 @@
 //! Requests of the test itself to a cluster.
 
 use serde_json::{Value, json};
-use switchyard_tests::sandbox::Cluster;
 
 use super::{
     objects::{object, path, text, with},
     wait::eventually,
 };
+use crate::sandbox::Cluster;
 
 /// A client for what other actors do to a cluster.
 #[derive(Clone)]
-pub(crate) struct Api(kube::Client);
+pub struct Api(kube::Client);
 
 impl Api {
-    pub(crate) async fn of(cluster: &Cluster) -> Self {
+    pub async fn of(cluster: &Cluster) -> Self {
         Self(cluster.client().await.unwrap())
     }
 
     /// Returns the response, or its status code.
-    pub(crate) async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value, u16> {
+    pub async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value, u16> {
         let content = match method {
             "PATCH" if body.is_array() => "application/json-patch+json",
             "PATCH" => "application/merge-patch+json",
@@ -46,7 +46,7 @@ impl Api {
         response
     }
 
-    pub(crate) async fn get(&self, object: &Value) -> Option<Value> {
+    pub async fn get(&self, object: &Value) -> Option<Value> {
         self.send("GET", &path(object), &Value::Null)
             .await
             .inspect_err(|code| assert_eq!(*code, 404))
@@ -54,12 +54,12 @@ impl Api {
     }
 
     /// Reports whether the object exists and is not terminating.
-    pub(crate) async fn has(&self, object: &Value) -> bool {
+    pub async fn has(&self, object: &Value) -> bool {
         self.get(object).await.is_some_and(|live| live["metadata"]["deletionTimestamp"].is_null())
     }
 
     /// Creates an object as a backup tool does, with its managed fields if it has any.
-    pub(crate) async fn restore(&self, object: &Value) -> Result<Value, u16> {
+    pub async fn restore(&self, object: &Value) -> Result<Value, u16> {
         let mut object = object.clone();
         let metadata = object["metadata"].as_object_mut().unwrap();
         metadata.retain(|key, _| !["uid", "resourceVersion", "finalizers"].contains(&key.as_str()));
@@ -71,17 +71,17 @@ impl Api {
         Ok(created)
     }
 
-    pub(crate) async fn edit(&self, object: &Value, metadata: Value) {
+    pub async fn edit(&self, object: &Value, metadata: Value) {
         self.patch(object, &json!({"metadata": metadata})).await.unwrap();
     }
 
     /// Sends a merge patch or, if it is a list, a JSON patch.
-    pub(crate) async fn patch(&self, object: &Value, patch: &Value) -> Result<Value, u16> {
+    pub async fn patch(&self, object: &Value, patch: &Value) -> Result<Value, u16> {
         self.send("PATCH", &path(object), patch).await
     }
 
     /// Gives a PVC without a StorageClass a volume, and waits until the controller has bound both.
-    pub(crate) async fn bind(&self, claim: &Value) {
+    pub async fn bind(&self, claim: &Value) {
         let live = self.get(claim).await.unwrap();
         let Value::Object(metadata) = &live["metadata"] else { unreachable!() };
         let reference = json!({"namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]});
@@ -101,14 +101,14 @@ impl Api {
         .await;
     }
 
-    pub(crate) async fn delete(&self, object: &Value) {
+    pub async fn delete(&self, object: &Value) {
         let deleted = self.send("DELETE", &path(object), &Value::Null).await;
         assert!(matches!(deleted, Ok(_) | Err(404 | 409)), "{deleted:?}");
     }
 }
 
 /// Does what `kubectl set image` does.
-pub(crate) async fn set_image(api: &Api, workload: &Value, image: &str) -> bool {
+pub async fn set_image(api: &Api, workload: &Value, image: &str) -> bool {
     let patch = json!([{
         "op": "replace",
         "path": "/spec/template/spec/containers/0/image",

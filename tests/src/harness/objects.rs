@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-pub(crate) fn text(value: &Value) -> &str {
+pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-pub(crate) fn path(object: &Value) -> String {
+pub fn path(object: &Value) -> String {
     let version = text(&object["apiVersion"]);
     let metadata = &object["metadata"];
     let root = if version.contains('/') { "apis" } else { "api" };
@@ -21,7 +21,7 @@ pub(crate) fn path(object: &Value) -> String {
 }
 
 /// Returns a valid object without a namespace. Widgets are in `group`, and the CRD defines them.
-pub(crate) fn object(kind: &str, name: &str, group: &str) -> Value {
+pub fn object(kind: &str, name: &str, group: &str) -> Value {
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let pod = json!({
         "metadata": {"labels": {"app": name}},
@@ -67,7 +67,7 @@ pub(crate) fn object(kind: &str, name: &str, group: &str) -> Value {
     object
 }
 
-pub(crate) fn lease(design: &str) -> Value {
+pub fn lease(design: &str) -> Value {
     let name = format!("switchyard-{}", &hex::encode(Sha256::digest(design))[..16]);
     json!({
         "apiVersion": "coordination.k8s.io/v1",
@@ -77,32 +77,32 @@ pub(crate) fn lease(design: &str) -> Value {
 }
 
 /// Returns a copy with a value set at a path of keys, separated by spaces.
-pub(crate) fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value {
+pub fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value {
     let mut object = object.clone();
     *keys.split(' ').fold(&mut object, |parent, key| &mut parent[key]) = value.into();
     object
 }
 
-pub(crate) const CRD: &str = "CustomResourceDefinition";
+pub const CRD: &str = "CustomResourceDefinition";
 
-pub(crate) const PVC: &str = "PersistentVolumeClaim";
+pub const PVC: &str = "PersistentVolumeClaim";
 
-pub(crate) const RBAC: &str = "rbac.authorization.k8s.io";
+pub const RBAC: &str = "rbac.authorization.k8s.io";
 
-pub(crate) const FINALIZER: &str = "example.com/cleanup";
+pub const FINALIZER: &str = "example.com/cleanup";
 
 /// Returns an object in the namespace of a stage in memory.
-pub(crate) fn in_shop(kind: &str, name: &str) -> Value {
+pub fn in_shop(kind: &str, name: &str) -> Value {
     with(&object(kind, name, "shop"), "metadata namespace", "shop")
 }
 
-pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
+pub fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
     objects.map(|object| format!("---\n{object}\n")).collect()
 }
 
 /// Returns a Deployment with one pod that mounts these objects. With the image `never`, the pod
 /// finds no node.
-pub(crate) fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
+pub fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
     let volume = |(ix, object): (usize, &&Value)| match (
         object["kind"].as_str(),
         &object["metadata"]["name"],
@@ -123,11 +123,11 @@ pub(crate) fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> V
     with(&with(deployment, "spec replicas", 1), "spec template spec", pod)
 }
 
-pub(crate) fn image(workload: &Value) -> &Value {
+pub fn image(workload: &Value) -> &Value {
     &workload["spec"]["template"]["spec"]["containers"][0]["image"]
 }
 
-pub(crate) fn owned_by(owner: &Value, object: &Value) -> Value {
+pub fn owned_by(owner: &Value, object: &Value) -> Value {
     let reference = json!({
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -138,12 +138,12 @@ pub(crate) fn owned_by(owner: &Value, object: &Value) -> Value {
 }
 
 /// Returns a PVC that counts as bound on a scripted cluster.
-pub(crate) fn bound(claim: &Value) -> Value {
+pub fn bound(claim: &Value) -> Value {
     with(claim, "spec volumeName", "disk")
 }
 
 /// Returns a pod of the Deployment `web`.
-pub(crate) fn pod() -> Value {
+pub fn pod() -> Value {
     let owner =
         json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d", "uid": "1"});
     json!({
@@ -158,7 +158,7 @@ pub(crate) fn pod() -> Value {
     })
 }
 
-pub(crate) fn config_map(namespace: &str, name: &str) -> Value {
+pub fn config_map(namespace: &str, name: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": name, "namespace": namespace},

@@ -5,17 +5,17 @@ use serde_json::json;
 use switchyard_proto::v1::{
     self, PlanRequest, WatchRunRequest, execute_request::Part, execute_response::Event,
 };
-use switchyard_tests::{
-    client::{self, Execution, Outcome},
-    plan::Draft,
-};
 use tonic::Status;
 
 use super::Stage;
-use crate::harness::wait::within;
+use crate::{
+    client::{self, Execution, Outcome},
+    harness::wait::within,
+    plan::Draft,
+};
 
 /// Returns a plan of ConfigMaps from `map-0` on, each of which depends on the one before.
-pub(crate) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
+pub fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
     (0..number).fold(Draft::on(clusters), |draft, number| {
         let name = format!("map-{number}");
         let before = number.checked_sub(1).map(|before| format!("map-{before}"));
@@ -28,14 +28,14 @@ pub(crate) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
 }
 
 /// Reads until the run's id is known.
-pub(crate) async fn run_id(execution: &mut Execution) -> String {
+pub async fn run_id(execution: &mut Execution) -> String {
     let first = within(execution.next()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
     started.run_id
 }
 
 /// Reads a run's events from `after` on, to its end.
-pub(crate) async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Outcome {
+pub async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Outcome {
     let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: after };
     let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
     let mut outcome = client::Outcome::default();
@@ -48,7 +48,7 @@ pub(crate) async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Ou
 }
 
 /// Waits until a run has reported the results of this number of steps.
-pub(crate) async fn wait_for_results(stage: &Stage, run_id: &str, number: usize) {
+pub async fn wait_for_results(stage: &Stage, run_id: &str, number: usize) {
     let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: 0 };
     let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
     let mut results = 0;
@@ -64,7 +64,7 @@ pub(crate) async fn wait_for_results(stage: &Stage, run_id: &str, number: usize)
 }
 
 /// Returns the request to deploy a ConfigMap for each name and value, on both clusters.
-pub(crate) fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
+pub fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
     let manifests = objects.iter().map(|(name, value)| {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
         format!("---\n{map}\n")
@@ -78,19 +78,19 @@ pub(crate) fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
     }
 }
 
-pub(crate) fn by_name(stage: &Stage, name: &str) -> PlanRequest {
+pub fn by_name(stage: &Stage, name: &str) -> PlanRequest {
     let operation = v1::Operation::Undeploy.into();
     PlanRequest { name: name.into(), design: None, operation, ..request(stage, &[]) }
 }
 
 /// Calls Execute with the stage's kubeconfigs and these parts.
-pub(crate) async fn execute(stage: &Stage, parts: Vec<Part>) -> Result<Outcome, Status> {
+pub async fn execute(stage: &Stage, parts: Vec<Part>) -> Result<Outcome, Status> {
     let parts = stage.access().into_iter().map(Part::Cluster).chain(parts).collect();
     within(async { stage.client.open(parts).await?.finish().await }).await
 }
 
 /// Lists the deployments on both clusters, with kubeconfigs that the executor does not have.
-pub(crate) async fn deployments(stage: &Stage, name: &str) -> Vec<v1::Deployment> {
+pub async fn deployments(stage: &Stage, name: &str) -> Vec<v1::Deployment> {
     let filter = Some(v1::DeploymentFilter { name: name.into(), ..Default::default() });
     let request = v1::ListDeploymentsRequest { filter, access: stage.access() };
     let responses = stage.client.deployments().list_deployments(request).await.unwrap();

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
-use switchyard_tests::console::{Reply, Visitor, url_in};
 
 use super::{
     user::{Going, User},
     wait::wait_for,
 };
+use crate::console::{Reply, Visitor, url_in};
 
 /// Starts the user's console for all contexts, and returns it with its URL.
-pub(crate) async fn start(user: &User, flags: &str) -> (Going, String) {
+pub async fn start(user: &User, flags: &str) -> (Going, String) {
     let line = format!("switchyard console --all-contexts --listen 127.0.0.1:0 {flags}");
     let mut console = user.start(&line).await;
     let url = url_in(&console.until("Ctrl-C ends it").await).unwrap();
@@ -19,13 +19,13 @@ pub(crate) async fn start(user: &User, flags: &str) -> (Going, String) {
 }
 
 /// Does the same, and signs in.
-pub(crate) async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
+pub async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
     let (console, url) = start(user, flags).await;
     (console, Visitor::sign_in(&url).await.unwrap())
 }
 
 /// Asks for a page until its text has `wanted`.
-pub(crate) async fn page_with(visitor: &Visitor, path: &str, wanted: &str) -> Reply {
+pub async fn page_with(visitor: &Visitor, path: &str, wanted: &str) -> Reply {
     wait_for(async || {
         let reply = visitor.get(path).await.unwrap();
         ensure!(reply.text().contains(wanted), "no `{wanted}` in {}", reply.text());
@@ -36,7 +36,7 @@ pub(crate) async fn page_with(visitor: &Visitor, path: &str, wanted: &str) -> Re
 
 /// Returns the first link of a page that has `part`.
 #[track_caller]
-pub(crate) fn link(page: &Reply, part: &str) -> String {
+pub fn link(page: &Reply, part: &str) -> String {
     let found = page.links().into_iter().find(|link| link.contains(part));
     let link = found.unwrap_or_else(|| panic!("no link has `{part}` in {}", page.body));
     link.split('#').next().unwrap().to_owned()
@@ -44,13 +44,13 @@ pub(crate) fn link(page: &Reply, part: &str) -> String {
 
 /// Returns the digest that the form of a rollout's page would send.
 #[track_caller]
-pub(crate) fn digest_on(page: &Reply) -> &str {
+pub fn digest_on(page: &Reply) -> &str {
     let (_, rest) = page.body.split_once(r#"name="digest" value=""#).expect(&page.body);
     rest.split('"').next().unwrap()
 }
 
 /// Returns every page that can be reached from the first, each once it has all its data.
-pub(crate) async fn all_pages(visitor: &Visitor) -> BTreeMap<String, Reply> {
+pub async fn all_pages(visitor: &Visitor) -> BTreeMap<String, Reply> {
     let mut pages = BTreeMap::new();
     let mut paths = vec!["/".to_owned()];
     while let Some(path) = paths.pop() {

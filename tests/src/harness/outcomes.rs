@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use switchyard_proto::v1::{self, Change, execute_response::Event};
 use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
-use switchyard_tests::client::Outcome;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
+use crate::client::Outcome;
+
 /// Checks the rules for every outcome of a run. The client checks that sequence numbers have no
 /// gaps.
-pub(crate) fn check(outcome: &Outcome, steps: usize) {
+pub fn check(outcome: &Outcome, steps: usize) {
     assert!(
         matches!(outcome.events.first().unwrap().event, Some(Event::RunStarted(_))),
         "it begins with the beginning"
@@ -41,7 +42,7 @@ pub(crate) fn check(outcome: &Outcome, steps: usize) {
 
 /// Returns the failure of a component on a cluster.
 #[track_caller]
-pub(crate) fn failure<'a>(outcome: &'a Outcome, component: &str, cluster: &str) -> &'a v1::Failure {
+pub fn failure<'a>(outcome: &'a Outcome, component: &str, cluster: &str) -> &'a v1::Failure {
     let target = outcome.target(component, cluster);
     let target = target
         .unwrap_or_else(|| panic!("no result of {component} on {cluster}: {:?}", outcome.results));
@@ -53,7 +54,7 @@ pub(crate) fn failure<'a>(outcome: &'a Outcome, component: &str, cluster: &str) 
 
 /// Checks the failure of a component on the cluster east.
 #[track_caller]
-pub(crate) fn assert_failed(outcome: &Outcome, component: &str, reason: &str, texts: &[&str]) {
+pub fn assert_failed(outcome: &Outcome, component: &str, reason: &str, texts: &[&str]) {
     let failure = failure(outcome, component, "east");
     assert_eq!(outcome.outcomes()[component], v1::Outcome::Failed, "{failure:?}");
     assert_eq!(failure.reason, reason, "{failure:?}");
@@ -64,7 +65,7 @@ pub(crate) fn assert_failed(outcome: &Outcome, component: &str, reason: &str, te
 
 /// Checks that a component was applied on the cluster east, with this change.
 #[track_caller]
-pub(crate) fn assert_applied(outcome: &Outcome, component: &str, change: v1::Change) {
+pub fn assert_applied(outcome: &Outcome, component: &str, change: v1::Change) {
     let target =
         outcome.target(component, "east").unwrap_or_else(|| panic!("no result of {component}"));
     assert_eq!(target.outcome(), v1::Outcome::Succeeded, "{target:?}");
@@ -74,7 +75,7 @@ pub(crate) fn assert_applied(outcome: &Outcome, component: &str, change: v1::Cha
 /// Returns how often a run has reported that a component still waits on the cluster east. It does
 /// so at most every five seconds, by the same timers that end the wait, so a machine that delays
 /// both adds at most one report.
-pub(crate) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
+pub fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
     let east = Some(v1::step_progress::Target::Cluster("east".into()));
     let reports = outcome.events.iter().filter(|event| match &event.event {
         Some(Event::StepProgress(progress)) => {
@@ -86,39 +87,35 @@ pub(crate) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
 }
 
 /// Checks the reason and the code of a refused call.
-pub(crate) fn refused(status: &Status, reason: ErrorReason) {
+pub fn refused(status: &Status, reason: ErrorReason) {
     assert_eq!(reason_of(status), Some(reason), "{status:?}");
     assert_eq!(status.code(), reason.status_code());
     assert!(status.message().len() <= 1024);
 }
 
 /// Returns the refusal's message for each cluster.
-pub(crate) fn unusable(status: &Status) -> BTreeMap<String, String> {
+pub fn unusable(status: &Status) -> BTreeMap<String, String> {
     assert_eq!(reason_of(status), Some(ErrorReason::ClusterUnusable), "{status:?}");
     assert!(status.message().len() <= 1024);
     let violations = status.get_details_precondition_failure().unwrap().violations;
     violations.into_iter().map(|violation| (violation.subject, violation.description)).collect()
 }
 
-pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
+pub fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
     outcome.events.iter().filter_map(|event| {
         if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None }
     })
 }
 
 /// Returns `REMOVED`, or why the object is kept or was not removed, or else `LEFT`.
-pub(crate) fn fate(
-    change: Change,
-    kept: Option<&v1::KeptObject>,
-    error: Option<&v1::Failure>,
-) -> String {
+pub fn fate(change: Change, kept: Option<&v1::KeptObject>, error: Option<&v1::Failure>) -> String {
     let reason =
         kept.map(|kept| kept.reason.clone()).or(error.map(|failure| failure.reason.clone()));
     reason.unwrap_or(if change == Change::Removed { "REMOVED" } else { "LEFT" }.into())
 }
 
 /// Returns the [`fate`] of each left-over, and of each component that was removed or kept, by name.
-pub(crate) fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
+pub fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
     let targets = outcome.results.iter().flat_map(|result| {
         result.targets.iter().map(|target| (&result.component.as_ref().unwrap().name, target))
     });
@@ -136,13 +133,13 @@ pub(crate) fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
 }
 
 /// Returns the number of objects with this change, hooks apart.
-pub(crate) fn changed(outcome: &Outcome, change: Change) -> usize {
+pub fn changed(outcome: &Outcome, change: Change) -> usize {
     let targets = outcome.results.iter().flat_map(|result| &result.targets);
     targets.filter(|target| target.hook.is_none() && target.change() == change).count()
 }
 
 /// Returns all warnings of a run.
-pub(crate) fn warnings(outcome: &Outcome) -> String {
+pub fn warnings(outcome: &Outcome) -> String {
     let of_targets = outcome.targets().flat_map(|target| &target.warnings);
     let of_left_overs = left_overs(outcome).flat_map(|left_over| &left_over.warnings);
     of_targets
@@ -154,14 +151,14 @@ pub(crate) fn warnings(outcome: &Outcome) -> String {
 }
 
 /// Returns the names of the objects whose data a run has deleted.
-pub(crate) fn deleted_data(outcome: &Outcome) -> Vec<&str> {
+pub fn deleted_data(outcome: &Outcome) -> Vec<&str> {
     let objects = outcome.summary.deleted_data.iter().flat_map(|deleted| &deleted.object);
     objects.map(|object| object.name.as_str()).collect()
 }
 
 /// Returns the violations of a refusal with the reason `STATE_CHANGED`.
 #[track_caller]
-pub(crate) fn changes(refused: Result<Outcome, Status>) -> String {
+pub fn changes(refused: Result<Outcome, Status>) -> String {
     let status = refused.unwrap_err();
     assert_eq!(reason_and_message(&status).0, "STATE_CHANGED", "{status:?}");
     let violations = status.get_details_precondition_failure().unwrap().violations;

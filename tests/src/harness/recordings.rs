@@ -6,7 +6,6 @@ use std::fs;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use serde_json::Value;
-use switchyard_tests::sandbox::{Cluster, Tool};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional},
     net::{TcpListener, TcpStream},
@@ -18,17 +17,18 @@ use super::{
     repository::{read, root},
     user::User,
 };
+use crate::sandbox::{Cluster, Tool};
 
 /// The command's own store, below the user's home folder.
-pub(crate) const STORE: &str = "state/switchyard/runs.db";
+pub const STORE: &str = "state/switchyard/runs.db";
 
 /// The results of [`versions`] for the two versions that `tests/releases/rollouts.py` deploys.
-pub(crate) const FIRST_VERSION: &str = "only-1=1 shared=1";
-pub(crate) const SECOND_VERSION: &str = "only-2=2 shared=2";
+pub const FIRST_VERSION: &str = "only-1=1 shared=1";
+pub const SECOND_VERSION: &str = "only-2=2 shared=2";
 
 /// Keys whose values are texts for people, or differ between runs or servers. Only their type is
 /// promised.
-pub(crate) const VARYING: &[&str] = &[
+pub const VARYING: &[&str] = &[
     "message",
     "hint",
     "because",
@@ -59,15 +59,15 @@ pub(crate) const VARYING: &[&str] = &[
 
 /// A line of the shell, and what it gave with the command of a release.
 #[derive(Deserialize)]
-pub(crate) struct Recorded {
-    pub(crate) line: String,
-    pub(crate) exit: i32,
-    pub(crate) json: Vec<Value>,
+pub struct Recorded {
+    pub line: String,
+    pub exit: i32,
+    pub json: Vec<Value>,
 }
 
 /// Runs the lines of a file, and checks that each exits as it did and prints at least what it did.
 /// Of the keys in `varying`, only the type is compared.
-pub(crate) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
+pub async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
     let lines: Vec<Recorded> =
         read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines.iter().any(|line| !line.json.is_empty()), "{file} has no output");
@@ -86,7 +86,7 @@ pub(crate) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Rec
 }
 
 /// Reports whether `now` has all that `then` had. It may have more keys and more items.
-pub(crate) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
+pub fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => then.iter().all(|(key, then)| {
             now.get(key).is_some_and(|now| match varying.contains(&key.as_str()) {
@@ -104,7 +104,7 @@ pub(crate) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
 /// Returns the user of the recordings, with the manifests under `name` and a context for each
 /// cluster. A stored plan runs only at the address that it had, so the clusters get those addresses
 /// through proxies.
-pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
+pub async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     let mut user = User::new("");
     let mut kubeconfigs = Vec::new();
     for (context, cluster) in contexts {
@@ -134,7 +134,7 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
 
 /// Returns a kubeconfig in which the server at `url` has the address that `context` had in the
 /// recordings.
-pub(crate) async fn at_recorded_address(kubeconfig: &str, context: &str, url: &str) -> String {
+pub async fn at_recorded_address(kubeconfig: &str, context: &str, url: &str) -> String {
     let host = if context == "main" { "cluster" } else { context };
     let (_, port) = url.rsplit_once(':').unwrap();
     let proxy = tunnel(port.parse().unwrap()).await;
@@ -146,7 +146,7 @@ pub(crate) async fn at_recorded_address(kubeconfig: &str, context: &str, url: &s
 
 /// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's
 /// URL.
-pub(crate) async fn tunnel(port: u16) -> String {
+pub async fn tunnel(port: u16) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -164,18 +164,18 @@ pub(crate) async fn tunnel(port: u16) -> String {
 }
 
 /// Makes a copy of a file the user's store.
-pub(crate) fn copy_store(user: &User, file: &str) {
+pub fn copy_store(user: &User, file: &str) {
     fs::copy(root().join(file), user.folder.path().join(STORE)).unwrap();
 }
 
 /// Gives the user the other programs that the recorded lines call.
-pub(crate) async fn install_programs(user: &User) {
+pub async fn install_programs(user: &User) {
     user.install(Tool::Helm, "helm").await;
     user.install(Tool::Kubectl, "kubectl").await;
 }
 
 /// Restores the objects of a file, and returns them.
-pub(crate) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
+pub async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
     let mut objects: Vec<Value> = read(file).lines().map(|line| line.parse().unwrap()).collect();
     for object in &mut objects {
         // The Lease of a killed run has expired, whatever the clock of this machine says.
@@ -188,7 +188,7 @@ pub(crate) async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
 }
 
 /// Returns the ConfigMaps of a deployment with their versions, without its hook.
-pub(crate) async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
+pub async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
     let path =
         format!("/api/v1/namespaces/{namespace}/configmaps?labelSelector=deployment%3D{name}");
     let list = Api::of(cluster).await.send("GET", &path, &Value::Null).await.unwrap();

@@ -5,35 +5,35 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube::Api;
 use serde_json::{Value, json};
-use switchyard_tests::{
-    fault::Proxy,
-    pods,
-    sandbox::{Cluster, ControlPlane, Kubeconfig, Tool},
-    scripted::{ScriptedCluster, make_ready},
-};
 use tokio::task::JoinSet;
 
 use super::{
     control_planes::SharedPlane,
     user::{Ran, User},
 };
+use crate::{
+    fault::Proxy,
+    pods,
+    sandbox::{Cluster, ControlPlane, Kubeconfig, Tool},
+    scripted::{ScriptedCluster, make_ready},
+};
 
-pub(crate) const CLUSTERS: [&str; 3] = ["a", "b", "c"];
+pub const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
 /// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the
 /// name of the namespace.
-pub(crate) struct Site {
-    pub(crate) name: &'static str,
+pub struct Site {
+    pub name: &'static str,
     /// `None` if the clusters are scripted.
-    pub(crate) plane: Option<Arc<ControlPlane>>,
-    pub(crate) user: User,
-    pub(crate) proxies: Vec<Proxy>,
+    pub plane: Option<Arc<ControlPlane>>,
+    pub user: User,
+    pub proxies: Vec<Proxy>,
     _kubelets: JoinSet<()>,
 }
 
 impl Site {
     /// Creates a site on real clusters, whose user has kubectl.
-    pub(crate) async fn new(name: &'static str) -> Self {
+    pub async fn new(name: &'static str) -> Self {
         static PLANE: SharedPlane = SharedPlane::new();
         let builder = CLUSTERS
             .into_iter()
@@ -60,7 +60,7 @@ impl Site {
     }
 
     /// Creates a site on scripted clusters, which have no pods.
-    pub(crate) async fn scripted(name: &'static str) -> Self {
+    pub async fn scripted(name: &'static str) -> Self {
         let mut proxies = Vec::new();
         for cluster in CLUSTERS.map(ScriptedCluster::new) {
             cluster.add_namespace(name);
@@ -72,12 +72,12 @@ impl Site {
         Self { name, plane: None, user, proxies, _kubelets: JoinSet::new() }
     }
 
-    pub(crate) fn real_clusters(&self) -> &[Cluster] {
+    pub fn real_clusters(&self) -> &[Cluster] {
         self.plane.as_ref().expect("the clusters are real").clusters()
     }
 
     /// Writes the files, and returns the line that deploys them.
-    pub(crate) fn line(&self, manifests: &str, fleet: &str) -> String {
+    pub fn line(&self, manifests: &str, fleet: &str) -> String {
         self.user.write("app.yaml", manifests);
         self.user.write("fleet.yaml", fleet);
         format!(
@@ -87,12 +87,12 @@ impl Site {
         )
     }
 
-    pub(crate) async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
+    pub async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
         self.user.run(&format!("{} --yes", self.line(manifests, fleet))).await
     }
 
     /// Deploys with an ordinary run.
-    pub(crate) async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
+    pub async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
         self.user.write("plain.yaml", manifests);
         self.user
             .run(&format!(
@@ -102,13 +102,13 @@ impl Site {
             .await
     }
 
-    pub(crate) async fn rollout(&self, words: &str) -> Ran {
+    pub async fn rollout(&self, words: &str) -> Ran {
         self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
     }
 
     /// Returns the numbers of the revisions on the first cluster that have not passed their soak or
     /// their tests.
-    pub(crate) async fn unverified(&self) -> Vec<String> {
+    pub async fn unverified(&self) -> Vec<String> {
         let history =
             self.user.run(&format!("switchyard history {0} -n {0} --context a", self.name)).await;
         let rows =
@@ -116,7 +116,7 @@ impl Site {
         rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect()
     }
 
-    pub(crate) async fn kubectl(&self, cluster: &str, words: &str) -> String {
+    pub async fn kubectl(&self, cluster: &str, words: &str) -> String {
         self.user
             .run(&format!("kubectl --context {cluster} -n {} {words}", self.name))
             .await
@@ -127,7 +127,7 @@ impl Site {
 
     /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments,
     /// such as `one=1 web=shop:1`.
-    pub(crate) async fn contents(&self) -> Vec<String> {
+    pub async fn contents(&self) -> Vec<String> {
         let mut all = Vec::new();
         for proxy in &self.proxies {
             let mut found = Vec::new();
@@ -153,20 +153,20 @@ impl Site {
         all
     }
 
-    pub(crate) fn writes(&self, cluster: usize) -> usize {
+    pub fn writes(&self, cluster: usize) -> usize {
         self.proxies[cluster]
             .count(|request| request.is_write() && !request.query.contains("dryRun"))
     }
 }
 
 /// Returns a kubeconfig with a context for each proxy.
-pub(crate) fn kubeconfig<'a>(proxies: impl IntoIterator<Item = &'a Proxy>) -> String {
+pub fn kubeconfig<'a>(proxies: impl IntoIterator<Item = &'a Proxy>) -> String {
     let contexts = proxies.into_iter().map(Proxy::kubeconfig);
     contexts.fold(Kubeconfig::new(), Kubeconfig::merge).to_string()
 }
 
 /// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
-pub(crate) fn fleet(settings: [&str; 3], rest: &str) -> String {
+pub fn fleet(settings: [&str; 3], rest: &str) -> String {
     let clusters = CLUSTERS
         .map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n"))
         .concat();
@@ -181,7 +181,7 @@ pub(crate) fn fleet(settings: [&str; 3], rest: &str) -> String {
     format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
 }
 
-pub(crate) fn web(tag: &str) -> String {
+pub fn web(tag: &str) -> String {
     // Without a probe, each run of each stage would wait two seconds for the report of an early
     // crash.
     let container = json!({

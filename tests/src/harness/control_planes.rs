@@ -5,13 +5,14 @@ use std::{
     thread::available_parallelism,
 };
 
-use switchyard_tests::sandbox::{Builder, ControlPlane};
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+
+use crate::sandbox::{Builder, ControlPlane};
 
 /// Waits for the turn of a test that starts API servers or keeps the processor busy. One more than
 /// there are cores may run, so that the servers which all tests share still get their time. A test
 /// that asks twice may wait for ever.
-pub(crate) async fn heavy() -> SemaphorePermit<'static> {
+pub async fn heavy() -> SemaphorePermit<'static> {
     static TURNS: LazyLock<Semaphore> =
         LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from) + 1));
     TURNS.acquire().await.expect("it is never closed")
@@ -19,15 +20,15 @@ pub(crate) async fn heavy() -> SemaphorePermit<'static> {
 
 /// A control plane that neighbouring tests share. It stops with its last user, since even an idle
 /// API server takes processor time.
-pub(crate) struct SharedPlane(Mutex<Weak<ControlPlane>>);
+pub struct SharedPlane(Mutex<Weak<ControlPlane>>);
 
 impl SharedPlane {
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self(Mutex::const_new(Weak::new()))
     }
 
     /// Returns the control plane that another test uses now, or else starts one.
-    pub(crate) async fn get(&self, builder: Builder) -> Arc<ControlPlane> {
+    pub async fn get(&self, builder: Builder) -> Arc<ControlPlane> {
         let mut in_use = self.0.lock().await;
         if let Some(running) = in_use.upgrade() {
             return running;

@@ -6,13 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
-use switchyard_tests::{
-    client::{self, Client, Outcome},
-    embedded::Executor,
-    fault::{Network, Proxy},
-    plan::Draft,
-    sandbox::Sandbox,
-};
 use tonic::Status;
 
 use super::{
@@ -22,16 +15,23 @@ use super::{
     outcomes::check,
     wait::{LIMIT, within},
 };
+use crate::{
+    client::{self, Client, Outcome},
+    embedded::Executor,
+    fault::{Network, Proxy},
+    plan::Draft,
+    sandbox::Sandbox,
+};
 
-pub(crate) mod runs;
+pub mod runs;
 
-pub(crate) struct Stage {
-    pub(crate) east: Proxy,
-    pub(crate) west: Proxy,
-    pub(crate) executor: Executor,
-    pub(crate) client: Client,
+pub struct Stage {
+    pub east: Proxy,
+    pub west: Proxy,
+    pub executor: Executor,
+    pub client: Client,
     /// The namespace, which exists on both clusters.
-    pub(crate) namespace: String,
+    pub namespace: String,
     /// The connections of a stage in memory.
     network: Option<Network>,
 }
@@ -39,13 +39,13 @@ pub(crate) struct Stage {
 impl Stage {
     /// Creates a stage on the shared real clusters. Every write that a proxy counts belongs to the
     /// plan. The executor takes Leases, as by default.
-    pub(crate) async fn set(test: &str) -> Self {
+    pub async fn set(test: &str) -> Self {
         Self::set_with(test, &[]).await.with_locks_apart()
     }
 
     /// Does the same with an executor that has these flags. The proxies count the requests about
     /// Leases like all others.
-    pub(crate) async fn set_with(test: &str, flags: &[&str]) -> Self {
+    pub async fn set_with(test: &str, flags: &[&str]) -> Self {
         let sandbox = Sandbox::shared().await.unwrap();
         let executor = Executor::start(flags).await.unwrap();
         let stage = Self {
@@ -64,12 +64,12 @@ impl Stage {
     }
 
     /// Like [`Self::set`], with scripted clusters and no socket. Time has to be paused.
-    pub(crate) async fn in_memory() -> Self {
+    pub async fn in_memory() -> Self {
         Self::in_memory_with(&[]).await.with_locks_apart()
     }
 
     /// Like [`Self::set_with`], with scripted clusters and no socket.
-    pub(crate) async fn in_memory_with(flags: &[&str]) -> Self {
+    pub async fn in_memory_with(flags: &[&str]) -> Self {
         // The executor relies on a Lease by whichever clock is ahead, the real one or Tokio's. On a
         // busy machine, that would be the real one at first.
         tokio::time::advance(Duration::from_secs(3_600)).await;
@@ -88,12 +88,12 @@ impl Stage {
 
     /// Like [`Self::set`], with scripted clusters that other processes can reach. Time must not be
     /// paused.
-    pub(crate) async fn on_loopback() -> Self {
+    pub async fn on_loopback() -> Self {
         Self::on_loopback_with(&[]).await.with_locks_apart()
     }
 
     /// Like [`Self::set_with`], with scripted clusters that other processes can reach.
-    pub(crate) async fn on_loopback_with(flags: &[&str]) -> Self {
+    pub async fn on_loopback_with(flags: &[&str]) -> Self {
         let executor = Executor::start(flags).await.unwrap();
         Self {
             east: Proxy::before_scripted(&scripted_cluster("east")).await.unwrap(),
@@ -106,18 +106,18 @@ impl Stage {
     }
 
     /// Makes the proxies record the requests about Leases apart from the others.
-    pub(crate) fn with_locks_apart(self) -> Self {
+    pub fn with_locks_apart(self) -> Self {
         Self { east: self.east.with_locks_apart(), west: self.west.with_locks_apart(), ..self }
     }
 
     /// Starts a further executor in memory, which reaches the same clusters.
-    pub(crate) fn another_executor(&self, flags: &[&str]) -> Executor {
+    pub fn another_executor(&self, flags: &[&str]) -> Executor {
         Executor::in_memory(self.network(), flags).unwrap()
     }
 
     /// Starts a further proxy in memory for one of the clusters. Executors take it for another API
     /// server.
-    pub(crate) fn another_proxy(&self, cluster: &Proxy) -> Proxy {
+    pub fn another_proxy(&self, cluster: &Proxy) -> Proxy {
         Proxy::in_memory(self.network(), cluster.scripted()).unwrap()
     }
 
@@ -126,30 +126,26 @@ impl Stage {
     }
 
     /// Returns access to both clusters, through the proxies.
-    pub(crate) fn access(&self) -> Vec<ClusterAccess> {
+    pub fn access(&self) -> Vec<ClusterAccess> {
         [("east", &self.east), ("west", &self.west)]
             .map(|(name, proxy)| client::kubeconfig(name, proxy.kubeconfig().to_string()))
             .into()
     }
 
     /// Returns access to the clusters of the plan.
-    pub(crate) fn access_for(&self, draft: &Draft) -> Vec<ClusterAccess> {
+    pub fn access_for(&self, draft: &Draft) -> Vec<ClusterAccess> {
         self.access().into_iter().filter(|access| draft.clusters().contains(&access.name)).collect()
     }
 
     /// Runs a plan to its end and checks the rules for every outcome of a run.
-    pub(crate) async fn run(&self, draft: &Draft) -> Outcome {
+    pub async fn run(&self, draft: &Draft) -> Outcome {
         let outcome = self.try_run(draft, self.access_for(draft)).await.unwrap();
         check(&outcome, draft.steps());
         outcome
     }
 
     /// Does the same, and calls a function with the outcome so far after each event.
-    pub(crate) async fn run_watched(
-        &self,
-        draft: &Draft,
-        mut seen: impl FnMut(&Outcome),
-    ) -> Outcome {
+    pub async fn run_watched(&self, draft: &Draft, mut seen: impl FnMut(&Outcome)) -> Outcome {
         let mut execution =
             self.client.execute(draft.seal(), self.access_for(draft)).await.unwrap();
         let mut outcome = Outcome::default();
@@ -163,7 +159,7 @@ impl Stage {
 
     /// Plans a design in this process, and runs the plan to its end. Its clusters are `east` or
     /// `west`.
-    pub(crate) async fn run_design(&self, request: PlanRequest) -> Outcome {
+    pub async fn run_design(&self, request: PlanRequest) -> Outcome {
         let mut access = self.access();
         access.retain(|access| request.clusters.contains(&access.name));
 
@@ -171,7 +167,7 @@ impl Stage {
         within(async { self.client.execute(plan, access).await?.finish().await }).await.unwrap()
     }
 
-    pub(crate) async fn try_run(
+    pub async fn try_run(
         &self,
         draft: &Draft,
         access: Vec<ClusterAccess>,
@@ -180,32 +176,32 @@ impl Stage {
     }
 
     /// Returns the id of the test's own design.
-    pub(crate) fn design_id(&self) -> String {
+    pub fn design_id(&self) -> String {
         format!("{}-design", self.namespace)
     }
 
     /// Returns an object with the ownership metadata that the planner gives to the objects of a
     /// component, here one of the test's own design.
-    pub(crate) fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
+    pub fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(self.design_id());
         object["metadata"]["annotations"]["component.meshery.io/id"] = json!(component);
         object
     }
 
-    pub(crate) fn config_map(&self, name: &str) -> Value {
+    pub fn config_map(&self, name: &str) -> Value {
         config_map(&self.namespace, name)
     }
 
     /// Returns the path of an object in the test's namespace. `kind` is for example `v1/configmaps`
     /// or `apps/v1/deployments`.
-    pub(crate) fn path(&self, kind: &str, name: &str) -> String {
+    pub fn path(&self, kind: &str, name: &str) -> String {
         let (version, plural) = kind.rsplit_once('/').unwrap();
         let root = if version.contains('/') { "apis" } else { "api" };
         format!("/{root}/{version}/namespaces/{}/{plural}/{name}", self.namespace)
     }
 
     /// Reads from a cluster, unseen by its proxy. Returns `None` if the object does not exist.
-    pub(crate) async fn read(&self, cluster: &Proxy, path: &str) -> Option<Value> {
+    pub async fn read(&self, cluster: &Proxy, path: &str) -> Option<Value> {
         let deadline = tokio::time::Instant::now() + LIMIT;
         loop {
             let response =
@@ -223,18 +219,18 @@ impl Stage {
     }
 
     /// Reads an object of the test's namespace from the cluster east.
-    pub(crate) async fn object(&self, kind: &str, name: &str) -> Option<Value> {
+    pub async fn object(&self, kind: &str, name: &str) -> Option<Value> {
         self.read(&self.east, &self.path(kind, name)).await
     }
 
     /// Creates an object without the executor.
-    pub(crate) async fn create(&self, cluster: &Proxy, path: &str, object: &Value) -> Value {
+    pub async fn create(&self, cluster: &Proxy, path: &str, object: &Value) -> Value {
         send(cluster, "POST", path, "application/json", object).await
     }
 
     /// Creates an object in the collection at `path` on the cluster east, as a deployment of the
     /// design in its label does.
-    pub(crate) async fn deployed(&self, path: &str, object: &Value) -> Value {
+    pub async fn deployed(&self, path: &str, object: &Value) -> Value {
         let [design, name] =
             [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
                 .map(|field| field.as_str().unwrap());
@@ -247,19 +243,19 @@ impl Stage {
     }
 
     /// Applies an object without the executor, as another field manager.
-    pub(crate) async fn apply_as(&self, manager: &str, path: &str, object: &Value) -> Value {
+    pub async fn apply_as(&self, manager: &str, path: &str, object: &Value) -> Value {
         let path = format!("{path}?fieldManager={manager}");
         send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
     }
 
     /// Does the same, and takes over the fields of others.
-    pub(crate) async fn seize_as(&self, manager: &str, path: &str, object: &Value) -> Value {
+    pub async fn seize_as(&self, manager: &str, path: &str, object: &Value) -> Value {
         let path = format!("{path}?fieldManager={manager}&force=true");
         send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
     }
 
     /// Deletes an object without the executor.
-    pub(crate) async fn delete(&self, cluster: &Proxy, path: &str) -> Value {
+    pub async fn delete(&self, cluster: &Proxy, path: &str) -> Value {
         send(cluster, "DELETE", path, "application/json", &json!({})).await
     }
 }
@@ -280,23 +276,23 @@ async fn send(
 }
 
 /// Returns a stage in memory, on whose cluster east [`reconcile`] plays the controllers.
-pub(crate) async fn controlled_stage() -> Stage {
+pub async fn controlled_stage() -> Stage {
     let stage = Stage::in_memory().await;
     stage.east.scripted().control(reconcile);
     stage
 }
 
 /// Creates an object as a controller does for its owner, and returns it.
-pub(crate) fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
+pub fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
     let cluster = stage.east.scripted();
     cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
 }
 
-pub(crate) fn exists(stage: &Stage, object: &Value) -> bool {
+pub fn exists(stage: &Stage, object: &Value) -> bool {
     stage.east.scripted().get(&path(object)).is_some()
 }
 
 /// Creates the CRD of Widgets, which then belongs to no deployment.
-pub(crate) fn define_widgets(stage: &Stage) {
+pub fn define_widgets(stage: &Stage) {
     stage.east.scripted().create(&object(CRD, "shop", "shop"));
 }

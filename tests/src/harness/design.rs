@@ -6,27 +6,27 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// A builder for designs.
-pub(crate) struct Design {
+pub struct Design {
     id: Uuid,
     components: String,
 }
 
 impl Design {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { id: Uuid::new_v4(), components: String::new() }
     }
 
     /// Starts another version of the same design, without components.
-    pub(crate) fn next_version(&self) -> Self {
+    pub fn next_version(&self) -> Self {
         Self { id: self.id, components: String::new() }
     }
 
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         self.id.to_string()
     }
 
     /// Adds a component of the model `kubernetes`. `configuration` is YAML in flow style.
-    pub(crate) fn component(
+    pub fn component(
         self,
         name: &str,
         kind: (&str, &str),
@@ -37,7 +37,7 @@ impl Design {
     }
 
     /// Adds a component of any model.
-    pub(crate) fn of_model(
+    pub fn of_model(
         self,
         model: &str,
         name: &str,
@@ -49,7 +49,7 @@ impl Design {
     }
 
     /// Adds a component with an id that other versions of the design can use too.
-    pub(crate) fn with_id(
+    pub fn with_id(
         mut self,
         id: &str,
         (model, name): (&str, &str),
@@ -70,14 +70,14 @@ impl Design {
     }
 
     /// Adds a ConfigMap with one entry.
-    pub(crate) fn config_map(self, name: &str, namespace: &str, depends_on: &[&str]) -> Self {
+    pub fn config_map(self, name: &str, namespace: &str, depends_on: &[&str]) -> Self {
         let configuration =
             format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}");
         self.component(name, ("v1", "ConfigMap"), depends_on, &configuration)
     }
 
     /// Adds a drawing that is set aside.
-    pub(crate) fn drawing(mut self, name: &str) -> Self {
+    pub fn drawing(mut self, name: &str) -> Self {
         writeln!(
             self.components,
             "  - id: {}\n    displayName: {name}\n    component: {{version: \
@@ -89,7 +89,7 @@ impl Design {
         self
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         format!(
             "id: {}\nname: Test\nschemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.7\n\
              components:\n{}relationships: []\n",
@@ -100,7 +100,7 @@ impl Design {
 
 /// Returns a design. Beside its own fields, an object may have the `id` and `dependsOn` of its
 /// component.
-pub(crate) fn design(id: &str, objects: &[&Value]) -> Value {
+pub fn design(id: &str, objects: &[&Value]) -> Value {
     let components = objects.iter().map(|object| {
         let mut rest = object.as_object().unwrap().clone();
         let name = &object["metadata"]["name"];
@@ -121,7 +121,7 @@ pub(crate) fn design(id: &str, objects: &[&Value]) -> Value {
 }
 
 /// Extension for designs with components that an adapter carries out.
-pub(crate) trait ThroughAdapter {
+pub trait ThroughAdapter {
     fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str)
     -> Self;
 }

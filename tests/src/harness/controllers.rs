@@ -9,7 +9,7 @@ use super::{
 
 /// Gives a Deployment or a Job the status that it ends with on a cluster with controllers. Pods
 /// with the image `never` do not start.
-pub(crate) fn reconcile(object: &mut Value) {
+pub fn reconcile(object: &mut Value) {
     let spec = &object["spec"];
     let starts = image(object) != "never" && spec["paused"] != true;
 
@@ -35,7 +35,7 @@ fn job_status(condition: &str, reason: &str) -> Value {
 }
 
 /// Ends a Job on a cluster without controllers.
-pub(crate) async fn end_job(api: &Api, job: &Value, has_succeeded: bool) {
+pub async fn end_job(api: &Api, job: &Value, has_succeeded: bool) {
     let now = "2026-01-01T00:00:00Z";
     let types = if has_succeeded {
         ["SuccessCriteriaMet", "Complete"]

@@ -8,12 +8,12 @@ use std::{
 use anyhow::Context as _;
 use serde_json::Value;
 use switchyard_service::instruments::{self, Metric};
-use switchyard_tests::programs::Running;
 
 use super::wait::{LIMIT, wait_for};
+use crate::programs::Running;
 
 /// Returns the address of the metrics, from the program's log.
-pub(crate) async fn address(program: &Running) -> String {
+pub async fn address(program: &Running) -> String {
     let line = wait_for(async || {
         let log = program.log();
         let line = log.lines().find(|line| line.contains("metrics are served"));
@@ -25,11 +25,11 @@ pub(crate) async fn address(program: &Running) -> String {
 }
 
 /// Returns all metrics of a server.
-pub(crate) async fn scrape(program: &Running) -> String {
+pub async fn scrape(program: &Running) -> String {
     get(&address(program).await, "/metrics")
 }
 
-pub(crate) fn get(address: &str, path: &str) -> String {
+pub fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
@@ -39,7 +39,7 @@ pub(crate) fn get(address: &str, path: &str) -> String {
 }
 
 /// Asserts that each series and its labels are as the manual's list says.
-pub(crate) fn assert_listed(text: &str) {
+pub fn assert_listed(text: &str) {
     let listed =
         [instruments::OF_BOTH, instruments::OF_THE_EXECUTOR, instruments::OF_THE_STORE].concat();
     let label = regex::Regex::new(r#"[{,](\w+)=""#).unwrap();

@@ -2,16 +2,16 @@
 
 use std::{fs, path::Path};
 
-pub(crate) fn root() -> &'static Path {
+pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the repository")
 }
 
-pub(crate) fn read(path: &str) -> String {
+pub fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// Returns a page's code blocks in one language. There must be at least one.
-pub(crate) fn examples(page: &str, language: &str) -> Vec<String> {
+pub fn examples(page: &str, language: &str) -> Vec<String> {
     let text = read(page);
     let blocks = text.split("```").skip(1).step_by(2);
     let found: Vec<_> =

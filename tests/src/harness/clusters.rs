@@ -4,21 +4,21 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::{derived, v1::ClusterAccess};
-use switchyard_tests::{
-    client,
-    fault::{Canned, Fault, Proxy, Rule},
-    sandbox::{Cluster, Kubeconfig},
-    scripted::ScriptedCluster,
-};
 
 use super::{
     api::Api,
     objects::{lease, path, text},
     user::User,
 };
+use crate::{
+    client,
+    fault::{Canned, Fault, Proxy, Rule},
+    sandbox::{Cluster, Kubeconfig},
+    scripted::ScriptedCluster,
+};
 
 /// A test's own access to a cluster. A scripted one ends with this value.
-pub(crate) enum TestCluster {
+pub enum TestCluster {
     Real(Api),
     Scripted(Box<Proxy>),
 }
@@ -26,25 +26,25 @@ pub(crate) enum TestCluster {
 impl User {
     /// Returns an administrator of the scripted cluster `east`, whose context names the namespace
     /// `shop`, and that cluster.
-    pub(crate) async fn with_scripted_cluster() -> (Self, TestCluster) {
+    pub async fn with_scripted_cluster() -> (Self, TestCluster) {
         let cluster = TestCluster::scripted("east").await;
         (Self::in_namespace(&cluster.proxy().kubeconfig(), "shop"), cluster)
     }
 }
 
 impl TestCluster {
-    pub(crate) async fn real(cluster: &Cluster) -> Self {
+    pub async fn real(cluster: &Cluster) -> Self {
         Self::Real(Api::of(cluster).await)
     }
 
     /// Starts a scripted cluster with the namespace `shop`.
-    pub(crate) async fn scripted(name: &str) -> Self {
+    pub async fn scripted(name: &str) -> Self {
         let proxy = Proxy::before_scripted(&scripted_cluster(name)).await.unwrap();
         Self::Scripted(Box::new(proxy))
     }
 
     /// Starts the scripted clusters `east` and `west`, and returns them after their kubeconfig.
-    pub(crate) async fn east_and_west() -> (Kubeconfig, [Self; 2]) {
+    pub async fn east_and_west() -> (Kubeconfig, [Self; 2]) {
         let east = Self::scripted("east").await;
         let west = Self::scripted("west").await;
         (east.proxy().kubeconfig().merge(west.proxy().kubeconfig()), [east, west])
@@ -52,26 +52,26 @@ impl TestCluster {
 
     /// Returns the client of a real cluster.
     #[track_caller]
-    pub(crate) fn api(&self) -> &Api {
+    pub fn api(&self) -> &Api {
         let Self::Real(api) = self else { panic!("the cluster is scripted") };
         api
     }
 
     /// Returns the proxy of a scripted cluster.
     #[track_caller]
-    pub(crate) fn proxy(&self) -> &Proxy {
+    pub fn proxy(&self) -> &Proxy {
         let Self::Scripted(proxy) = self else { panic!("the cluster is real") };
         proxy
     }
 
     /// Makes a scripted cluster refuse the Service with this name, for a port that is too large.
-    pub(crate) fn refuse_service(&self, name: &str) {
+    pub fn refuse_service(&self, name: &str) {
         let refusal = Fault::Respond(Canned::recorded("port of a Service"));
         self.proxy().add(Rule::patch(&format!("/services/{name}"), refusal));
     }
 
     /// Returns what is at a path; `None` if there is nothing.
-    pub(crate) async fn read(&self, path: &str) -> Option<Value> {
+    pub async fn read(&self, path: &str) -> Option<Value> {
         let response = match self {
             Self::Real(api) => api.send("GET", path, &Value::Null).await,
             Self::Scripted(proxy) => {
@@ -86,20 +86,20 @@ impl TestCluster {
         response.inspect_err(|code| assert_eq!(*code, 404, "{path}")).ok()
     }
 
-    pub(crate) async fn config_map(&self, namespace: &str, name: &str) -> Option<Value> {
+    pub async fn config_map(&self, namespace: &str, name: &str) -> Option<Value> {
         let metadata = json!({"namespace": namespace, "name": name});
         self.read(&path(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})))
             .await
     }
 
     /// Returns the key `mode` of the ConfigMap `one`.
-    pub(crate) async fn mode(&self, namespace: &str) -> String {
+    pub async fn mode(&self, namespace: &str) -> String {
         text(&self.config_map(namespace, "one").await.unwrap()["data"]["mode"]).to_owned()
     }
 
     /// Returns kind and namespace of the Leases and revisions of a deployment, such as
     /// `Lease kube-system`, sorted.
-    pub(crate) async fn records(&self, name: &str) -> Vec<String> {
+    pub async fn records(&self, name: &str) -> Vec<String> {
         let lease = lease(&derived::id(name, ""));
         let start = text(&lease["metadata"]["name"]);
 
@@ -120,20 +120,20 @@ impl TestCluster {
 }
 
 /// Starts a proxy on loopback for a new scripted cluster.
-pub(crate) async fn scripted(name: &str) -> Proxy {
+pub async fn scripted(name: &str) -> Proxy {
     Proxy::before_scripted(&scripted_cluster(name)).await.unwrap()
 }
 
 /// Returns access to a cluster of this name through a proxy.
-pub(crate) fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
+pub fn access(name: &str, proxy: &Proxy) -> Vec<ClusterAccess> {
     vec![client::kubeconfig(name, proxy.kubeconfig().to_string())]
 }
 
 /// The namespace of a test on scripted clusters, which no other test shares.
-pub(crate) const SCRIPTED_NAMESPACE: &str = "shop";
+pub const SCRIPTED_NAMESPACE: &str = "shop";
 
 /// Returns a scripted cluster with the namespace `shop`.
-pub(crate) fn scripted_cluster(name: &str) -> ScriptedCluster {
+pub fn scripted_cluster(name: &str) -> ScriptedCluster {
     let cluster = ScriptedCluster::new(name);
     cluster.add_namespace(SCRIPTED_NAMESPACE);
     cluster
