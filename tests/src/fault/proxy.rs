@@ -11,6 +11,7 @@ use tokio::{net::TcpListener, sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    body,
     log::Seen,
     memory::Network,
     rule::{Canned, Rule},
@@ -169,6 +170,20 @@ impl Proxy {
     pub async fn bypass(&self, request: http::Request<Bytes>) -> Canned {
         let (head, body) = request.into_parts();
         self.shared.upstream.send(&Seen::new(head, body)).await
+    }
+
+    /// Returns a client whose requests [bypass](Self::bypass) the proxy.
+    pub(crate) fn bypass_client(&self) -> kube::Client {
+        let shared = self.shared.clone();
+        let service = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+            let shared = shared.clone();
+            async move {
+                let (head, body) = request.into_parts();
+                let seen = Seen::new(head, body.collect_bytes().await?);
+                Ok::<_, kube::Error>(shared.upstream.send(&seen).await.into_response(body::whole))
+            }
+        });
+        kube::Client::new(service, "default")
     }
 
     /// Records the requests [about locks](Seen::is_about_a_lock) apart, so that all others that are

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    api::Api,
+    api::ClusterApi,
     objects::{image, path, text},
 };
 
@@ -35,7 +35,7 @@ fn job_status(condition: &str, reason: &str) -> Value {
 }
 
 /// Ends a Job on a cluster without controllers.
-pub async fn end_job(api: &Api, job: &Value, has_succeeded: bool) {
+pub async fn end_job(api: &ClusterApi, job: &Value, has_succeeded: bool) {
     let now = "2026-01-01T00:00:00Z";
     let types = if has_succeeded {
         ["SuccessCriteriaMet", "Complete"]

@@ -36,6 +36,17 @@ impl Design {
         self.of_model("kubernetes", name, kind, depends_on, configuration)
     }
 
+    /// Adds a component of the model `mesh`, which the tests route to an adapter.
+    pub fn mesh(
+        self,
+        name: &str,
+        kind: (&str, &str),
+        depends_on: &[&str],
+        configuration: &str,
+    ) -> Self {
+        self.of_model("mesh", name, kind, depends_on, configuration)
+    }
+
     /// Adds a component of any model.
     pub fn of_model(
         self,
@@ -71,9 +82,7 @@ impl Design {
 
     /// Adds a ConfigMap with one entry.
     pub fn config_map(self, name: &str, namespace: &str, depends_on: &[&str]) -> Self {
-        let configuration =
-            format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}");
-        self.component(name, ("v1", "ConfigMap"), depends_on, &configuration)
+        self.component(name, ("v1", "ConfigMap"), depends_on, &config_map(namespace))
     }
 
     /// Adds a drawing that is set aside.
@@ -120,20 +129,7 @@ pub fn design(id: &str, objects: &[&Value]) -> Value {
     })
 }
 
-/// Extension for designs with components that an adapter carries out.
-pub trait ThroughAdapter {
-    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str)
-    -> Self;
-}
-
-impl ThroughAdapter for Design {
-    fn mesh(
-        self,
-        name: &str,
-        kind: (&str, &str),
-        depends_on: &[&str],
-        configuration: &str,
-    ) -> Self {
-        self.of_model("mesh", name, kind, depends_on, configuration)
-    }
+/// Returns the configuration of a ConfigMap component with one entry.
+pub fn config_map(namespace: &str) -> String {
+    format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}")
 }

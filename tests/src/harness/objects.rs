@@ -165,3 +165,13 @@ pub fn config_map(namespace: &str, name: &str) -> Value {
         "data": {"key": "value"},
     })
 }
+
+/// Returns a copy with these annotations instead of its own.
+pub fn annotated(object: &Value, annotations: Value) -> Value {
+    with(object, "metadata annotations", annotations)
+}
+
+/// Returns a ConfigMap with this data and without a namespace.
+pub fn config_map_with(name: &str, data: Value) -> Value {
+    with(&object("ConfigMap", name, ""), "data", data)
+}

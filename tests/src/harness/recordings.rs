@@ -12,7 +12,6 @@ use tokio::{
 };
 
 use super::{
-    api::Api,
     objects::text,
     repository::{read, root},
     user::User,
@@ -191,10 +190,10 @@ pub async fn restore(cluster: &Cluster, file: &str) -> Vec<Value> {
 pub async fn versions(cluster: &Cluster, namespace: &str, name: &str) -> String {
     let path =
         format!("/api/v1/namespaces/{namespace}/configmaps?labelSelector=deployment%3D{name}");
-    let list = Api::of(cluster).await.send("GET", &path, &Value::Null).await.unwrap();
+    let list = cluster.api().await.list(&path).await;
 
     let mut versions = Vec::new();
-    for object in list["items"].as_array().unwrap() {
+    for object in &list {
         let suffix = &text(&object["metadata"]["name"])[name.len() + 1..];
         if suffix != "test" {
             versions.push(format!("{suffix}={}", text(&object["data"]["version"])));

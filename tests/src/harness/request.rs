@@ -8,8 +8,8 @@ use switchyard_proto::v1::{self, Operation, PlanRequest, Prune, RunOptions, Verd
 use super::{
     objects::{documents, text},
     outcomes::{fates, left_overs},
+    services::Services,
     wait::LIMIT,
-    world::World,
 };
 use crate::client::{self, Outcome};
 
@@ -53,7 +53,7 @@ impl Request {
     }
 
     pub async fn run(&self, verdict: Verdict) -> Outcome {
-        let outcome = World::shared().await.run(self.0.clone()).await;
+        let outcome = Services::with_controllers().await.run(self.0.clone()).await;
         assert_eq!(
             outcome.verdict(),
             verdict,
@@ -66,19 +66,19 @@ impl Request {
 
     /// Checks that the dry run, the comparison and the run all report these [`fates`].
     pub async fn expect(&self, verdict: Verdict, wanted: &[(&Value, &str)]) -> Outcome {
-        let world = World::shared().await;
+        let services = Services::with_controllers().await;
         let wanted: BTreeMap<_, _> = wanted
             .iter()
             .map(|(object, fate)| {
                 (text(&object["metadata"]["name"]).to_owned(), (*fate).to_owned())
             })
             .collect();
-        let dry = world.run(self.dry()).await;
+        let dry = services.run(self.dry()).await;
         assert_eq!(fates(&dry), wanted, "dry run: {:#?}", dry.summary);
         if self.0.operation() != Operation::Undeploy {
-            let client = world.client().await;
+            let client = services.client().await;
             let compared = client
-                .compare(client.plan(self.0.clone()).await.unwrap(), world.access())
+                .compare(client.plan(self.0.clone()).await.unwrap(), services.access())
                 .await
                 .unwrap();
             assert_eq!(fates(&compared), wanted, "comparison");
@@ -101,4 +101,15 @@ pub fn with_options(
 ) -> PlanRequest {
     change(request.options.get_or_insert_default());
     request
+}
+
+/// Returns the request that undeploys the same design.
+pub fn undeploy(request: &PlanRequest) -> PlanRequest {
+    PlanRequest { operation: Operation::Undeploy.into(), ..request.clone() }
+}
+
+/// Replaces the options of a request by a step timeout, which includes the step's dependencies.
+pub fn with_step_timeout(request: PlanRequest, seconds: i64) -> PlanRequest {
+    let step_timeout = Some(prost_types::Duration { seconds, nanos: 0 });
+    PlanRequest { options: Some(RunOptions { step_timeout, ..RunOptions::default() }), ..request }
 }

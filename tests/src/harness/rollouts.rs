@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kube::Api;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -42,15 +41,9 @@ impl Site {
         let mut proxies = Vec::new();
         let mut kubelets = JoinSet::new();
         for cluster in plane.clusters() {
-            let client = cluster.client().await.unwrap();
-            let namespace = json!({"metadata": {"name": name}});
-            let request = http::Request::post("/api/v1/namespaces")
-                .header("content-type", "application/json");
-            client
-                .request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap())
-                .await
-                .unwrap();
-            kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
+            let api = cluster.api().await;
+            api.create_namespace(name).await;
+            kubelets.spawn(pods::simulate(Api::namespaced(api.client(), name)));
             proxies.push(Proxy::before(cluster).await.unwrap());
         }
 
@@ -135,10 +128,8 @@ impl Site {
                 ("api/v1", "configmaps", "/data/mode"),
                 ("apis/apps/v1", "deployments", "/spec/template/spec/containers/0/image"),
             ] {
-                let request =
-                    http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
-                let response = proxy.bypass(request.body(Bytes::new()).unwrap()).await;
-                let list: Value = serde_json::from_slice(response.body()).unwrap();
+                let objects =
+                    proxy.api().list(&format!("/{group}/namespaces/{}/{plural}", self.name)).await;
                 let shown = |object: &Value| {
                     Some(format!(
                         "{}={}",
@@ -146,7 +137,7 @@ impl Site {
                         object.pointer(field)?.as_str()?
                     ))
                 };
-                found.extend(list["items"].as_array().unwrap().iter().filter_map(shown));
+                found.extend(objects.iter().filter_map(shown));
             }
             all.push(found.join(" "));
         }

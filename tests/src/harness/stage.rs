@@ -3,17 +3,16 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{ClusterAccess, PlanRequest};
 use tonic::Status;
 
 use super::{
-    clusters::{SCRIPTED_NAMESPACE, scripted_cluster},
+    clusters::{SHOP, namespace_on_both, scripted, scripted_cluster},
     controllers::reconcile,
     objects::{CRD, config_map, object, owned_by, path},
     outcomes::check,
-    wait::{LIMIT, within},
+    wait::within,
 };
 use crate::{
     client::{self, Client, Outcome},
@@ -48,19 +47,14 @@ impl Stage {
     pub async fn set_with(test: &str, flags: &[&str]) -> Self {
         let sandbox = Sandbox::shared().await.unwrap();
         let executor = Executor::start(flags).await.unwrap();
-        let stage = Self {
+        Self {
             east: Proxy::before(sandbox.east()).await.unwrap(),
             west: Proxy::before(sandbox.west()).await.unwrap(),
             client: executor.client().await.unwrap(),
             executor,
-            namespace: sandbox.east().namespace_for(test).await.unwrap(),
+            namespace: namespace_on_both(test).await,
             network: None,
-        };
-
-        let object =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": stage.namespace}});
-        stage.create(&stage.west, "/api/v1/namespaces", &object).await;
-        stage
+        }
     }
 
     /// Like [`Self::set`], with scripted clusters and no socket. Time has to be paused.
@@ -81,7 +75,7 @@ impl Stage {
             west: Proxy::in_memory(&network, &scripted_cluster("west")).unwrap(),
             client: executor.client().await.unwrap(),
             executor,
-            namespace: SCRIPTED_NAMESPACE.to_owned(),
+            namespace: SHOP.to_owned(),
             network: Some(network),
         }
     }
@@ -96,11 +90,11 @@ impl Stage {
     pub async fn on_loopback_with(flags: &[&str]) -> Self {
         let executor = Executor::start(flags).await.unwrap();
         Self {
-            east: Proxy::before_scripted(&scripted_cluster("east")).await.unwrap(),
-            west: Proxy::before_scripted(&scripted_cluster("west")).await.unwrap(),
+            east: scripted("east").await,
+            west: scripted("west").await,
             client: executor.client().await.unwrap(),
             executor,
-            namespace: SCRIPTED_NAMESPACE.to_owned(),
+            namespace: SHOP.to_owned(),
             network: None,
         }
     }
@@ -200,32 +194,9 @@ impl Stage {
         format!("/{root}/{version}/namespaces/{}/{plural}/{name}", self.namespace)
     }
 
-    /// Reads from a cluster, unseen by its proxy. Returns `None` if the object does not exist.
-    pub async fn read(&self, cluster: &Proxy, path: &str) -> Option<Value> {
-        let deadline = tokio::time::Instant::now() + LIMIT;
-        loop {
-            let response =
-                cluster.bypass(http::Request::get(path).body(Bytes::new()).unwrap()).await;
-            match response.code() {
-                200 => return Some(serde_json::from_slice(response.body()).unwrap()),
-                404 => return None,
-                // The storage of a kind that was just defined is not ready yet.
-                429 if tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                _ => panic!("{path} cannot be read: {response:?}"),
-            }
-        }
-    }
-
     /// Reads an object of the test's namespace from the cluster east.
     pub async fn object(&self, kind: &str, name: &str) -> Option<Value> {
-        self.read(&self.east, &self.path(kind, name)).await
-    }
-
-    /// Creates an object without the executor.
-    pub async fn create(&self, cluster: &Proxy, path: &str, object: &Value) -> Value {
-        send(cluster, "POST", path, "application/json", object).await
+        self.east.api().read(&self.path(kind, name)).await
     }
 
     /// Creates an object in the collection at `path` on the cluster east, as a deployment of the
@@ -245,34 +216,14 @@ impl Stage {
     /// Applies an object without the executor, as another field manager.
     pub async fn apply_as(&self, manager: &str, path: &str, object: &Value) -> Value {
         let path = format!("{path}?fieldManager={manager}");
-        send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
+        self.east.api().apply(&path, object).await
     }
 
     /// Does the same, and takes over the fields of others.
     pub async fn seize_as(&self, manager: &str, path: &str, object: &Value) -> Value {
         let path = format!("{path}?fieldManager={manager}&force=true");
-        send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
+        self.east.api().apply(&path, object).await
     }
-
-    /// Deletes an object without the executor.
-    pub async fn delete(&self, cluster: &Proxy, path: &str) -> Value {
-        send(cluster, "DELETE", path, "application/json", &json!({})).await
-    }
-}
-
-async fn send(
-    cluster: &Proxy,
-    method: &str,
-    path: &str,
-    content_type: &str,
-    body: &Value,
-) -> Value {
-    let request =
-        http::Request::builder().method(method).uri(path).header("content-type", content_type);
-    let response = cluster.bypass(request.body(body.to_string().into()).unwrap()).await;
-
-    assert!(response.code() < 300, "{method} {path} failed: {response:?}");
-    serde_json::from_slice(response.body()).unwrap()
 }
 
 /// Returns a stage in memory, on whose cluster east [`reconcile`] plays the controllers.

@@ -11,7 +11,9 @@ use tokio::{
     process::{Child, Command},
 };
 
+use super::clusters::{SHOP, scripted};
 use crate::{
+    fault::Proxy,
     programs,
     sandbox::{Cluster, Folder, Kubeconfig, Tool, Toolbox},
 };
@@ -59,11 +61,20 @@ impl User {
 
     /// Returns a user whose contexts name this namespace.
     pub fn in_namespace(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
-        Self::new(
-            &kubeconfig
-                .to_string()
-                .replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")),
-        )
+        Self::new(&Self::kubeconfig_for(kubeconfig, namespace))
+    }
+
+    /// Returns an administrator of the scripted cluster `east`, whose context names the namespace
+    /// `shop`, and that cluster.
+    pub async fn with_scripted_cluster() -> (Self, Proxy) {
+        let cluster = scripted("east").await;
+        (Self::in_namespace(&cluster.kubeconfig(), SHOP), cluster)
+    }
+
+    /// Returns the text of a kubeconfig in which each context names this namespace.
+    pub(super) fn kubeconfig_for(kubeconfig: &Kubeconfig, namespace: &str) -> String {
+        let context = format!("  context:\n    namespace: {namespace}\n");
+        kubeconfig.to_string().replace("  context:\n", &context)
     }
 
     /// Writes a file into the home folder.
@@ -74,6 +85,33 @@ impl User {
     /// Sets a variable for all further lines.
     pub fn set(&mut self, variable: &'static str, value: &str) {
         self.variables.push((variable, value.to_owned()));
+    }
+
+    /// Puts a program on the user's `PATH`.
+    pub async fn install(&self, tool: Tool, name: &str) {
+        let path = self.folder.path().join("bin").join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::remove_file(&path).ok();
+        std::os::unix::fs::symlink(Toolbox::get(&[tool]).await.unwrap().path(tool).unwrap(), path)
+            .unwrap();
+    }
+
+    /// Writes a shell script that the user may run.
+    pub fn script(&self, name: &str, lines: &str) {
+        self.write(name, &format!("#!/bin/sh\n{lines}\n"));
+        let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+        std::fs::set_permissions(self.folder.path().join(name), executable).unwrap();
+    }
+
+    /// Writes the chart in the folder `chart`, or changes files of it.
+    pub fn chart(&self, files: &[(&str, &str)]) {
+        for (name, text) in
+            [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files)
+        {
+            let path = self.folder.path().join("chart").join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
     }
 
     async fn shell(&self, line: &str) -> Command {
@@ -217,34 +255,5 @@ impl Going {
         tokio::time::timeout(LIMIT, rest).await.unwrap().unwrap();
         let code = self.child.wait().await.unwrap().code().unwrap();
         Ran { code, out: String::from_utf8_lossy(&self.said).into_owned(), err: String::new() }
-    }
-}
-
-impl User {
-    /// Puts a program on the user's `PATH`.
-    pub async fn install(&self, tool: Tool, name: &str) {
-        let path = self.folder.path().join("bin").join(name);
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::remove_file(&path).ok();
-        std::os::unix::fs::symlink(Toolbox::get(&[tool]).await.unwrap().path(tool).unwrap(), path)
-            .unwrap();
-    }
-
-    /// Writes a shell script that the user may run.
-    pub fn script(&self, name: &str, lines: &str) {
-        self.write(name, &format!("#!/bin/sh\n{lines}\n"));
-        let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(self.folder.path().join(name), executable).unwrap();
-    }
-
-    /// Writes the chart in the folder `chart`, or changes files of it.
-    pub fn chart(&self, files: &[(&str, &str)]) {
-        for (name, text) in
-            [("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")].iter().chain(files)
-        {
-            let path = self.folder.path().join("chart").join(name);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, text).unwrap();
-        }
     }
 }

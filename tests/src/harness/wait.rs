@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 /// Longer than any run here takes, so that a hanging run fails the test. It is also the step
@@ -50,18 +49,6 @@ pub async fn eventually(subject: &str, mut is_met: impl AsyncFnMut() -> bool) {
     wait_for(async || {
         ensure!(is_met().await, "still waiting for {subject}");
         Ok(())
-    })
-    .await;
-}
-
-/// Waits until the API server publishes the schema of a new CRD, which it does some time after it
-/// serves the kind. An object that is applied before then lacks the annotation
-/// `switchyard.dev/applied`, so a later run writes it although nothing changed.
-pub async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
-    eventually(&format!("the schema of {api_version}"), async || {
-        let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
-        let index = client.request::<Value>(request).await;
-        index.is_ok_and(|index| index["paths"][format!("apis/{api_version}")].is_object())
     })
     .await;
 }

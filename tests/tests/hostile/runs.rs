@@ -7,30 +7,23 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Execution},
     fault::{Canned, Fault, Gate, Proxy, Rule},
+    harness::objects::config_map,
     plan::Draft,
     sandbox::Sandbox,
     scripted::ScriptedCluster,
 };
 
-use super::victim::Victim;
+use crate::victim::Victim;
 
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
-
-fn config_map(name: &str) -> serde_json::Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": "default"},
-    })
-}
 
 /// Returns a plan with a step that fails, and `number` steps that depend on it.
 fn fan(number: usize) -> Draft {
     (0..number).fold(
-        Draft::on(&["east"]).apply("root", &[], &config_map("root")),
+        Draft::on(&["east"]).apply("root", &[], &config_map("default", "root")),
         |draft, number| {
             let name = format!("map-{number}");
-            draft.apply(&name, &["root"], &config_map(&name))
+            draft.apply(&name, &["root"], &config_map("default", &name))
         },
     )
 }

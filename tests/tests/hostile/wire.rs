@@ -3,9 +3,10 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use anyhow::ensure;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::{StreamExt as _, stream};
 use http_body_util::StreamBody;
@@ -13,7 +14,10 @@ use hyper::body::Frame;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use switchyard_proto::v1::{ListRunsRequest, executor_service_client::ExecutorServiceClient};
 use switchyard_service::status::{ErrorReason, reason_of};
-use switchyard_tests::programs::Program;
+use switchyard_tests::{
+    harness::wait::{eventually, wait_for},
+    programs::Program,
+};
 use tonic::{
     Status,
     body::Body,
@@ -21,7 +25,7 @@ use tonic::{
 };
 use tower::{Service as _, ServiceExt as _};
 
-use super::victim::Victim;
+use crate::victim::Victim;
 
 const MIB: usize = 1 << 20;
 const LIMIT: Duration = Duration::from_secs(120);
@@ -156,11 +160,7 @@ async fn connections_have_a_bound() {
         held.push(TcpStream::connect(address).unwrap());
     }
     drop(held);
-    let began = Instant::now();
-    while is_refused() {
-        assert!(began.elapsed() < LIMIT, "places are not free again");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("free places", async || !is_refused()).await;
     victim.serves_others().await;
     victim.took_little(0, "connections beyond the bound");
 }
@@ -175,11 +175,12 @@ async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
     let limit = Rlimit { current: Some(40), maximum: Some(40) };
     prlimit(Pid::from_raw(pid as i32), Resource::Nofile, limit).unwrap();
     let held: Vec<_> = (0..60).map(|_| TcpStream::connect(victim.address()).unwrap()).collect();
-    let began = Instant::now();
-    while !victim.log().contains("connections cannot be accepted") {
-        assert!(began.elapsed() < LIMIT, "{}", victim.log());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_for(async || {
+        let log = victim.log();
+        ensure!(log.contains("connections cannot be accepted"), "no failure is logged:\n{log}");
+        Ok(())
+    })
+    .await;
     let before = processor_time(pid);
     tokio::time::sleep(Duration::from_secs(2)).await;
     let took = processor_time(pid) - before;

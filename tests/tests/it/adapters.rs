@@ -12,23 +12,21 @@ mod verification;
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::{
-    api::core::v1::{ConfigMap, Namespace},
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
-use kube::{Api, api::PostParams};
+use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::Value;
 use switchyard_proto::v1::{
-    AdapterProtocol, Change, Operation, PlanRequest, Registry, Route, RunOptions, StepResult,
-    TargetResult, Verdict, target_result::Target,
+    AdapterProtocol, Change, PlanRequest, Registry, Route, RunOptions, StepResult, TargetResult,
+    Verdict, target_result::Target,
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, Outcome},
     fault::Proxy,
     harness::{
+        clusters::SHOP,
         design::Design,
-        pair::{self, Pair, SHOP, ScriptedPair},
+        request::undeploy,
+        services::{Services, shared_planner},
     },
     sandbox::Cluster,
 };
@@ -42,23 +40,6 @@ const MESH: (&str, &str) = ("mesh.example/v1", "Mesh");
 /// Knobs for the quirks of real adapters.
 const QUIRKS: &[&str] = &["--namespace-on-delete", "--fail-on-absent", "--swallow-immutable"];
 
-/// Creates a namespace with the same name on both clusters.
-async fn namespace(test: &str) -> String {
-    let world = Pair::shared().await.world;
-    let name = world.east().namespace_for(test).await.expect("east takes a namespace");
-    let namespace = Namespace {
-        metadata: ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() },
-        ..Namespace::default()
-    };
-    let api = Api::<Namespace>::all(world.west().client().await.expect("west answers"));
-    api.create(&PostParams::default(), &namespace).await.expect("west takes a namespace");
-    name
-}
-
-fn config_map(namespace: &str) -> String {
-    format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}")
-}
-
 fn policy(namespace: &str) -> String {
     format!(
         "{{metadata: {{namespace: {namespace}}}, spec: {{podSelector: {{}}, policyTypes: \
@@ -69,15 +50,6 @@ fn policy(namespace: &str) -> String {
 /// Returns a request to deploy to both clusters.
 fn deploy(design: &Design, registry: Registry) -> PlanRequest {
     PlanRequest { registry: Some(registry), ..client::deploy(design.text(), &["east", "west"]) }
-}
-
-fn undeploy(request: &PlanRequest) -> PlanRequest {
-    PlanRequest { operation: Operation::Undeploy.into(), ..request.clone() }
-}
-
-fn within(request: PlanRequest, seconds: i64) -> PlanRequest {
-    let step_timeout = Some(prost_types::Duration { seconds, nanos: 0 });
-    PlanRequest { options: Some(RunOptions { step_timeout, ..RunOptions::default() }), ..request }
 }
 
 fn of(adapter: &Adapter) -> Registry {
@@ -92,7 +64,7 @@ async fn adapter(knobs: &[&str]) -> Adapter {
 
 /// Runs a request on the real clusters.
 async fn run(request: PlanRequest) -> Outcome {
-    Pair::shared()
+    Services::shared()
         .await
         .client()
         .await
@@ -122,8 +94,7 @@ fn failure(outcome: &Outcome, component: &str) -> (String, String) {
 }
 
 async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap> {
-    let client = cluster.client().await.expect("the cluster answers");
-    Api::namespaced(client, namespace).get_opt(name).await.expect("the cluster answers")
+    cluster.config_maps(namespace).await.get_opt(name).await.unwrap()
 }
 
 /// Returns a ConfigMap of the namespace `shop` of a scripted cluster.
@@ -133,14 +104,14 @@ fn stored(cluster: &Proxy, name: &str) -> Option<Value> {
 
 /// Returns a client that can only plan.
 async fn planning_client() -> Client {
-    let url = pair::planner().await.url();
+    let url = shared_planner().await.url();
     Client::connect(&url, &url).await.expect("the planner listens")
 }
 
 /// Checks that with an adapter that has the quirks of real ones, a design is deployed, deployed
 /// again without a change, undeployed, and undeployed again without a call.
 async fn up_and_down(request: &PlanRequest) {
-    let client = Pair::shared().await.client().await;
+    let client = Services::shared().await.client().await;
     let adapter = adapter(QUIRKS).await;
     let request = through(&adapter, request);
 
@@ -150,29 +121,29 @@ async fn up_and_down(request: &PlanRequest) {
 }
 
 /// Checks the same as [`up_and_down`], for a design whose adapter has not written anything yet.
-async fn scripted_up_and_down(pair: &ScriptedPair, request: &PlanRequest) {
-    let client = pair.client().await;
+async fn scripted_up_and_down(services: &Services, request: &PlanRequest) {
+    let client = services.client().await;
     let adapter = adapter(QUIRKS).await;
 
     succeeds(&client, through(&adapter, request)).await;
-    stays_unchanged(pair, request).await;
+    stays_unchanged(services, request).await;
     goes_down(&client, &adapter, &through(&adapter, request)).await;
 }
 
 /// Checks the same from the second deployment on, for a design whose adapter has written its
 /// objects.
-async fn again_and_down(pair: &ScriptedPair, request: &PlanRequest) {
-    stays_unchanged(pair, request).await;
+async fn again_and_down(services: &Services, request: &PlanRequest) {
+    stays_unchanged(services, request).await;
 
     let adapter = adapter(QUIRKS).await;
-    goes_down(&pair.client().await, &adapter, &through(&adapter, request)).await;
+    goes_down(&services.client().await, &adapter, &through(&adapter, request)).await;
 }
 
 /// Deploys a design again. A scripted cluster takes no PUT, so the adapter does not write the
 /// same objects over the existing ones, which on an API server has no effect either.
-async fn stays_unchanged(pair: &ScriptedPair, request: &PlanRequest) {
+async fn stays_unchanged(services: &Services, request: &PlanRequest) {
     let idle = adapter(&["--ok-nothing"]).await;
-    let again = succeeds(&pair.client().await, through(&idle, request)).await;
+    let again = succeeds(&services.client().await, through(&idle, request)).await;
     assert_changes(&again, Change::Unchanged);
 }
 

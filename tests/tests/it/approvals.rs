@@ -115,9 +115,9 @@ async fn meddle(stage: &Stage, dice: &mut Dice) {
             stage.run_design(deploy).await;
         }
         (Some(_), 1) => cluster.scripted().edit(&path, |map| map["data"]["v"] = "hotfix".into()),
-        (Some(_), 2) => _ = stage.delete(cluster, &path).await,
+        (Some(_), 2) => _ = cluster.api().remove(&path).await,
         (Some(mut map), 3) => {
-            stage.delete(cluster, &path).await;
+            cluster.api().remove(&path).await;
             for field in ["uid", "resourceVersion"] {
                 map["metadata"].as_object_mut().unwrap().remove(field);
             }

@@ -23,7 +23,7 @@ use anyhow::ensure;
 use k8s_openapi::{
     api::{
         batch::v1::Job,
-        core::v1::{ConfigMap, Namespace, Secret},
+        core::v1::{ConfigMap, Secret},
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -32,15 +32,17 @@ use kube::{
     api::{ListParams, PostParams},
 };
 use switchyard_proto::v1::{
-    self, Model, Operation, PlanRequest, PrerequisiteResult, Registrant, Registry as Models,
-    RunOptions, execute_response::Event,
+    self, Model, PlanRequest, PrerequisiteResult, Registrant, Registry as Models, RunOptions,
+    execute_response::Event,
 };
 use switchyard_tests::{
     chart::{Chart, Host, Registry},
     client::{self, Client, Execution, Outcome, TraceParent},
     harness::{
-        design::Design,
-        pair::{Pair, SHOP, ScriptedPair},
+        clusters::namespace_on_both,
+        design::{Design, config_map},
+        request::{undeploy, with_step_timeout},
+        services::Services,
         wait::{LIMIT, eventually, wait_for},
     },
     programs::{Preparation, Program, Running},
@@ -54,7 +56,7 @@ const BOTH: [&str; 2] = ["east", "west"];
 /// An executor with helm that trusts one authority, and a registry with a certificate from it. Ends
 /// with the process.
 struct Stand {
-    pair: &'static Pair,
+    services: &'static Services,
     executor: Running,
     authority: Authority,
     registry: Registry,
@@ -85,34 +87,41 @@ impl Stand {
     }
 
     async fn start(helm: &Path, log: Option<&str>) -> anyhow::Result<Self> {
-        let pair = if log.is_some() { Pair::traced().await } else { Pair::shared().await };
+        let services =
+            if log.is_some() { Services::traced().await } else { Services::shared().await };
         let folder = Folder::new("charts")?;
         let authority = Authority::new("charts-ca")?;
 
-        let mut executor = Self::executor(pair, &folder, &authority).await?.arg("--helm").arg(helm);
+        let mut executor =
+            Self::executor(services, &folder, &authority).await?.arg("--helm").arg(helm);
         if let Some(log) = log {
-            executor = executor.arg("--log").arg(log).traced(&pair.world.collector().otlp_url());
+            executor =
+                executor.arg("--log").arg(log).traced(&services.sandbox().collector().otlp_url());
         }
 
         let executor = executor.start().await?;
         let registry = Registry::start(&authority, None).await?;
-        Ok(Self { pair, executor, authority, registry, folder })
+        Ok(Self { services, executor, authority, registry, folder })
     }
 
     /// Prepares an executor with its temporary files in a folder of the test.
     async fn executor(
-        pair: &Pair,
+        services: &Services,
         folder: &Folder,
         authority: &Authority,
     ) -> anyhow::Result<Preparation> {
-        let kubeconfig = folder
-            .write("kubeconfig.yaml", &pair.world.control_plane().kubeconfig().to_string())?;
+        let kubeconfig = folder.write(
+            "kubeconfig.yaml",
+            &services.sandbox().control_plane().kubeconfig().to_string(),
+        )?;
         let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
         for_charts(prepared.arg("--adapter-allow=127.0.0.1:*"), folder, authority)
     }
 
     async fn client(&self) -> Client {
-        Client::connect(&self.pair.planner.url(), &self.executor.url()).await.expect("both listen")
+        Client::connect(&self.services.planner.url(), &self.executor.url())
+            .await
+            .expect("both listen")
     }
 
     async fn run(&self, request: PlanRequest) -> Outcome {
@@ -129,7 +138,7 @@ impl Stand {
     }
 
     fn clusters(&self) -> [&Cluster; 2] {
-        [self.pair.world.east(), self.pair.world.west()]
+        [self.services.sandbox().east(), self.services.sandbox().west()]
     }
 
     /// Returns the files that are left in the temporary folder.
@@ -141,7 +150,7 @@ impl Stand {
 /// An executor with helm on scripted clusters, for one test in which no chart gets as far as being
 /// installed. It trusts one authority, which has issued the certificate of the host.
 struct ScriptedStand {
-    pair: ScriptedPair,
+    services: Services,
     authority: Authority,
     host: Host,
     /// The folder for temporary files of the executor and helm.
@@ -157,21 +166,22 @@ impl ScriptedStand {
         let folder = Folder::new("charts").unwrap();
         let authority = Authority::new("charts-ca").unwrap();
         let host = Host::start(&authority).await.unwrap();
-        let pair = ScriptedPair::start_with(|executor| {
+        let services = Services::scripted_with(|executor| {
             for_charts(executor.arg("--helm").arg(helm), &folder, &authority).unwrap()
         })
         .await;
-        Self { pair, authority, host, folder }
+        Self { services, authority, host, folder }
     }
 
     async fn run(&self, request: PlanRequest) -> Outcome {
-        self.pair.run(request).await
+        self.services.run(request).await
     }
 
     /// Checks that helm has not even tried to write the record of a release on the cluster east.
     #[track_caller]
     fn assert_no_release(&self) {
-        let writes = self.pair.east.count(|seen| seen.is_write() && seen.path.contains("/secrets"));
+        let writes =
+            self.services.east().count(|seen| seen.is_write() && seen.path.contains("/secrets"));
         assert_eq!(writes, 0, "helm has written a record");
     }
 }
@@ -210,21 +220,6 @@ fn unique(name: &str) -> String {
     format!("{name}-{}", &Uuid::new_v4().simple().to_string()[..8])
 }
 
-/// Creates a namespace with the same name on both clusters.
-async fn namespace(test: &str) -> String {
-    let world = Pair::shared().await.world;
-    let name = world.east().namespace_for(test).await.expect("east takes a namespace");
-    let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
-    let api = Api::<Namespace>::all(world.west().client().await.expect("west answers"));
-    let namespace = Namespace { metadata, ..Namespace::default() };
-    api.create(&PostParams::default(), &namespace).await.expect("west takes a namespace");
-    name
-}
-
-fn config_map(namespace: &str) -> String {
-    format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}")
-}
-
 /// Extension for designs with ConfigMaps of a model that needs a chart.
 trait OfModel {
     fn needs(self, model: &str, name: &str, namespace: &str, depends_on: &[&str]) -> Self;
@@ -261,16 +256,6 @@ fn deploy(design: &Design, clusters: &[&str], models: &[(&str, &str, &str)]) -> 
 
 fn with(request: PlanRequest, options: RunOptions) -> PlanRequest {
     PlanRequest { options: Some(options), ..request }
-}
-
-/// Sets the timeout of a step, including its dependencies.
-fn within(request: PlanRequest, seconds: i64) -> PlanRequest {
-    let step_timeout = Some(prost_types::Duration { seconds, nanos: 0 });
-    with(request, RunOptions { step_timeout, ..RunOptions::default() })
-}
-
-fn undeploy(request: &PlanRequest) -> PlanRequest {
-    PlanRequest { operation: Operation::Undeploy.into(), ..request.clone() }
 }
 
 /// Returns the result of a component's dependency on a cluster.
@@ -332,7 +317,7 @@ struct Hanging {
 
 impl Hanging {
     async fn begin(stand: &Stand, test: &str) -> Self {
-        let namespace = namespace(test).await;
+        let namespace = namespace_on_both(test).await;
         let release = unique("hangs");
         let chart = Chart::new(&release).endless_hook();
         let url = stand.registry.push(&chart).await.expect("the registry takes a chart");
@@ -350,7 +335,7 @@ impl Hanging {
 
         // Helm writes the release as pending once more before it creates the Job. If it is stopped
         // earlier, that write can land after the one that marks the release as failed.
-        let cluster = stand.pair.world.east().client().await.expect("the cluster answers");
+        let cluster = stand.services.sandbox().east().client().await.expect("the cluster answers");
         let jobs = Api::<Job>::namespaced(cluster, &namespace);
         let hook = format!("{release}-before");
         eventually("the hook's Job", async || jobs.get(&hook).await.is_ok()).await;
@@ -363,7 +348,7 @@ impl Hanging {
     /// Waits until the release, which has one revision, has this status.
     async fn wait_for(&self, stand: &Stand, status: &str) {
         wait_for_releases(
-            stand.pair.world.east(),
+            stand.services.sandbox().east(),
             &self.namespace,
             &[one(&self.release, 1, status)],
         )
@@ -374,7 +359,7 @@ impl Hanging {
 /// Runs helm on the cluster east as a user would.
 async fn by_hand(stand: &Stand, namespace: &str, arguments: &[&str]) {
     let folder = Folder::new("by-hand").expect("a folder is made");
-    let kubeconfig = stand.pair.world.east().kubeconfig_admin().to_string();
+    let kubeconfig = stand.services.sandbox().east().kubeconfig_admin().to_string();
     let kubeconfig = folder.write("kubeconfig", &kubeconfig).expect("a file is written");
     let mut command = std::process::Command::new(real_helm().await);
     command
@@ -397,6 +382,13 @@ async fn install_as(stand: &Stand, chart: &Chart, release: &str, namespace: &str
 }
 
 async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap> {
-    let client = cluster.client().await.expect("the cluster answers");
-    Api::namespaced(client, namespace).get_opt(name).await.expect("the cluster answers")
+    cluster.config_maps(namespace).await.get_opt(name).await.unwrap()
+}
+
+fn upgrading(request: PlanRequest) -> PlanRequest {
+    with(request, RunOptions { upgrade_dependencies: true, ..RunOptions::default() })
+}
+
+fn removing(request: &PlanRequest) -> PlanRequest {
+    with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
 }

@@ -1,7 +1,6 @@
 //! Helm charts and kustomize folders as the input of the command.
 
 mod back_to_helm;
-mod case;
 mod drift;
 mod flags;
 mod input;
@@ -12,4 +11,5 @@ mod record;
 mod remote_executor;
 mod secrets;
 mod sops;
+mod templates;
 mod unchanged;

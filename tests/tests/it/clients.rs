@@ -18,11 +18,7 @@ use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_tests::{
     clients::{Client, Language},
     fault::{Fault, Gate, Rule, Seen},
-    harness::{
-        design::Design,
-        pair::{SHOP, ScriptedPair},
-        wait::wait_for,
-    },
+    harness::{clusters::SHOP, design::Design, services::Services, wait::wait_for},
     relay::Relay,
     sandbox::{Folder, Process},
 };
@@ -73,16 +69,16 @@ async fn shows_all_of_it(language: Language) {
 struct Stage {
     language: Language,
     client: Command,
-    pair: ScriptedPair,
+    services: Services,
     folder: Folder,
 }
 
 impl Stage {
     async fn set(language: Language, client: Command) -> Self {
-        let pair = ScriptedPair::start().await;
+        let services = Services::scripted().await;
         let folder = Folder::new("client").unwrap();
-        folder.write("kubeconfig.yaml", &pair.east.kubeconfig().to_string()).unwrap();
-        Self { language, client, pair, folder }
+        folder.write("kubeconfig.yaml", &services.east().kubeconfig().to_string()).unwrap();
+        Self { language, client, services, folder }
     }
 
     /// Returns the line for a component that has succeeded with a change such as `created`. The
@@ -113,14 +109,16 @@ impl Stage {
         client.envs(self.client.get_envs().filter_map(|(key, value)| Some((key, value?))));
         client.arg(command).arg(design);
         client.arg(format!("east={}", self.folder.path().join("kubeconfig.yaml").display()));
-        client.env("PLANNER", self.pair.planner.address().to_string()).env("EXECUTOR", executor);
+        client
+            .env("PLANNER", self.services.planner.address().to_string())
+            .env("EXECUTOR", executor);
         client.env("REQUEST_ID", request_id);
         Process::start("client", &client, &self.folder.path().join(name)).unwrap()
     }
 
     /// Runs the client, and returns its exit status and its output.
     async fn run(&self, command: &str, design: &Design) -> (ExitStatus, String) {
-        let executor = self.pair.executor.address().to_string();
+        let executor = self.services.executor.address().to_string();
         ended(self.start(&executor, command, design, &Uuid::new_v4().to_string())).await
     }
 
@@ -143,10 +141,10 @@ impl Stage {
     /// to deploy the same design meanwhile.
     async fn deploys_once_whatever_happens_on_the_way(&self, design: &Design) {
         let gate = Gate::shut();
-        self.pair.east.add(
+        self.services.east().add(
             Rule::patch(&format!("/{SHOP}/configmaps/last"), Fault::Hold(gate.clone())).times(1),
         );
-        let executor = self.pair.executor.address();
+        let executor = self.services.executor.address();
         let relay = Relay::before(executor).await.unwrap();
         let mut first = self.start(&relay.address().to_string(), "deploy", design, "first");
         says(&mut first, "last waits for").await;
@@ -163,7 +161,7 @@ impl Stage {
         says(&mut first, "retrying in").await;
         let mut second = self.start(&executor.to_string(), "deploy", design, "first");
         says(&mut second, &self.line("first", "created")).await;
-        assert_eq!(self.pair.east.applies("/configmaps/first"), 1, "both follow one run");
+        assert_eq!(self.services.east().applies("/configmaps/first"), 1, "both follow one run");
 
         gate.open();
         for process in [first, second] {
@@ -178,14 +176,14 @@ impl Stage {
         // Unchanged objects need no write.
         for name in ["first", "last"] {
             assert!(
-                (1..=2).contains(&self.pair.east.applies(&format!("/configmaps/{name}"))),
+                (1..=2).contains(&self.services.east().applies(&format!("/configmaps/{name}"))),
                 "at most one a run"
             );
         }
         let request =
             v1::ListRunsRequest { design_id: design.id(), ..v1::ListRunsRequest::default() };
         let listed =
-            self.pair.client().await.executor().list_runs(request).await.unwrap().into_inner();
+            self.services.client().await.executor().list_runs(request).await.unwrap().into_inner();
         assert_eq!(listed.runs.len(), 2, "one for two callers, and one for the third");
     }
 
@@ -204,10 +202,10 @@ impl Stage {
         let design = Design::new().config_map("held", SHOP, &[]);
         let design = design.config_map("never", SHOP, &["held"]);
         let gate = Gate::shut();
-        self.pair
-            .east
+        self.services
+            .east()
             .add(Rule::patch(&format!("/{SHOP}/configmaps/held"), Fault::Hold(gate.clone())));
-        let executor = self.pair.executor.address().to_string();
+        let executor = self.services.executor.address().to_string();
         let mut client = self.start(&executor, "deploy", &design, &Uuid::new_v4().to_string());
         says(&mut client, "run ").await;
         let run_id = client
@@ -215,15 +213,15 @@ impl Stage {
             .lines()
             .find_map(|line| line.strip_prefix("run ").map(str::to_owned))
             .unwrap();
-        self.pair
-            .east
+        self.services
+            .east()
             .wait_for(1, |seen: &Seen| seen.is_apply_of("/configmaps/held"))
             .await
             .unwrap();
         client.signal(Signal::INT);
         let request = v1::WatchRunRequest { run_id, after_sequence: 0 };
         let mut events =
-            self.pair.client().await.executor().watch_run(request).await.unwrap().into_inner();
+            self.services.client().await.executor().watch_run(request).await.unwrap().into_inner();
         let cancelled = async {
             loop {
                 let event =
@@ -243,7 +241,7 @@ impl Stage {
         let is_cancelled = said.contains("never OUTCOME_CANCELLED") || said.contains("\nnever: ");
         assert!(is_cancelled && said.contains("Ctrl-C"), "{said}");
         assert!(said.contains(&self.verdict("cancelled")), "{said}");
-        assert_eq!(self.pair.east.applies("/configmaps/never"), 0);
+        assert_eq!(self.services.east().applies("/configmaps/never"), 0);
     }
 
     async fn takes_a_design_down(&self, design: &Design) {

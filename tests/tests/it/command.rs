@@ -19,33 +19,26 @@ mod servers;
 mod snapshots;
 mod traces;
 
-use k8s_openapi::api::core::v1::ConfigMap;
-use kube::Api;
 use switchyard_tests::{
     harness::{
-        clusters::TestCluster,
+        clusters::{cluster_with_controllers, east_and_west},
         manifests::{NEVER_READY, config_map},
         user::User,
-        world::World,
     },
     sandbox::Cluster,
 };
 
-async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
-    Api::namespaced(cluster.client().await.unwrap(), namespace)
-}
-
 async fn records(cluster: &Cluster, name: &str) -> Vec<String> {
-    TestCluster::real(cluster).await.records(name).await
+    cluster.api().await.records(name).await
 }
 
 async fn mode(cluster: &Cluster, namespace: &str) -> String {
-    TestCluster::real(cluster).await.mode(namespace).await
+    cluster.api().await.mode(namespace).await
 }
 
 #[tokio::test]
 async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "command-life").await;
     let secret = |pin| {
         format!(
@@ -90,7 +83,7 @@ async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
             "{text}"
         );
     }
-    let maps = config_maps(cluster, &ns).await;
+    let maps = cluster.config_maps(&ns).await;
     assert!(maps.get_opt("two").await.unwrap().is_none());
 
     user.run("switchyard undeploy --name life -n default -y")
@@ -108,7 +101,7 @@ async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
 
 #[tokio::test]
 async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_copy() {
-    let (kubeconfig, _clusters) = TestCluster::east_and_west().await;
+    let (kubeconfig, _clusters) = east_and_west().await;
     let user = User::new(&kubeconfig.to_string());
     user.write("a.yaml", &config_map("one", "a"));
     let both = "--name copies --context east,west";

@@ -19,7 +19,7 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
-    harness::{design::Design, pair::Pair, stage::Stage},
+    harness::{design::Design, services::Services, stage::Stage},
     programs::Program,
 };
 
@@ -28,18 +28,18 @@ const CONFIG_MAP: (&str, &str) = ("v1", "ConfigMap");
 /// Whether an object has changed is determined from the response alone.
 #[tokio::test]
 async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothing() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("marks").await.unwrap();
-    pair.world.west().client().await.unwrap();
+    let services = Services::shared().await;
+    let namespace = services.sandbox().east().namespace_for("marks").await.unwrap();
+    services.sandbox().west().client().await.unwrap();
     let design = Design::new().config_map("settings", &namespace, &[]);
-    let client = pair.client().await;
+    let client = services.client().await;
     let request = client::deploy(design.text(), &["east"]);
 
     let first = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(first.verdict(), Verdict::Succeeded);
     assert_eq!(first.target("settings", "east").unwrap().change(), Change::Created);
     let api: Api<ConfigMap> =
-        Api::namespaced(pair.world.east().client().await.unwrap(), &namespace);
+        Api::namespaced(services.sandbox().east().client().await.unwrap(), &namespace);
     let object = api.get("settings").await.unwrap();
     let label = |name: &str| object.metadata.labels.as_ref().unwrap()[name].clone();
     let annotation = |name: &str| object.metadata.annotations.as_ref().unwrap()[name].clone();
@@ -67,7 +67,7 @@ async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothi
 /// Without declared dependencies, each component comes after those it needs.
 #[tokio::test]
 async fn namespace_crd_and_what_needs_them_come_in_one_design() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let namespace = format!("whole-{}", &group[..9]);
     let crd = format!(
@@ -92,7 +92,7 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
         )
         .component(&namespace, ("v1", "Namespace"), &[], "{}")
         .drawing("a note");
-    let client = pair.client().await;
+    let client = services.client().await;
     let request = client::deploy(design.text(), &["east", "west"]);
     let plan = client.plan(request.clone()).await.unwrap();
     assert_eq!(plan.header.set_aside.len(), 1);
@@ -100,7 +100,7 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results.len(), 4);
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         let client = cluster.client().await.unwrap();
         let kind = ApiResource::from_gvk_with_plural(
             &GroupVersionKind::gvk(&group, "v1", "Gadget"),
@@ -177,12 +177,14 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
 
 #[tokio::test]
 async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let name = format!("untouched-{}", uuid::Uuid::new_v4().simple());
     let design = Design::new().config_map(&name, "default", &[]);
-    let access =
-        vec![client::kubeconfig("west", pair.world.west().kubeconfig_wrong_token().to_string())];
-    let status = pair
+    let access = vec![client::kubeconfig(
+        "west",
+        services.sandbox().west().kubeconfig_wrong_token().to_string(),
+    )];
+    let status = services
         .client()
         .await
         .run(client::deploy(design.text(), &["east", "west"]), access)
@@ -199,7 +201,7 @@ async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched()
         "{}",
         violations[0].description
     );
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         let events = cluster.audit().unwrap();
         assert!(!events.iter().any(|event| event.uri.contains(&name)), "on {}", cluster.name());
     }
@@ -257,14 +259,14 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
 
 #[tokio::test]
 async fn unknown_field_is_named_with_its_path() {
-    let world = switchyard_tests::harness::world::World::shared().await;
+    let services = Services::with_controllers().await;
     let design = Design::new().component("stray", CONFIG_MAP, &[], "{data: {k: v}, rules: []}");
     for dry_run in [true, false] {
         let request = switchyard_proto::v1::PlanRequest {
             dry_run,
             ..client::deploy(design.text(), &["main"])
         };
-        let outcome = world.run(request).await;
+        let outcome = services.run(request).await;
         let error = outcome.target("stray", "main").unwrap().error.as_ref().unwrap();
         assert_eq!((error.reason.as_str(), error.causes[0].field.as_str()), ("INVALID", "rules"));
         assert!(

@@ -12,10 +12,10 @@ use switchyard_tests::{
     client::{self, Client, TraceParent},
     fault::Seen,
     harness::{
-        clusters::scripted_cluster,
+        clusters::{SHOP, scripted_cluster},
         design::Design,
-        pair::{SHOP, ScriptedPair},
         serve::Served,
+        services::Services,
         wait::{LIMIT, eventually},
     },
     programs::Program,
@@ -60,13 +60,14 @@ fn assert_refused<T: std::fmt::Debug>(response: Result<T, Status>, reason: &str,
 
 #[tokio::test]
 async fn deploy_keeps_a_revision_and_a_repeated_request_gets_the_same_run() {
-    let pair = ScriptedPair::start().await;
-    let client = pair.client().await;
+    let services = Services::scripted().await;
+    let client = services.client().await;
     let labels = [("team".to_owned(), "web".to_owned())].into();
     let first = DeployRequest { request_id: "first".into(), labels, ..request() };
     // A name beside an id is a warning of the planner.
     let first = with_plan(&first, |plan| plan.name = "unused".into());
-    let revisions = || pair.east.count(|seen| seen.is_write() && seen.path.contains("/secrets"));
+    let revisions =
+        || services.east().count(|seen| seen.is_write() && seen.path.contains("/secrets"));
 
     let without =
         DeployRequest { without_revisions: true, request_id: String::new(), ..first.clone() };
@@ -86,8 +87,8 @@ async fn deploy_keeps_a_revision_and_a_repeated_request_gets_the_same_run() {
 
 #[tokio::test]
 async fn problems_of_a_design_reach_the_caller_as_the_planner_has_sent_them() {
-    let pair = ScriptedPair::start().await;
-    let client = pair.client().await;
+    let services = Services::scripted().await;
+    let client = services.client().await;
     let design = Design::new().config_map("one", SHOP, &["nobody"]);
     let plan = client::deploy(design.text(), &["east"]);
     let invalid = DeployRequest { plan: Some(plan.clone()), ..Default::default() };
@@ -108,8 +109,8 @@ async fn problems_of_a_design_reach_the_caller_as_the_planner_has_sent_them() {
 
 #[tokio::test]
 async fn ciphertext_is_refused_before_any_write() {
-    let pair = ScriptedPair::start().await;
-    let client = pair.client().await;
+    let services = Services::scripted().await;
+    let client = services.client().await;
     let secret = "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {password: \
                   'ENC[AES256_GCM,data:YQ==,iv:Yg==,tag:Yw==,type:str]'}}";
     let plan = PlanRequest { name: "login".into(), ..client::deploy(secret.to_owned(), &["east"]) };
@@ -117,17 +118,17 @@ async fn ciphertext_is_refused_before_any_write() {
     let response = client.deploy(DeployRequest { plan: Some(plan), ..Default::default() }).await;
 
     assert_refused(response, "DESIGN_INVALID", "SOPS has encrypted");
-    assert_eq!(pair.east.count(|seen| seen.is_write()), 0);
+    assert_eq!(services.east().count(|seen| seen.is_write()), 0);
 }
 
 #[tokio::test]
 async fn stages_without_a_store_are_refused() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
 
-    let refused = responses(&pair.client().await, with_stages(&request())).await;
+    let refused = responses(&services.client().await, with_stages(&request())).await;
 
     assert_refused(refused, "ROLLOUT_REFUSED", "--store");
-    assert_eq!(pair.east.count(Seen::is_write), 0);
+    assert_eq!(services.east().count(Seen::is_write), 0);
 }
 
 #[tokio::test]
@@ -176,11 +177,11 @@ async fn serve_has_both_services_and_keeps_its_runs_across_a_restart() {
 async fn planner_and_run_are_below_the_span_of_deploy() {
     let collector = Collector::start().await.unwrap();
     let planner = Program::Planner.prepare().traced(&collector.otlp_url()).start().await.unwrap();
-    let pair = ScriptedPair::start().await;
-    let executor = pair.another_executor().arg("--planner").arg(planner.url());
+    let services = Services::scripted().await;
+    let executor = services.another_executor().arg("--planner").arg(planner.url());
     let executor = executor.traced(&collector.otlp_url()).start().await.unwrap();
     let parent = TraceParent::random();
-    let client = pair.client_of(&executor).await.traced(parent.clone());
+    let client = services.client_of(&executor).await.traced(parent.clone());
 
     let outcome = client.deploy(request()).await;
 

@@ -66,7 +66,7 @@ async fn values(stage: &Stage) -> String {
     let mut values = Vec::new();
     for cluster in [&stage.east, &stage.west] {
         for name in ["a", "b", "c"] {
-            let map = stage.read(cluster, &stage.path("v1/configmaps", name)).await;
+            let map = cluster.api().read(&stage.path("v1/configmaps", name)).await;
             values.extend(map.map(|map| format!("{name}={}", map["data"]["v"].as_str().unwrap())));
         }
     }
@@ -213,16 +213,14 @@ async fn revert_keeps_a_bound_claim_and_restores_the_hooks_of_each_cluster() {
     let run = stage.run_design(version("2", format!("---\n{claim}\n"))).await;
     let path = stage.path("v1/persistentvolumeclaims", "data");
     for cluster in [&stage.east, &stage.west] {
-        let bind = http::Request::patch(format!("{path}/status"))
-            .header("content-type", "application/merge-patch+json")
-            .body(json!({"status": {"phase": "Bound"}}).to_string().into());
-        assert_eq!(cluster.bypass(bind.unwrap()).await.code(), 200);
+        let bound = json!({"status": {"phase": "Bound"}});
+        cluster.api().write("PATCH", &format!("{path}/status"), &bound).await;
     }
 
     let reverted = revert(&stage, &run).await.unwrap();
 
     assert_eq!(reverted.verdict(), Verdict::Succeeded, "{:?}", reverted.summary);
-    let claim = stage.read(&stage.west, &path).await.unwrap();
+    let claim = stage.west.api().read(&path).await.unwrap();
     assert_eq!(claim["metadata"]["deletionTimestamp"], json!(null));
 
     // The delete hook that an undeploy by name runs is the recorded one.

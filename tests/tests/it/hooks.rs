@@ -11,20 +11,16 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     fault::{Canned, Fault, Rule},
     harness::{
-        objects::{image, in_shop, path, with, workload},
+        objects::{annotated, image, in_shop, path, with, workload},
         outcomes::{assert_failed, changed},
         request::manifests,
         stage::controlled_stage,
+        team::Team,
         wait::eventually,
-        workspace::{Case, ScriptedCase},
     },
 };
 
 const PRE: &str = "pre-install,pre-upgrade";
-
-fn annotated(object: &Value, annotations: Value) -> Value {
-    with(object, "metadata annotations", annotations)
-}
 
 fn hook(object: &Value, events: &str) -> Value {
     annotated(object, json!({"helm.sh/hook": events}))
@@ -41,16 +37,16 @@ fn as_job(object: &Value, image: &str) -> Value {
     with(&with(object, "apiVersion", "batch/v1"), "spec", spec)
 }
 
-fn job<C, A>(case: &Case<C, A>, name: &str, image: &str) -> Value {
-    as_job(&case.object("Job", name), image)
+fn job(team: &Team, name: &str, image: &str) -> Value {
+    as_job(&team.object("Job", name), image)
 }
 
-async fn uid_of(case: &Case, object: &Value) -> Value {
-    case.live(object).await["metadata"]["uid"].take()
+async fn uid_of(team: &Team, object: &Value) -> Value {
+    team.live(object).await["metadata"]["uid"].take()
 }
 
-async fn names_in(case: &Case, resource: &str) -> Vec<String> {
-    let list = case.api.send("GET", &resource.replace("NS", &case.id), &Value::Null).await.unwrap();
+async fn names_in(team: &Team, resource: &str) -> Vec<String> {
+    let list = team.api.send("GET", &resource.replace("NS", &team.id), &Value::Null).await.unwrap();
     list["items"]
         .as_array()
         .unwrap()
@@ -62,16 +58,16 @@ async fn names_in(case: &Case, resource: &str) -> Vec<String> {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hooks_run_only_where_there_is_a_reason() {
-    let case = ScriptedCase::on_loopback().await;
-    let config = case.config_map("app", "1");
-    let marker = hook(&case.config_map("marker", "a"), PRE);
-    let uid = || case.get(&marker).map(|mut live| live["metadata"]["uid"].take());
+    let team = Team::scripted_with_controllers().await;
+    let config = team.config_map("app", "1");
+    let marker = hook(&team.config_map("marker", "a"), PRE);
+    let uid = || team.stored(&marker).map(|mut live| live["metadata"]["uid"].take());
     let expect = async |arguments: &str, objects: &[&Value], because: Option<&str>| {
         let before = uid();
-        let preview = case.run(&format!("deploy --dry-run {arguments}"), objects).await;
+        let preview = team.run_with(&format!("deploy --dry-run {arguments}"), objects).await;
         preview.ends(0, &[because.unwrap_or("")]);
         assert_eq!(preview.out.contains("> run"), because.is_some(), "{}", preview.out);
-        case.run(&format!("deploy {arguments}"), objects).await.ends(0, &[]);
+        team.run_with(&format!("deploy {arguments}"), objects).await.ends(0, &[]);
         assert_eq!(Some(uid().unwrap()) != before, because.is_some(), "{arguments} {because:?}");
     };
     expect(
@@ -81,48 +77,46 @@ async fn hooks_run_only_where_there_is_a_reason() {
     )
     .await;
     expect("--prune", &[&config, &marker], None).await;
-    case.user
-        .run(&format!("switchyard diff -f app.yaml --name {}", case.id))
+    team.user
+        .run(&format!("switchyard diff -f app.yaml --name {}", team.id))
         .await
         .ends(0, &["nothing to change"]);
     expect("--hooks always", &[&config, &marker], Some("pre-upgrade hook")).await;
-    let config = case.config_map("app", "2");
-    let more = case.config_map("more", "1");
+    let config = team.config_map("app", "2");
+    let more = team.config_map("more", "1");
     expect("", &[&config, &more, &marker], Some("an object changes")).await;
     expect("", &[&config, &marker], None).await;
     expect("--prune", &[&config, &marker], Some("an object changes")).await;
     // Restoring what was deployed is no upgrade.
-    case.delete(&config).await;
+    team.api.remove(&path(&config)).await;
     expect("", &[&config, &marker], None).await;
-    assert!(case.has(&config));
-    let changed = hook(&case.config_map("marker", "b"), PRE);
+    assert!(team.is_stored(&config));
+    let changed = hook(&team.config_map("marker", "b"), PRE);
     expect("", &[&config, &changed], Some("a hook is new or has changed")).await;
-    expect("--no-hooks", &[&case.config_map("app", "3"), &changed], None).await;
+    expect("--no-hooks", &[&team.config_map("app", "3"), &changed], None).await;
     let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
-    case.api.add(Rule::patch("/configmaps/more", invalid));
-    case.run("deploy --no-hooks", &[&config, &changed, &more]).await.ends(4, &[]);
+    team.proxy().add(Rule::patch("/configmaps/more", invalid));
+    team.run_with("deploy --no-hooks", &[&config, &changed, &more]).await.ends(4, &[]);
     expect("", &[&config, &changed], Some("the last run did not succeed")).await;
 
     // A hook that the files no longer have is no left-over, and the record goes with the last one.
-    case.run("deploy --prune", &[&config]).await.ends(0, &[": 1 unchanged"]);
-    assert!(case.has(&marker));
+    team.run_with("deploy --prune", &[&config]).await.ends(0, &[": 1 unchanged"]);
+    assert!(team.is_stored(&marker));
     let records = "/api/v1/namespaces/shop/secrets?labelSelector=switchyard.dev/hooks-of";
-    let records = case.api.bypass(http::Request::get(records).body(Default::default()).unwrap());
-    let records: Value = serde_json::from_slice(records.await.body()).unwrap();
-    assert_eq!(records["items"], json!([]));
+    assert_eq!(team.api.list(records).await, [Value::Null; 0]);
 }
 
 #[tokio::test]
 async fn failed_migration_holds_the_release_back_and_runs_again() {
-    let case = Case::new("hooks-fail").await;
-    let web = |image| workload(&case.object("Deployment", "web"), image, &[]);
-    let migrate = |image| hook(&job(&case, "migrate", image), PRE);
-    case.run("deploy", &[&migrate("v1"), &web("v1")])
+    let team = Team::new("hooks-fail").await;
+    let web = |image| workload(&team.object("Deployment", "web"), image, &[]);
+    let migrate = |image| hook(&job(&team, "migrate", image), PRE);
+    team.run_with("deploy", &[&migrate("v1"), &web("v1")])
         .await
         .ends(0, &["ran Job", "pre-install", "1 hook ran"]);
     let mut uids = Vec::new();
     for _ in 0..2 {
-        let failed = case.run("deploy", &[&migrate("fails"), &web("v2")]).await;
+        let failed = team.run_with("deploy", &[&migrate("fails"), &web("v2")]).await;
         failed.ends(
             4,
             &[
@@ -132,12 +126,12 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
                 "partly changed",
             ],
         );
-        uids.push(uid_of(&case, &migrate("fails")).await);
+        uids.push(uid_of(&team, &migrate("fails")).await);
     }
-    assert!(uids[0] != uids[1] && image(&case.live(&web("v1")).await) == "v1");
+    assert!(uids[0] != uids[1] && image(&team.live(&web("v1")).await) == "v1");
 
-    let check = hook(&job(&case, "check", "fails"), "post-upgrade");
-    let rolled_back = case.run("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
+    let check = hook(&job(&team, "check", "fails"), "post-upgrade");
+    let rolled_back = team.run_with("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
     rolled_back.ends(
         4,
         &[
@@ -145,7 +139,7 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
             "does not undo what hooks have done; these have run: check, migrate",
         ],
     );
-    assert_eq!(image(&case.live(&web("v1")).await), "v1");
+    assert_eq!(image(&team.live(&web("v1")).await), "v1");
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,166 +161,168 @@ async fn migration_that_does_not_end_holds_the_release_back_and_runs_again() {
 
 #[tokio::test]
 async fn generated_password_outlives_upgrades_and_a_repeated_install() {
-    let case = ScriptedCase::on_loopback().await;
+    let team = Team::scripted_with_controllers().await;
     let secret = |key: &str| {
-        hook(&with(&case.object("Secret", "key"), "stringData key", key), "pre-install")
+        hook(&with(&team.object("Secret", "key"), "stringData key", key), "pre-install")
     };
-    let check = |image| hook(&job(&case, "check", image), "post-install");
-    case.run("deploy", &[&secret("first"), &case.config_map("app", "1"), &check("fails")])
+    let check = |image| hook(&job(&team, "check", image), "post-install");
+    team.run_with("deploy", &[&secret("first"), &team.config_map("app", "1"), &check("fails")])
         .await
         .ends(4, &[]);
-    let first = case.get(&secret("")).unwrap();
-    case.run("deploy", &[&secret("second"), &case.config_map("app", "1"), &check("v1")])
+    let first = team.stored(&secret("")).unwrap();
+    team.run_with("deploy", &[&secret("second"), &team.config_map("app", "1"), &check("v1")])
         .await
         .ends(0, &["post-install"]);
-    case.run("deploy --prune", &[&secret("third"), &case.config_map("app", "2")])
+    team.run_with("deploy --prune", &[&secret("third"), &team.config_map("app", "2")])
         .await
         .ends(0, &[": 1 configured"]);
-    assert_eq!(case.get(&secret("")).unwrap(), first);
+    assert_eq!(team.stored(&secret("")).unwrap(), first);
 }
 
 #[tokio::test]
 async fn what_helm_has_installed_is_upgraded() {
-    let case = Case::new("hooks-adopt").await;
-    let config = case.config_map("app", "1");
-    let secret = hook(&case.object("Secret", "key"), "pre-install");
-    case.api
+    let team = Team::new("hooks-adopt").await;
+    let config = team.config_map("app", "1");
+    let secret = hook(&team.object("Secret", "key"), "pre-install");
+    team.api
         .restore(&annotated(&config, json!({"meta.helm.sh/release-name": "app"})))
         .await
         .unwrap();
-    let first = case.api.restore(&secret).await.unwrap();
-    let marker = hook(&case.config_map("marker", "a"), "pre-upgrade");
-    case.api.restore(&marker).await.unwrap();
-    let ran = case.run("deploy --take-ownership", &[&config, &secret, &marker]).await;
+    let first = team.api.restore(&secret).await.unwrap();
+    let marker = hook(&team.config_map("marker", "a"), "pre-upgrade");
+    team.api.restore(&marker).await.unwrap();
+    let ran = team.run_with("deploy --take-ownership", &[&config, &secret, &marker]).await;
     ran.ends(0, &["pre-upgrade", "1 hook ran"]);
-    assert_eq!(case.live(&secret).await, first);
+    assert_eq!(team.live(&secret).await, first);
 }
 
 #[tokio::test]
 async fn hook_deletes_no_data_and_nothing_of_others() {
-    let case = Case::new("hooks-spare").await;
+    let team = Team::new("hooks-spare").await;
     let policy = |object: &Value, more: Value| {
         let mut annotations =
             json!({"helm.sh/hook": PRE, "helm.sh/hook-delete-policy": "before-hook-creation"});
         annotations.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         annotated(object, annotations)
     };
-    let claim = policy(&case.object("PersistentVolumeClaim", "data"), json!({}));
-    let kept = policy(&case.config_map("kept", "a"), json!({"helm.sh/resource-policy": "keep"}));
+    let claim = policy(&team.object("PersistentVolumeClaim", "data"), json!({}));
+    let kept = policy(&team.config_map("kept", "a"), json!({"helm.sh/resource-policy": "keep"}));
     let copy = |value| {
         policy(
-            &case.config_map("app", value),
+            &team.config_map("app", value),
             json!({"helm.sh/hook-delete-policy": "hook-succeeded"}),
         )
     };
     let generated = with(
-        &hook(&job(&case, "", "v1"), PRE),
+        &hook(&job(&team, "", "v1"), PRE),
         "metadata",
         json!({"generateName": "x-", "annotations": {"helm.sh/hook": PRE}}),
     );
     let mut uids = Vec::new();
     for value in ["1", "2"] {
-        case.run(
+        team.run_with(
             "deploy",
-            &[&claim, &kept, &copy(value), &case.config_map("app", value), &generated],
+            &[&claim, &kept, &copy(value), &team.config_map("app", value), &generated],
         )
         .await
         .ends(0, &[]);
         uids.push([
-            uid_of(&case, &claim).await,
-            uid_of(&case, &kept).await,
-            uid_of(&case, &copy(value)).await,
+            uid_of(&team, &claim).await,
+            uid_of(&team, &kept).await,
+            uid_of(&team, &copy(value)).await,
         ]);
     }
     assert_eq!(uids[0], uids[1]);
-    assert_eq!(case.live(&copy("")).await["metadata"]["annotations"]["helm.sh/hook"], Value::Null);
-    assert_eq!(names_in(&case, "/apis/batch/v1/namespaces/NS/jobs").await.len(), 2);
+    assert_eq!(team.live(&copy("")).await["metadata"]["annotations"]["helm.sh/hook"], Value::Null);
+    assert_eq!(names_in(&team, "/apis/batch/v1/namespaces/NS/jobs").await.len(), 2);
 
-    let theirs = case.api.restore(&case.config_map("theirs", "theirs")).await.unwrap();
-    let objects = [&case.config_map("app", "3"), &hook(&case.config_map("theirs", "ours"), PRE)];
-    case.run("deploy --dry-run", &objects).await.ends(4, &["would fail", "exists and is no hook"]);
-    case.run("deploy", &objects).await.ends(4, &["[NOT_OURS]"]);
-    assert_eq!(case.live(&theirs).await, theirs);
+    let theirs = team.api.restore(&team.config_map("theirs", "theirs")).await.unwrap();
+    let objects = [&team.config_map("app", "3"), &hook(&team.config_map("theirs", "ours"), PRE)];
+    team.run_with("deploy --dry-run", &objects)
+        .await
+        .ends(4, &["would fail", "exists and is no hook"]);
+    team.run_with("deploy", &objects).await.ends(4, &["[NOT_OURS]"]);
+    assert_eq!(team.live(&theirs).await, theirs);
 }
 
 #[tokio::test]
 async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approved_as_unchanged() {
-    let case = ScriptedCase::on_loopback().await;
-    let config = case.config_map("app", "1");
-    case.run("deploy", &[&config]).await.ends(0, &[]);
-    let job = hook(&with(&job(&case, "clean", "v1"), "spec suspend", true), "pre-upgrade");
-    let line = case.line("deploy", &[&config, &job]).replace(" -y", "");
-    let mut going = case.user.on_terminal(&line).await;
+    let team = Team::scripted_with_controllers().await;
+    let config = team.config_map("app", "1");
+    team.run_with("deploy", &[&config]).await.ends(0, &[]);
+    let job = hook(&with(&job(&team, "clean", "v1"), "spec suspend", true), "pre-upgrade");
+    let line = team.line("deploy", &[&config, &job]).replace(" -y", "");
+    let mut going = team.user.on_terminal(&line).await;
     going.until("[y/N]").await;
     going.types("y\n").await;
-    eventually("the Job of the hook", async || case.has(&job)).await;
-    case.delete(&config).await;
-    case.edit(&job, |job| job["spec"]["suspend"] = false.into());
+    eventually("the Job of the hook", async || team.is_stored(&job)).await;
+    team.api.remove(&path(&config)).await;
+    team.edit_stored(&job, |job| job["spec"]["suspend"] = false.into());
     going.end().await.ends(0, &["1 created, 1 hook ran"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deployment() {
-    let mut case = Case::new("hooks-name").await;
-    let default_namespace = case.id.clone();
-    case.id += "-own";
-    let namespace = case.cluster_scoped("Namespace");
-    let account = hook(&case.object("ServiceAccount", "hooks"), "pre-install,pre-delete");
+    let mut team = Team::new("hooks-name").await;
+    let default_namespace = team.id.clone();
+    team.id += "-own";
+    let namespace = team.cluster_scoped("Namespace");
+    let account = hook(&team.object("ServiceAccount", "hooks"), "pre-install,pre-delete");
     let [before, after] =
-        ["pre-delete", "post-delete"].map(|event| hook(&job(&case, event, "v1"), event));
-    let test = |image| hook(&job(&case, "test", image), "test");
+        ["pre-delete", "post-delete"].map(|event| hook(&job(&team, event, "v1"), event));
+    let test = |image| hook(&job(&team, "test", image), "test");
     let by_name = async |arguments: &str| {
-        case.user.run(&format!("switchyard {arguments} --name {}", case.id)).await
+        team.user.run(&format!("switchyard {arguments} --name {}", team.id)).await
     };
     by_name("test").await.ends(4, &[]).notes(&["no test hook was found"]);
-    let config = case.config_map("app", "1");
-    case.run("deploy", &[&namespace, &config, &account, &before, &after, &test("v1")])
+    let config = team.config_map("app", "1");
+    team.run_with("deploy", &[&namespace, &config, &account, &before, &after, &test("v1")])
         .await
         .ends(0, &["1 hook ran"]);
     assert_eq!(
-        names_in(&case, &format!("/api/v1/namespaces/{default_namespace}/secrets")).await,
+        names_in(&team, &format!("/api/v1/namespaces/{default_namespace}/secrets")).await,
         [""; 0]
     );
     by_name("test").await.ends(0, &["ran Job", "/test test", "1 hook ran"]);
-    case.line("", &[&config, &test("fails")]);
+    team.line("", &[&config, &test("fails")]);
     by_name("test -f app.yaml").await.ends(4, &["a test hook, has failed"]);
 
-    let failing = hook(&job(&case, "pre-delete", "fails"), "pre-delete");
-    case.run("deploy", &[&namespace, &config, &account, &failing, &after]).await.ends(0, &[]);
+    let failing = hook(&job(&team, "pre-delete", "fails"), "pre-delete");
+    team.run_with("deploy", &[&namespace, &config, &account, &failing, &after]).await.ends(0, &[]);
     by_name("undeploy -y").await.ends(4, &["a pre-delete hook, has failed"]);
-    assert!(case.api.has(&config).await && !case.api.has(&after).await);
-    case.run("deploy", &[&namespace, &config, &account, &before, &after]).await.ends(0, &[]);
+    assert!(team.api.has(&config).await && !team.api.has(&after).await);
+    team.run_with("deploy", &[&namespace, &config, &account, &before, &after]).await.ends(0, &[]);
     by_name("undeploy --dry-run").await.ends(0, &["3 to run, 2 to DELETE"]);
     by_name("undeploy -y --timeout 5m").await.ends(0, &["2 deleted, 3 hooks ran"]);
-    assert!(!case.api.has(&namespace).await);
+    assert!(!team.api.has(&namespace).await);
 
     let all = [&namespace, &config, &account, &before, &after];
-    case.run("deploy", &all).await.ends(0, &["pre-install"]);
-    case.run("undeploy --timeout 5m", &all).await.ends(0, &["2 deleted, 3 hooks ran"]);
-    case.run("undeploy", &all).await.ends(0, &[": 2 absent"]);
+    team.run_with("deploy", &all).await.ends(0, &["pre-install"]);
+    team.run_with("undeploy --timeout 5m", &all).await.ends(0, &["2 deleted, 3 hooks ran"]);
+    team.run_with("undeploy", &all).await.ends(0, &[": 2 absent"]);
 }
 
 #[tokio::test]
 async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
-    let case = ScriptedCase::on_loopback().await;
+    let team = Team::scripted_with_controllers().await;
     let password = BASE64_STANDARD.encode("canary-of-the-cluster");
-    let live = with(&case.object("Secret", "existing"), "data password", password);
-    case.cluster.create(&live);
+    let live = with(&team.object("Secret", "existing"), "data password", password);
+    team.scripted_cluster().create(&live);
     let planned = hook(
-        &with(&case.object("Secret", "planned"), "stringData token", "canary-of-the-plan"),
+        &with(&team.object("Secret", "planned"), "stringData token", "canary-of-the-plan"),
         PRE,
     );
     let pod = with(
-        &case.object("Pod", "task"),
+        &team.object("Pod", "task"),
         "spec",
         workload(&Value::Null, "never", &[&live])["spec"]["template"]["spec"].take(),
     );
     let pod = hook(&with(&pod, "spec restartPolicy", "Never"), PRE);
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
-    case.api.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
-    let going = case.start("deploy --report r.html", &[&planned, &pod]).await;
-    eventually("the pod of the hook", async || case.has(&pod)).await;
+    team.proxy().add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
+    let going = team.start_with("deploy --report r.html", &[&planned, &pod]).await;
+    eventually("the pod of the hook", async || team.is_stored(&pod)).await;
     let container = json!({
         "name": "c",
         "image": "i",
@@ -336,7 +332,7 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
         "state": {"terminated": {"exitCode": 3}},
     });
     let status = json!({"phase": "Failed", "containerStatuses": [container]});
-    case.edit(&pod, |pod| pod["status"] = status);
+    team.edit_stored(&pod, |pod| pod["status"] = status);
 
     let ran = going.end().await;
     ran.ends(
@@ -347,7 +343,7 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
             "no such table",
         ],
     );
-    let report = case.user.run("cat r.html").await.out;
+    let report = team.user.run("cat r.html").await.out;
     assert!(
         report.contains("no such table")
             && !(report + &ran.out).contains("canary")
@@ -398,32 +394,32 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
 
 #[tokio::test]
 async fn credentials_without_rights_to_secrets_run_hooks_each_time_and_are_told_why() {
-    let case = Case::new("hooks-rights").await;
+    let team = Team::new("hooks-rights").await;
     let verbs = ["get", "list", "watch", "create", "patch", "delete"];
-    case.cluster.grant_in(&case.id, &case.id, &verbs, "", &["configmaps"]).await.unwrap();
-    case.user.write("narrow", &case.cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
-    let objects = [&case.config_map("app", "1"), &hook(&case.config_map("marker", ""), PRE)];
-    let flags = format!("--kubeconfig narrow -n {}", case.id);
+    team.cluster().grant_in(&team.id, &team.id, &verbs, "", &["configmaps"]).await.unwrap();
+    team.user.write("narrow", &team.cluster().kubeconfig_for(&team.id, &[]).unwrap().to_string());
+    let objects = [&team.config_map("app", "1"), &hook(&team.config_map("marker", ""), PRE)];
+    let flags = format!("--kubeconfig narrow -n {}", team.id);
     for event in ["pre-install", "pre-upgrade"] {
-        case.run(&format!("deploy {flags}"), &objects)
+        team.run_with(&format!("deploy {flags}"), &objects)
             .await
             .ends(0, &[event, "so hooks run in every deployment"]);
     }
-    case.user
-        .run(&format!("switchyard diff -f app.yaml --name {} {flags}", case.id))
+    team.user
+        .run(&format!("switchyard diff -f app.yaml --name {} {flags}", team.id))
         .await
         .ends(0, &["nothing to change"]);
-    case.run(&format!("undeploy {flags}"), &objects).await.ends(0, &["1 deleted"]);
+    team.run_with(&format!("undeploy {flags}"), &objects).await.ends(0, &["1 deleted"]);
 }
 
 #[tokio::test]
 async fn unknown_field_does_not_keep_a_recorded_hook_from_running() {
-    let case = Case::new("hooks-unknown-field").await;
-    let mut job = hook(&job(&case, "farewell", "v1"), "pre-delete");
+    let team = Team::new("hooks-unknown-field").await;
+    let mut job = hook(&job(&team, "farewell", "v1"), "pre-delete");
     job["spec"]["template"]["spec"]["containers"][0]["imagePolicy"] = "Always".into();
-    case.run("deploy", &[&case.config_map("app", "1"), &job]).await.ends(0, &[]);
-    case.run("undeploy --dry-run", &[]).await.ends(0, &["> run Job"]);
-    case.run("undeploy", &[])
+    team.run_with("deploy", &[&team.config_map("app", "1"), &job]).await.ends(0, &[]);
+    team.run_with("undeploy --dry-run", &[]).await.ends(0, &["> run Job"]);
+    team.run_with("undeploy", &[])
         .await
         .ends(0, &["ran Job", "left out, because the schema does not allow it", "1 deleted"]);
 }
@@ -431,23 +427,24 @@ async fn unknown_field_does_not_keep_a_recorded_hook_from_running() {
 #[tokio::test]
 async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_nor_installed_again()
 {
-    let case = Case::new("hooks-legacy").await;
-    let secret = |key: &str| with(&case.object("Secret", "key"), "stringData key", key);
-    case.run(
+    let team = Team::new("hooks-legacy").await;
+    let secret = |key: &str| with(&team.object("Secret", "key"), "stringData key", key);
+    team.run_with(
         "deploy",
-        &[&secret("first"), &job(&case, "migrate", "v1"), &case.config_map("app", "1")],
+        &[&secret("first"), &job(&team, "migrate", "v1"), &team.config_map("app", "1")],
     )
     .await
     .ends(0, &[]);
-    for (object, events) in [(secret(""), "pre-install"), (job(&case, "migrate", "v1"), PRE)] {
-        case.api.edit(&object, json!({"annotations": {"helm.sh/hook": events}})).await;
+    for (object, events) in [(secret(""), "pre-install"), (job(&team, "migrate", "v1"), PRE)] {
+        team.api.edit(&object, json!({"annotations": {"helm.sh/hook": events}})).await;
     }
-    let first = case.live(&secret("")).await;
+    let first = team.live(&secret("")).await;
 
-    let hooks = [hook(&secret("second"), "pre-install"), hook(&job(&case, "migrate", "v2"), PRE)];
-    let ran =
-        case.run("deploy --prune", &[&hooks[0], &hooks[1], &case.config_map("app", "2")]).await;
+    let hooks = [hook(&secret("second"), "pre-install"), hook(&job(&team, "migrate", "v2"), PRE)];
+    let ran = team
+        .run_with("deploy --prune", &[&hooks[0], &hooks[1], &team.config_map("app", "2")])
+        .await;
 
     ran.ends(0, &["pre-upgrade", "1 hook ran"]);
-    assert_eq!(case.live(&secret("")).await, first);
+    assert_eq!(team.live(&secret("")).await, first);
 }

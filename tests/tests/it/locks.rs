@@ -7,7 +7,6 @@ mod record;
 
 use std::{fs, time::Duration};
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{CancelledBy, Outcome, Verdict};
 use switchyard_service::status::ErrorReason;
@@ -34,8 +33,9 @@ use tonic_types::StatusExt as _;
 /// Returns the executor's Leases of a design on the clusters east or west.
 async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
     let cluster = if cluster == "east" { &stage.east } else { &stage.west };
-    let list = stage
-        .read(cluster, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases")
+    let list = cluster
+        .api()
+        .read("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases")
         .await
         .unwrap();
     let mut leases = list["items"].as_array().unwrap().clone();
@@ -155,12 +155,11 @@ async fn left_behind(stage: &Stage, design: &str, term: u64) -> String {
 /// Gives a Lease to another holder, under the field manager that its executor would have.
 async fn take_over(stage: &Stage, path: &str, holder: &str, term: u64) {
     let change = json!({"spec": {"holderIdentity": holder, "leaseDurationSeconds": term}});
-    let request = http::Request::patch(format!("{path}?fieldManager=switchyard-{holder}"))
-        .header("content-type", "application/merge-patch+json")
-        .body(Bytes::from(change.to_string()));
-
-    let response = stage.east.bypass(request.unwrap()).await;
-    assert_eq!(response.code(), 200, "{response:?}");
+    stage
+        .east
+        .api()
+        .write("PATCH", &format!("{path}?fieldManager=switchyard-{holder}"), &change)
+        .await;
 }
 
 /// The Lease of a dead executor is free when its term has ended by the API server's clock, and not
@@ -227,7 +226,7 @@ async fn run_whose_lock_was_taken_over_stops() {
         outcome.summary
     );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
-    let lease = stage.read(&stage.east, &path).await.unwrap();
+    let lease = stage.east.api().read(&path).await.unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "other");
 }
 
@@ -495,7 +494,7 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
         .unwrap()
         .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    stage.delete(&stage.east, &path).await;
+    stage.east.api().remove(&path).await;
     let outcome = locked.end().await;
     assert_lost(&stage, &outcome, "its Lease on cluster east is gone");
     assert!(leases(&stage, "east", &design).await.is_empty());

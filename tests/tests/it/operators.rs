@@ -248,7 +248,7 @@ async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollba
 
     let pod = with(&pod(), "metadata finalizers", json!(["example.com/grace-period"]));
     stage.east.scripted().create(&pod);
-    stage.delete(&stage.east, &path(&pod)).await;
+    stage.east.api().remove(&path(&pod)).await;
     let is_healed = Cell::new(false);
     stage.east.add(Rule::get("/pods", Fault::Respond(Canned::status(500))));
     let cluster = async {

@@ -16,10 +16,11 @@ mod variables;
 
 use futures::future::join_all;
 use switchyard_tests::{
+    fault::Proxy,
     harness::{
-        clusters::TestCluster,
+        api::ClusterApi,
+        clusters::{cluster_with_controllers, scripted},
         user::{Going, Ran, User},
-        world::World,
     },
     sandbox::{Cluster, Kubeconfig, Sandbox, Tool},
 };
@@ -35,13 +36,15 @@ struct Team {
     id: String,
     /// The keys of its environment.
     environment: String,
-    clusters: Vec<TestCluster>,
+    clusters: Vec<ClusterApi>,
+    /// The proxies of the clusters, if these are scripted.
+    proxies: Vec<Proxy>,
 }
 
 impl Team {
     /// Has one cluster, with controllers.
     async fn new(test: &str) -> Self {
-        let cluster = World::shared().await.cluster();
+        let cluster = cluster_with_controllers().await;
         let (user, id) = User::of(cluster, test).await;
         Self::with(user, id, &[cluster]).await
     }
@@ -64,38 +67,39 @@ impl Team {
 
     async fn scripted_without_namespace(test: &str, names: &[&str]) -> Self {
         let mut kubeconfig = Kubeconfig::new();
-        let mut clusters = Vec::new();
+        let mut proxies = Vec::new();
         for name in names {
-            let cluster = TestCluster::scripted(name).await;
+            let cluster = scripted(name).await;
             cluster.refuse_service("web");
-            kubeconfig = kubeconfig.merge(cluster.proxy().kubeconfig());
-            clusters.push(cluster);
+            kubeconfig = kubeconfig.merge(cluster.kubeconfig());
+            proxies.push(cluster);
         }
 
         let user = User::in_namespace(&kubeconfig, test);
-        Self::assemble(user, test.to_owned(), names, clusters).await
+        let clusters = proxies.iter().map(Proxy::api).collect();
+        Self { proxies, ..Self::assemble(user, test.to_owned(), names, clusters).await }
     }
 
     async fn with(user: User, id: String, clusters: &[&Cluster]) -> Self {
         let names: Vec<_> = clusters.iter().map(|cluster| cluster.name()).collect();
-        let clusters = join_all(clusters.iter().map(|cluster| TestCluster::real(cluster))).await;
+        let clusters = join_all(clusters.iter().map(|cluster| cluster.api())).await;
         Self::assemble(user, id, &names, clusters).await
     }
 
-    async fn assemble(user: User, id: String, names: &[&str], clusters: Vec<TestCluster>) -> Self {
+    async fn assemble(user: User, id: String, names: &[&str], clusters: Vec<ClusterApi>) -> Self {
         user.install(Tool::Helm, "helm").await;
         user.install(Tool::Kubectl, "kubectl").await;
 
         let entries =
             names.iter().map(|name| format!("{{name: {name}, labels: {{region: {name}}}}}"));
         let environment = format!("clusters: [{}]", entries.collect::<Vec<_>>().join(", "));
-        Self { user, id, environment, clusters }
+        Self { user, id, environment, clusters, proxies: Vec::new() }
     }
 
     /// Creates the namespace on its scripted clusters.
     fn add_namespace(&self) {
-        for cluster in &self.clusters {
-            cluster.proxy().scripted().add_namespace(&self.id);
+        for proxy in &self.proxies {
+            proxy.scripted().add_namespace(&self.id);
         }
     }
 

@@ -20,7 +20,9 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::{self, Execution},
     fault::{Canned, Fault, Rule, Seen},
-    harness::{controllers::reconcile, design::Design, stage::Stage, wait::within, world::World},
+    harness::{
+        controllers::reconcile, design::Design, services::Services, stage::Stage, wait::within,
+    },
     sandbox::Cluster,
 };
 use tokio::time::{Instant, sleep};
@@ -97,8 +99,8 @@ fn says(outcome: &client::Outcome, component: &str, wanted: Readiness, texts: &[
 
 #[tokio::test]
 async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("ready-again").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("ready-again").await.unwrap();
     let design = Design::new().config_map("config", &namespace, &[]).component(
         "web",
         ("apps/v1", "Deployment"),
@@ -106,9 +108,9 @@ async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
         &workload(&namespace, ", replicas: 2"),
     );
     // Written without waiting, so that the pods start meanwhile.
-    let first = world.run(client::deploy(design.text(), &["main"])).await;
+    let first = services.run(client::deploy(design.text(), &["main"])).await;
     assert_eq!(first.verdict(), Verdict::Succeeded, "{:#?}", first.summary);
-    let again = world.run(waiting(&design, 110)).await;
+    let again = services.run(waiting(&design, 110)).await;
     for name in ["config", "web"] {
         assert_eq!(readiness(&again, name), Readiness::Ready, "{:#?}", again.results);
     }
@@ -126,8 +128,8 @@ async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
 /// watches.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("ready-kinds").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("ready-kinds").await.unwrap();
     let within = |rest: &str| format!("{{metadata: {{namespace: {namespace}}}{rest}}}");
     let job =
         format!(", spec: {{completions: 2, template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}");
@@ -150,7 +152,7 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
         .component("pod", ("v1", "Pod"), &[], &within(&format!(", spec: {{{PODS}}}")))
         .component("internal", ("v1", "Service"), &[], &within(", spec: {ports: [{port: 80}]}"))
         .component("behind", ("batch/v1", "Job"), &["web"], &within(&job));
-    let outcome = world.run(waiting(&design, 110)).await;
+    let outcome = services.run(waiting(&design, 110)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for result in &outcome.results {
@@ -173,7 +175,7 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
         &|event| matches!(event, Event::StepStarted(started) if started.component == "behind"),
     );
     assert!(ready < begun);
-    let requests = world.cluster().audit().unwrap();
+    let requests = services.cluster().audit().unwrap();
     let about = |verb: &str, resource: &str| {
         requests
             .iter()
@@ -304,8 +306,8 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
 /// An object that its controller has given up is not waited for any longer.
 #[tokio::test]
 async fn lost_cause_ends_the_wait() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("stalled").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("stalled").await.unwrap();
     let nowhere = "containers: [{name: app, image: app}], nodeSelector: {on: nothing}";
     let web = format!(
         "{{metadata: {{namespace: {namespace}}}, spec: {{progressDeadlineSeconds: 1, selector: \
@@ -314,7 +316,7 @@ async fn lost_cause_ends_the_wait() {
     );
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &web);
     // Longer than the test's limit, so only the controller's condition can end the wait.
-    let outcome = world.run(waiting(&design, 600)).await;
+    let outcome = services.run(waiting(&design, 600)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "web"), Readiness::Stalled);
@@ -520,8 +522,8 @@ async fn api(cluster: &Cluster, group: &str, kind: &str, namespace: &str) -> Api
 /// A claim that is bound on first use, and an Ingress that gets no address, are not waited for.
 #[tokio::test]
 async fn what_waits_for_others_by_design_is_ready() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("by-design").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("by-design").await.unwrap();
     let class = format!("{namespace}-late");
     let within = |rest: &str| format!("{{metadata: {{namespace: {namespace}}}, {rest}}}");
     let claim = format!(
@@ -538,7 +540,7 @@ async fn what_waits_for_others_by_design_is_ready() {
         )
         .component("claim", ("v1", "PersistentVolumeClaim"), &[&class], &within(&claim))
         .component("front", ("networking.k8s.io/v1", "Ingress"), &[], &within(ingress));
-    let outcome = world.run(waiting(&design, 110)).await;
+    let outcome = services.run(waiting(&design, 110)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "claim"), Readiness::Ready, "{:#?}", outcome.results);
     assert!(

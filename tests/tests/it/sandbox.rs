@@ -23,7 +23,7 @@ use kube::{
 };
 use serde_json::json;
 use switchyard_tests::{
-    harness::{wait::eventually, world::World},
+    harness::{clusters::cluster_with_controllers, wait::eventually},
     sandbox::{ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite},
 };
 
@@ -44,11 +44,14 @@ fn code(error: &kube::Error) -> u16 {
 
 #[tokio::test]
 async fn an_object_of_one_cluster_is_not_in_the_other() {
-    let world = Sandbox::shared().await.unwrap();
-    let namespace =
-        world.east().namespace_for("an_object_of_one_cluster_is_not_in_the_other").await.unwrap();
-    let east: Api<ConfigMap> = Api::namespaced(world.east().client().await.unwrap(), &namespace);
-    let west: Api<ConfigMap> = Api::namespaced(world.west().client().await.unwrap(), &namespace);
+    let services = Sandbox::shared().await.unwrap();
+    let namespace = services
+        .east()
+        .namespace_for("an_object_of_one_cluster_is_not_in_the_other")
+        .await
+        .unwrap();
+    let east: Api<ConfigMap> = Api::namespaced(services.east().client().await.unwrap(), &namespace);
+    let west: Api<ConfigMap> = Api::namespaced(services.west().client().await.unwrap(), &namespace);
 
     east.create(&PostParams::default(), &config_map("here")).await.unwrap();
 
@@ -58,38 +61,44 @@ async fn an_object_of_one_cluster_is_not_in_the_other() {
 
 #[tokio::test]
 async fn a_token_is_refused_unless_known_and_permitted_only_what_was_granted() {
-    let world = Sandbox::shared().await.unwrap();
+    let services = Sandbox::shared().await.unwrap();
     let get = async |kubeconfig| {
-        let client = world.west().client_as(&kubeconfig).await.unwrap();
+        let client = services.west().client_as(&kubeconfig).await.unwrap();
         Api::<ConfigMap>::namespaced(client, "default")
             .get("kube-root-ca.crt")
             .await
             .map_err(|error| code(&error))
     };
 
-    assert_eq!(get(world.west().kubeconfig_wrong_token()).await, Err(401));
-    assert_eq!(get(world.west().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN)).await, Err(403));
-    let viewer = world.west().kubeconfig_for("viewer", &[]).unwrap();
-    world.west().grant("viewer", &["get"], "", &["configmaps"]).await.unwrap();
+    assert_eq!(get(services.west().kubeconfig_wrong_token()).await, Err(401));
+    assert_eq!(get(services.west().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN)).await, Err(403));
+    let viewer = services.west().kubeconfig_for("viewer", &[]).unwrap();
+    services.west().grant("viewer", &["get"], "", &["configmaps"]).await.unwrap();
     eventually("the grant to count", async || get(viewer.clone()).await != Err(403)).await;
     assert_eq!(get(viewer).await, Err(404));
 }
 
 #[tokio::test]
 async fn another_authority_is_not_trusted() {
-    let world = Sandbox::shared().await.unwrap();
-    let kubeconfig = world.east().kubeconfig_wrong_authority().unwrap();
+    let services = Sandbox::shared().await.unwrap();
+    let kubeconfig = services.east().kubeconfig_wrong_authority().unwrap();
 
-    let error =
-        world.east().client_as(&kubeconfig).await.unwrap().apiserver_version().await.unwrap_err();
+    let error = services
+        .east()
+        .client_as(&kubeconfig)
+        .await
+        .unwrap()
+        .apiserver_version()
+        .await
+        .unwrap_err();
 
     assert!(format!("{error:?}").contains("UnknownIssuer"), "{error:?}");
 }
 
 #[tokio::test]
 async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
-    let world = Sandbox::shared().await.unwrap();
-    let east = world.east();
+    let services = Sandbox::shared().await.unwrap();
+    let east = services.east();
     let namespace = east.namespace_for("requests_are_in_the_audit_log").await.unwrap();
     let client = east.client().await.unwrap();
     // A kind that no other test applies, since the counters are those of the whole API server.
@@ -113,7 +122,7 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
     assert!(event.is_about("limitranges", &namespace));
     assert!(event.is_write());
     assert_eq!(east.metrics().await.unwrap().requests("APPLY", "limitranges"), before + 1);
-    let trace = world
+    let trace = services
         .collector()
         .wait_for(trace_id, SOON, |trace| {
             // The span of the request ends last, and may be exported after its children.
@@ -145,7 +154,7 @@ async fn an_api_server_comes_back_with_its_objects() {
 
 #[tokio::test]
 async fn a_cluster_with_controllers_runs_pods_and_removes_namespaces() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let namespace = cluster.namespace_for("a_cluster_with_controllers").await.unwrap();
     let client = cluster.client().await.unwrap();
     let labels = json!({"app": "pretended"});

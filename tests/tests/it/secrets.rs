@@ -6,7 +6,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;
 use switchyard_tests::{
     client::{self, TraceParent},
-    harness::{design::Design, pair::Pair, wait::LIMIT},
+    harness::{design::Design, services::Services, wait::LIMIT},
 };
 
 /// Values that must not appear anywhere; each one is in another place of the design.
@@ -21,7 +21,7 @@ const CANARIES: [&str; 6] = [
 
 #[tokio::test]
 async fn canary_values_are_in_no_result_span_log_line_or_status() {
-    let pair = Pair::logging_everything().await;
+    let services = Services::logging_everything().await;
     let [string_data, data, environment, token, registrant, url] = CANARIES;
     let encoded = BASE64_STANDARD.encode(data);
     let design = Design::new()
@@ -72,7 +72,7 @@ async fn canary_values_are_in_no_result_span_log_line_or_status() {
         1,
     );
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     let request = client::deploy(with_registrant, &["east", "west"]);
     let plan = client.plan(request.clone()).await.unwrap();
     assert!(
@@ -100,14 +100,14 @@ async fn canary_values_are_in_no_result_span_log_line_or_status() {
     let complete = |trace: &switchyard_tests::sandbox::Trace| {
         trace.spans.iter().filter(|span| span.name.starts_with("PATCH secrets ")).count() >= 6
     };
-    pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
-    let spans = pair.world.collector().trace_text(parent.trace_id()).await.unwrap();
+    services.sandbox().collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let spans = services.sandbox().collector().trace_text(parent.trace_id()).await.unwrap();
     // Only our own output: the API server's spans cannot be masked by us, and have no bodies.
     let said = [
         ("events", format!("{:?}", outcome.events)),
         ("spans", spans),
-        ("planner log", pair.planner.log()),
-        ("executor log", pair.executor.log()),
+        ("planner log", services.planner.log()),
+        ("executor log", services.executor.log()),
         (
             "status of a broken design",
             format!("{status:?} {:?}", String::from_utf8_lossy(status.details())),

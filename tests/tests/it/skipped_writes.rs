@@ -215,7 +215,7 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
 async fn what_is_gone_is_made_anew() {
     let deployed = Deployed::first("gone", maps(2)).await;
     let stage = &deployed.stage;
-    stage.delete(&stage.east, &stage.path("v1/configmaps", "map-0")).await;
+    stage.east.api().remove(&stage.path("v1/configmaps", "map-0")).await;
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 1));
     assert_applied(&outcome, "component-0", Change::Created);

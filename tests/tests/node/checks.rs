@@ -3,6 +3,7 @@
 use kube::Api;
 use serde_json::{Value, json};
 use switchyard_tests::{
+    harness::objects::config_map_with,
     pods,
     prerequisites::Prerequisite,
     sandbox::{ControlPlane, Image, Node, Prometheus},
@@ -53,10 +54,6 @@ fn service(name: &str, port: u16) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
 }
 
-fn config_map(name: &str, data: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
-}
-
 /// Starts a Prometheus that scrapes the pods `app=web`, and gives the user `ci` all rights but that
 /// to its proxy.
 async fn monitor(admin: &Team) {
@@ -87,7 +84,7 @@ async fn monitor(admin: &Team) {
     );
     admin.write(
         "prometheus.yaml",
-        &manifests(&[config_map("scrape", json!({"config": config.to_string()})), server]),
+        &manifests(&[config_map_with("scrape", json!({"config": config.to_string()})), server]),
     );
     let setup = "kubectl apply -f prometheus.yaml && kubectl create role ci --verb='*' \
                  --resource=deployments,replicasets,pods,configmaps,secrets,events,leases && \
@@ -142,7 +139,7 @@ async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_st
 
     // This version starts no pod, so the short timeout limits only the wait for Prometheus.
     ci.write("fleet.yaml", &FLEET.replace("soak: 8s", "soak: 2m"));
-    let next = [shop("good", "200"), config_map("new", json!({}))];
+    let next = [shop("good", "200"), config_map_with("new", json!({}))];
     let mut going = ci.start(&ci.deploy_line(&next, &flags("15s"))).await;
     going.until("node soaking").await;
     admin.run("kubectl scale deployment prometheus --replicas 0").await.ends(0, &[]);

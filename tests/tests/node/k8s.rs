@@ -1,15 +1,12 @@
 //! The chart and the manifests of `k8s/`, with our own programs in their pods.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::net::SocketAddr;
 
 use serde_json::json;
 use switchyard_proto::v1::{DeployRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
-    harness::user::Going,
+    harness::{user::Going, wait::wait_for},
     programs::Program,
     sandbox::{Image, Node, Postgres},
 };
@@ -118,16 +115,11 @@ async fn chart_is_deployed_and_takes_a_call(operator: &Team, team: &Team) {
     plan.options.get_or_insert_default().default_namespace.clone_from(&team.namespace);
     let request = DeployRequest { plan: Some(plan), ..Default::default() };
     // kube-proxy needs a moment for the endpoints of pods that have just become ready.
-    let deadline = Instant::now() + Duration::from_secs(120);
-    let outcome = loop {
-        let call =
-            async { anyhow::Ok(Client::connect(&url, &url).await?.deploy(request.clone()).await?) };
-        match call.await {
-            Ok(outcome) => break outcome,
-            Err(error) => assert!(Instant::now() < deadline, "{error:#}"),
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    };
+    let outcome = wait_for(async || {
+        let client = Client::connect(&url, &url).await?;
+        Ok(client.deploy(request.clone()).await?)
+    })
+    .await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     team.run("switchyard undeploy in-one-call --yes").await.ends(0, &["1 deleted"]);

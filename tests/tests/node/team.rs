@@ -1,21 +1,19 @@
 //! A user of the real node, with a namespace of their own, kubectl and Helm.
 
-use std::{ops::Deref, os::unix::fs::symlink, time::Duration};
+use std::ops::Deref;
 
+use anyhow::ensure;
 use serde_json::Value;
 use switchyard_tests::{
-    harness::user::{Ran, User},
-    sandbox::{Kubeconfig, Node, Tool, Toolbox},
+    harness::{
+        user::{Ran, User},
+        wait::wait_for,
+    },
+    sandbox::{Kubeconfig, Node, Tool},
 };
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, sleep},
-};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::objects::manifests;
-
-/// Longer than any condition takes, so that one that never holds fails the test.
-const LIMIT: Duration = Duration::from_secs(240);
 
 /// Bounds the teams that use the node at once. If dozens of pods start together on two cores, the
 /// kubelet reports their states half a minute late, and a command that waits for less finds nothing
@@ -44,12 +42,8 @@ impl Team {
     /// Returns a further user of a namespace.
     pub(crate) async fn with(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
         let user = User::in_namespace(kubeconfig, namespace);
-        let tools = [Tool::Kubectl, Tool::Helm, Tool::Helm3];
-        let toolbox = Toolbox::get(&tools).await.unwrap();
-        let bin = user.folder.path().join("bin");
-        std::fs::create_dir(&bin).unwrap();
-        for tool in tools {
-            symlink(toolbox.path(tool).unwrap(), bin.join(tool.name())).unwrap();
+        for tool in [Tool::Kubectl, Tool::Helm, Tool::Helm3] {
+            user.install(tool, tool.name()).await;
         }
         Self { user, _place: None, namespace: namespace.to_owned() }
     }
@@ -97,19 +91,16 @@ impl Team {
 
     /// Runs a line again and again, until its output has all these texts.
     pub(crate) async fn until(&self, line: &str, wanted: &[&str]) {
-        let deadline = Instant::now() + LIMIT;
-        loop {
-            let said = self.run(line).await.out;
-            if has_all(&said, wanted) {
-                return;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "`{line}` in {} lacks one of {wanted:?}:\n{said}",
-                self.namespace
+        wait_for(async || {
+            let output = self.run(line).await.out;
+            let namespace = &self.namespace;
+            ensure!(
+                has_all(&output, wanted),
+                "`{line}` in {namespace} lacks one of {wanted:?}:\n{output}"
             );
-            sleep(Duration::from_secs(2)).await;
-        }
+            Ok(())
+        })
+        .await;
     }
 }
 

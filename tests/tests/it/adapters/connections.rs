@@ -12,8 +12,10 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
     harness::{
-        design::{Design, ThroughAdapter},
-        pair::{SHOP, ScriptedPair, log_with},
+        clusters::SHOP,
+        design::{Design, config_map},
+        request::with_step_timeout,
+        services::{Services, log_with},
         wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
     },
     prerequisites::Prerequisite,
@@ -26,15 +28,14 @@ use tokio::{
 use tonic::Code;
 
 use super::{
-    CONFIG_MAP, again_and_down, config_map, deploy, failure, of, planning_client,
-    scripted_up_and_down, within,
+    CONFIG_MAP, again_and_down, deploy, failure, of, planning_client, scripted_up_and_down,
 };
 
 /// Many components of an unreachable adapter fail at once, and the run goes on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_the_run_goes_on() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let address = adapter::free_address().unwrap();
     let mut design =
         Design::new().config_map("direct", SHOP, &[]).config_map("behind", SHOP, &["m0"]);
@@ -43,9 +44,9 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
     }
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     // An address rests for five seconds after a dial that failed.
-    let dials = failed_dials(&pair, &outcome, address).await;
+    let dials = failed_dials(&services, &outcome, address).await;
     assert!((1..=1 + began.elapsed().as_secs() / 5).contains(&dials), "{dials} dials");
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(outcome.outcomes()["direct"], Outcome::Succeeded);
@@ -59,13 +60,13 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
         );
         assert!(message.contains(&address.to_string()) && message.contains("refused"), "{message}");
     }
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// A host name that does not resolve is a usable address that does not answer.
 #[tokio::test]
 async fn host_that_does_not_exist_fails_its_component_alone() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP)).config_map(
         "direct",
         SHOP,
@@ -73,18 +74,18 @@ async fn host_that_does_not_exist_fails_its_component_alone() {
     );
     let registry = adapter::registry_at("does-not-exist.invalid", 10_000.0, AdapterProtocol::Auto);
     let request = deploy(&design, registry);
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     assert_eq!(outcome.outcomes()["direct"], Outcome::Succeeded);
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE");
     assert!(message.contains("does-not-exist.invalid:10000"), "{message}");
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// If nothing answers a dial, its timeout ends the wait, once for all components.
 #[tokio::test]
 async fn black_holed_address_fails_at_the_bound_of_the_dial() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     // A listener with a full queue: the kernel drops further connection attempts.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -105,10 +106,10 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     let outcome =
-        tokio::time::timeout(LIMIT, pair.run(request.clone())).await.expect("the dial ends");
+        tokio::time::timeout(LIMIT, services.run(request.clone())).await.expect("the dial ends");
     let took = began.elapsed();
     assert!(took > Duration::from_secs(4), "{took:?}");
-    assert_eq!(failed_dials(&pair, &outcome, address).await, 1, "one for both components");
+    assert_eq!(failed_dials(&services, &outcome, address).await, 1, "one for both components");
     for component in ["one", "two"] {
         let (reason, message) = failure(&outcome, component);
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
@@ -117,65 +118,66 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
             "{message}"
         );
     }
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// An adapter that accepts a connection and never answers fails at the step's timeout, and may have
 /// acted.
 #[tokio::test]
 async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     // Without the step's timeout it would take ten minutes.
-    let outcome = tokio::time::timeout(LIMIT, pair.run(within(request.clone(), RUNS_OUT)))
-        .await
-        .expect("the run ends");
+    let outcome =
+        tokio::time::timeout(LIMIT, services.run(with_step_timeout(request.clone(), RUNS_OUT)))
+            .await
+            .expect("the run ends");
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// A hanging adapter learns the deadline, and that the caller is gone.
 #[tokio::test]
 async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = super::adapter(&["--hang"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    let outcome = pair.run(within(request.clone(), RUNS_OUT)).await;
+    let outcome = services.run(with_step_timeout(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(failure(&outcome, "routes").0, "ADAPTER_TIMEOUT");
     let end = adapter.wait_for(LIMIT, |entry| entry.event == "end").await.unwrap();
     assert!(end.left);
     assert!(adapter.calls()[0].deadline.is_some_and(|left| left < RUNS_OUT_MS));
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// A channel to a restarted peer serves the next call; if the peer is gone, nothing was sent.
 #[tokio::test]
 async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_gone_is_unreachable()
  {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let address = adapter.kill();
     // The object is there already, so this one need not write.
     let adapter = Adapter::prepare().knob("--ok-nothing").at(address).start().await.unwrap();
-    let second = pair.run(request.clone()).await;
+    let second = services.run(request.clone()).await;
     assert_eq!(second.verdict(), Verdict::Succeeded, "{:#?}", second.summary);
     assert_eq!(adapter.calls().len(), 1);
     adapter.kill();
-    let third = pair.run(request.clone()).await;
+    let third = services.run(request.clone()).await;
     assert_eq!(third.outcomes()["routes"], Outcome::Failed);
     let (reason, message) = failure(&third, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 /// Answers every connection with these bytes, or none, and closes it.
@@ -198,7 +200,7 @@ fn responding_with(bytes: &'static [u8]) -> std::net::SocketAddr {
 /// A peer with another protocol has done nothing, and is named.
 #[tokio::test]
 async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let peers: [(&'static [u8], &str, &str); 4] = [
         (b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n", "NOT_GRPC", "HTTP/1"),
@@ -209,39 +211,39 @@ async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
     for (bytes, reason, what) in peers {
         let address = responding_with(bytes);
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-        let outcome = pair.run(request.clone()).await;
+        let outcome = services.run(request.clone()).await;
         assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{what}: {:#?}", outcome.summary);
         let (reported, message) = failure(&outcome, "routes");
         assert_eq!(reported, reason, "{message}");
         assert!(message.contains(&address.to_string()) && message.contains(what), "{message}");
         assert!(!message.contains("may have acted"), "{message}");
-        scripted_up_and_down(&pair, &request).await;
+        scripted_up_and_down(&services, &request).await;
     }
 }
 
 /// An address is given a rest within a run; a new run dials it again.
 #[tokio::test]
 async fn adapter_that_was_started_since_serves_the_next_run() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let address = adapter::free_address().unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let first = pair.run(request.clone()).await;
+    let first = services.run(request.clone()).await;
     assert_eq!(failure(&first, "routes").0, "ADAPTER_UNREACHABLE");
     let _adapter = Adapter::prepare().at(address).start().await.unwrap();
-    let second = pair.run(request.clone()).await;
+    let second = services.run(request.clone()).await;
     assert_eq!(second.verdict(), Verdict::Succeeded, "{:#?}", second.summary);
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 #[tokio::test]
 async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let collector = Collector::start().await.unwrap();
-    let pair = ScriptedPair::start_with(|executor| executor.traced(&collector.otlp_url())).await;
+    let services = Services::scripted_with(|executor| executor.traced(&collector.otlp_url())).await;
     let address = adapter::free_address().unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
@@ -253,8 +255,8 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     assert_eq!(span.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(span.attribute("server.port"), Some(address.port().to_string().as_str()));
     assert!(trace.is_below(span, trace.named("step routes").next().unwrap()), "{}", trace.tree());
-    assert_eq!(failed_dials(&pair, &outcome, address).await, 1);
-    scripted_up_and_down(&pair, &request).await;
+    assert_eq!(failed_dials(&services, &outcome, address).await, 1);
+    scripted_up_and_down(&services, &request).await;
 }
 
 #[tokio::test]
@@ -262,15 +264,15 @@ async fn ipv6_literal_is_an_address() {
     if !Prerequisite::Ipv6.is_met() {
         return Prerequisite::Ipv6.skip();
     }
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = Adapter::prepare().at("[::1]:0".parse().unwrap()).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let row = &outcome.summary.rows[0];
     assert_eq!(row.fulfilled_by, [adapter.address().to_string()]);
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 /// In the planner, an address that cannot be dialled stops everything, and is named.
@@ -298,14 +300,14 @@ async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in
 /// the plan or writes anything.
 #[tokio::test]
 async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().config_map("direct", "default", &[]).mesh(
         "routes",
         CONFIG_MAP,
         &[],
         &config_map("default"),
     );
-    let client = pair.client().await;
+    let client = services.client().await;
     let plan = client
         .plan(deploy(&design, adapter::registry_at("mesh", 1.0, AdapterProtocol::Auto)))
         .await
@@ -327,7 +329,7 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
         assert_eq!(status.code(), Code::FailedPrecondition, "{host}:{port}: {status:?}");
         assert_eq!(details.error_info().unwrap().reason, "REGISTRANT_ADDRESS_INVALID");
     }
-    for cluster in [&pair.east, &pair.west] {
+    for cluster in [services.east(), services.west()] {
         assert_eq!(cluster.count(|seen| seen.is_write() || seen.path.ends_with("/direct")), 0);
     }
 }
@@ -337,7 +339,7 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation_does_not_name() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
@@ -354,10 +356,10 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
             &config_map("default"),
         );
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-        let executor = pair.another_executor();
+        let executor = services.another_executor();
         let executor =
             flags.iter().fold(executor, |executor, flag| executor.arg(flag)).start().await.unwrap();
-        let client = pair.client_of(&executor).await;
+        let client = services.client_of(&executor).await;
         for access in
             [vec![], vec![client::context("west", "east"), client::context("east", "west")]]
         {
@@ -380,22 +382,24 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
         };
         assert!(targets.len() == 2 && targets.iter().all(warned), "{targets:#?}");
         assert!(listener.accept().is_err(), "nobody dialled");
-        let seen = pair.east.seen();
+        let seen = services.east().seen();
         let asked = seen.iter().filter(|seen| seen.path.contains(&name) && seen.is_write());
         assert!(
             asked.clone().count() > 0
                 && asked.clone().all(|seen| seen.query.contains("dryRun=All"))
         );
         // Credentials from the caller go wherever the caller wants.
-        let sent = [("east", &pair.east), ("west", &pair.west)]
+        let sent = [("east", services.east()), ("west", services.west())]
             .map(|(name, cluster)| client::kubeconfig(name, cluster.kubeconfig().to_string()));
         // The connection is closed at once, so that the run need not wait for its timeout.
         let dialled = eventually("the adapter is dialled", async || listener.accept().is_ok());
-        let (outcome, ()) =
-            tokio::join!(client.run(within(request.clone(), RUNS_OUT), sent.into()), dialled);
+        let (outcome, ()) = tokio::join!(
+            client.run(with_step_timeout(request.clone(), RUNS_OUT), sent.into()),
+            dialled
+        );
         outcome.unwrap();
         while listener.accept().is_ok() {}
-        scripted_up_and_down(&pair, &request).await;
+        scripted_up_and_down(&services, &request).await;
     }
 }
 
@@ -403,9 +407,9 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
 /// rest as not started.
 #[tokio::test]
 async fn executor_that_goes_down_during_a_call_says_so() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = super::adapter(&["--slow=1h"]).await;
-    let executor = pair.another_executor().arg("--grace-period").arg("12s");
+    let executor = services.another_executor().arg("--grace-period").arg("12s");
     let executor = executor.arg("--adapter-allow").arg(adapter.address().to_string());
     let mut executor = executor.start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP)).config_map(
@@ -413,7 +417,7 @@ async fn executor_that_goes_down_during_a_call_says_so() {
         SHOP,
         &["routes"],
     );
-    let client = pair.client_of(&executor).await;
+    let client = services.client_of(&executor).await;
     let request = deploy(&design, of(&adapter));
     let plan = client.plan(request.clone()).await.unwrap();
     let execution = client.execute(plan, vec![]).await.unwrap();
@@ -433,17 +437,17 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     let row = outcome.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert!(row.fulfilled_by.is_empty(), "{row:?}");
     adapter.kill();
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// Returns the number of failed dials of an address in the executor's log, once that has the end of
 /// the run.
 async fn failed_dials(
-    pair: &ScriptedPair,
+    services: &Services,
     outcome: &client::Outcome,
     address: std::net::SocketAddr,
 ) -> u64 {
-    let log = log_with(&pair.executor, "run ended", &outcome.summary.run_id).await;
+    let log = log_with(&services.executor, "run ended", &outcome.summary.run_id).await;
     let reported = |line: &&str| {
         line.contains("adapter cannot be reached") && line.contains(&address.to_string())
     };

@@ -9,16 +9,18 @@ use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
     harness::{
-        design::{Design, ThroughAdapter},
-        pair::{Pair, SHOP, ScriptedPair},
+        clusters::{SHOP, namespace_on_both},
+        design::{Design, config_map},
+        request::undeploy,
+        services::Services,
         wait::LIMIT,
     },
-    sandbox::{Cluster, Collector, Trace},
+    sandbox::{Cluster, Collector, Sandbox, Trace},
 };
 
 use super::{
-    CONFIG_MAP, MESH, again_and_down, by_adapter, config_map, deploy, failure, get, namespace, of,
-    ownership, planning_client, run, stored, undeploy, up_and_down,
+    CONFIG_MAP, MESH, again_and_down, by_adapter, deploy, failure, get, of, ownership,
+    planning_client, run, stored, up_and_down,
 };
 
 const ADAPTER: &str = "reference-adapter";
@@ -41,8 +43,8 @@ fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bo
 /// Each component is removed by whoever created it, in the inverse order, on the same clusters.
 #[tokio::test]
 async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_order() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("mixed").await;
+    let services = Services::shared().await;
+    let namespace = namespace_on_both("mixed").await;
     let adapter = super::adapter(&["--slow=200ms"]).await;
     let design = Design::new()
         .config_map("front", &namespace, &["routes"])
@@ -60,7 +62,7 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     let row = up.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert_eq!(row.fulfilled_by, [adapter.address().to_string()]);
     let by = |name: &str, adapter: bool| (name.to_owned(), adapter);
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         let object = get(cluster, &namespace, "routes").await.unwrap();
         assert_eq!(object.metadata.labels.unwrap()["design.meshery.io/id"], design.id());
         assert_eq!(
@@ -74,7 +76,7 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     let down = run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     assert_eq!(by_adapter(&down, "routes").change(), Change::Removed);
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         assert_eq!(
             writes(cluster, &namespace, &["delete"]),
             [by("front", false), by("routes", true), by("base", false)],
@@ -85,8 +87,8 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     let calls = adapter.calls();
     let reported: Vec<_> = calls.iter().map(|call| (call.names.clone(), call.delete_op)).collect();
     assert_eq!(reported, [(vec!["routes".to_owned()], false), (vec!["routes".to_owned()], true)]);
-    let servers =
-        [pair.world.east(), pair.world.west()].map(|cluster| vec![cluster.url().to_owned()]);
+    let servers = [services.sandbox().east(), services.sandbox().west()]
+        .map(|cluster| vec![cluster.url().to_owned()]);
     assert!(calls.iter().all(|call| call.servers == servers), "{calls:#?}");
     up_and_down(&request).await;
 }
@@ -94,8 +96,8 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
 /// One path defines kinds and the other path uses them, without declared dependencies.
 #[tokio::test]
 async fn kind_that_one_path_brings_is_there_for_the_other() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("kinds").await;
+    let services = Services::shared().await;
+    let namespace = namespace_on_both("kinds").await;
     let adapter = super::adapter(&[]).await;
     let id = &uuid::Uuid::new_v4().simple().to_string()[..8];
     let crd_manifest = |group: &str| {
@@ -120,7 +122,7 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.summary);
     let down = run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         let api: Api<CustomResourceDefinition> = Api::all(cluster.client().await.unwrap());
         for group in [&ours, &theirs] {
             assert!(api.get_opt(&format!("gadgets.{group}")).await.unwrap().is_none(), "{group}");
@@ -132,17 +134,17 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
 /// If an adapter is down, the dependencies of its component stay in place.
 #[tokio::test]
 async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
         .config_map("base", SHOP, &[])
         .mesh("routes", CONFIG_MAP, &["base"], &config_map(SHOP))
         .config_map("aside", SHOP, &[]);
     let request = deploy(&design, of(&adapter));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let address = adapter.kill();
 
-    let down = pair.run(undeploy(&request)).await;
+    let down = services.run(undeploy(&request)).await;
     let outcomes = down.outcomes();
     assert_eq!(
         (outcomes["routes"], outcomes["base"], outcomes["aside"]),
@@ -151,15 +153,15 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
     let (reason, message) = failure(&down, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
     assert!(message.contains(&address.to_string()), "{message}");
-    assert!(stored(&pair.east, "base").is_some());
-    again_and_down(&pair, &request).await;
+    assert!(stored(services.east(), "base").is_some());
+    again_and_down(&services, &request).await;
 }
 
 /// A dry run asks the clusters and never calls the adapter, whose address need not even be usable.
 #[tokio::test]
 async fn dry_run_asks_the_clusters_and_never_the_adapter() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("dry").await;
+    let services = Services::shared().await;
+    let namespace = namespace_on_both("dry").await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
         .config_map("base", &namespace, &[])
@@ -184,7 +186,7 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
             assert_ne!(outcome.target("the-mesh", cluster).unwrap().outcome(), Outcome::Succeeded);
         }
     }
-    for cluster in [pair.world.east(), pair.world.west()] {
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
         assert!(get(cluster, &namespace, "routes").await.is_none());
         assert!(
             writes(cluster, &namespace, &["patch", "create"])
@@ -199,9 +201,9 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
 /// not have.
 #[tokio::test]
 async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("rehearsed").await;
-    ownership::create(world.east(), &namespace, "routes").await;
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = namespace_on_both("rehearsed").await;
+    ownership::create(sandbox.east(), &namespace, "routes").await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
         .mesh("routes", CONFIG_MAP, &[], &config_map(&namespace))
@@ -217,7 +219,7 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
         "{routes:#?}"
     );
     assert_eq!(
-        get(world.east(), &namespace, "routes").await.unwrap().data.unwrap()["colour"],
+        get(sandbox.east(), &namespace, "routes").await.unwrap().data.unwrap()["colour"],
         "red"
     );
     let cannot_tell = |outcome: &client::Outcome, component: &str, reason: &str| {
@@ -254,11 +256,11 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
 #[tokio::test]
 async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let collector = Collector::start().await.unwrap();
-    let pair = ScriptedPair::start_with(|executor| executor.traced(&collector.otlp_url())).await;
+    let services = Services::scripted_with(|executor| executor.traced(&collector.otlp_url())).await;
     let adapter = Adapter::prepare().traced(&collector.otlp_url()).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     let request = deploy(&design, of(&adapter));
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -273,7 +275,7 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     assert_eq!(ours.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(ours.attribute("server.port"), Some(adapter.address().port().to_string().as_str()));
     assert!(adapter.calls()[0].traceparent.contains(parent.trace_id()));
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 #[tokio::test]

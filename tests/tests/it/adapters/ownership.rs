@@ -13,17 +13,15 @@ use switchyard_proto::v1::{Change, Existing, Outcome, PlanRequest, RunOptions, V
 use switchyard_tests::{
     client,
     harness::{
-        design::{Design, ThroughAdapter},
-        pair::Pair,
+        clusters::namespace_on_both,
+        design::{Design, config_map},
+        request::{undeploy, with_step_timeout},
         wait::RUNS_OUT,
     },
-    sandbox::Cluster,
+    sandbox::{Cluster, Sandbox},
 };
 
-use super::{
-    CONFIG_MAP, adapter, by_adapter, config_map, deploy, failure, get, namespace, of, run, seen,
-    undeploy, up_and_down, within,
-};
+use super::{CONFIG_MAP, adapter, by_adapter, deploy, failure, get, of, run, seen, up_and_down};
 
 fn routes_and_front(namespace: &str) -> Design {
     Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace)).config_map(
@@ -52,12 +50,12 @@ async fn delete(cluster: &Cluster, namespace: &str, name: &str) {
 
 #[tokio::test]
 async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_called() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("foreign-write").await;
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = namespace_on_both("foreign-write").await;
     let other = Design::new().config_map("routes", &namespace, &[]);
     let of_other = client::deploy(other.text(), &["west"]);
     assert_eq!(run(of_other.clone()).await.verdict(), Verdict::Succeeded);
-    let before = get(world.west(), &namespace, "routes").await.unwrap();
+    let before = get(sandbox.west(), &namespace, "routes").await.unwrap();
 
     let adapter = adapter(&[]).await;
     let request = deploy(&routes_and_front(&namespace), of(&adapter));
@@ -75,13 +73,13 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
         [Outcome::Cancelled, Outcome::Failed]
     );
     assert_eq!(adapter.calls(), []);
-    assert_eq!(get(world.west(), &namespace, "routes").await.unwrap(), before);
-    assert!(get(world.east(), &namespace, "routes").await.is_none());
+    assert_eq!(get(sandbox.west(), &namespace, "routes").await.unwrap(), before);
+    assert!(get(sandbox.east(), &namespace, "routes").await.is_none());
 
     let down = run(undeploy(&request)).await;
     assert_eq!(failure(&down, "routes").0, "NOT_OURS");
     assert_eq!(adapter.calls(), []);
-    assert_eq!(get(world.west(), &namespace, "routes").await.unwrap(), before);
+    assert_eq!(get(sandbox.west(), &namespace, "routes").await.unwrap(), before);
 
     assert_eq!(run(undeploy(&of_other)).await.verdict(), Verdict::Succeeded);
     up_and_down(&request).await;
@@ -89,7 +87,7 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
 
 #[tokio::test]
 async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() {
-    let namespace = namespace("foreign-named").await;
+    let namespace = namespace_on_both("foreign-named").await;
     let other = Design::new().config_map("routes", &namespace, &[]);
     assert_eq!(
         run(client::deploy(other.text(), &["east", "west"])).await.verdict(),
@@ -109,9 +107,9 @@ async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() 
 
 #[tokio::test]
 async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_called() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("foreign-removal").await;
-    create(world.west(), &namespace, "routes").await;
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = namespace_on_both("foreign-removal").await;
+    create(sandbox.west(), &namespace, "routes").await;
     let adapter = adapter(&[]).await;
     let request = deploy(&routes_and_front(&namespace), of(&adapter));
     let mut down = undeploy(&request);
@@ -132,16 +130,16 @@ async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_ca
         );
     }
     assert_eq!(adapter.calls(), []);
-    assert!(get(world.west(), &namespace, "routes").await.is_some());
-    delete(world.west(), &namespace, "routes").await;
+    assert!(get(sandbox.west(), &namespace, "routes").await.is_some());
+    delete(sandbox.west(), &namespace, "routes").await;
     up_and_down(&request).await;
 }
 
 #[tokio::test]
 async fn object_without_an_ownership_label_is_adopted_only_on_request() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("adopted").await;
-    create(world.west(), &namespace, "routes").await;
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = namespace_on_both("adopted").await;
+    create(sandbox.west(), &namespace, "routes").await;
     let adapter = adapter(&[]).await;
     let mut request = deploy(&routes_and_front(&namespace), of(&adapter));
     let refused = run(request.clone()).await;
@@ -167,8 +165,8 @@ async fn object_without_an_ownership_label_is_adopted_only_on_request() {
 /// would not last.
 #[tokio::test]
 async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("on-its-way-out").await;
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = namespace_on_both("on-its-way-out").await;
     let held = format!(
         "{{metadata: {{namespace: {namespace}, finalizers: [example.com/held]}}, data: {{colour: \
          blue}}}}"
@@ -177,13 +175,13 @@ async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
     let adapter = adapter(&[]).await;
     let request = deploy(&design, of(&adapter));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
-    delete(world.west(), &namespace, "routes").await;
-    let outcome = run(within(request.clone(), RUNS_OUT)).await;
+    delete(sandbox.west(), &namespace, "routes").await;
+    let outcome = run(with_step_timeout(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{:#?}", outcome.results);
     assert_eq!(failure(&outcome, "routes").0, "BEING_DELETED");
     assert_eq!(adapter.calls().len(), 1, "the deployment's");
 
-    for cluster in [world.east(), world.west()] {
+    for cluster in [sandbox.east(), sandbox.west()] {
         let api = Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &namespace);
         let free = Patch::Merge(json!({"metadata": {"finalizers": null}}));
         api.patch("routes", &PatchParams::default(), &free).await.unwrap();
@@ -194,18 +192,18 @@ async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
 
 #[tokio::test]
 async fn namespace_that_holds_what_is_not_the_designs_is_not_removed_by_an_adapter() {
-    let world = Pair::shared().await.world;
+    let sandbox = Sandbox::shared().await.unwrap();
     let name = format!("held-{}", uuid::Uuid::new_v4().simple());
     let adapter = adapter(&[]).await;
     let request = deploy(&Design::new().mesh(&name, ("v1", "Namespace"), &[], "{}"), of(&adapter));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
-    create(world.east(), &name, "of-somebody").await;
+    create(sandbox.east(), &name, "of-somebody").await;
     let outcome = run(undeploy(&request)).await;
     let (reason, message) = failure(&outcome, &name);
     assert_eq!(reason, "FOREIGN_CONTENTS");
     assert!(message.contains("of-somebody") && message.contains("was not called"), "{message}");
     assert_eq!(adapter.calls().len(), 1, "the deployment's");
     let namespace =
-        Api::<Namespace>::all(world.east().client().await.unwrap()).get(&name).await.unwrap();
+        Api::<Namespace>::all(sandbox.east().client().await.unwrap()).get(&name).await.unwrap();
     assert!(namespace.metadata.deletion_timestamp.is_none());
 }

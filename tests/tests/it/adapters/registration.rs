@@ -12,7 +12,12 @@ use switchyard_tests::{
     adapter::Adapter,
     client::{self, Client},
     fault::Proxy,
-    harness::{clusters::scripted_cluster, design::Design, pair::SHOP, user::User, wait::RUNS_OUT},
+    harness::{
+        clusters::{SHOP, scripted_cluster},
+        design::Design,
+        user::User,
+        wait::RUNS_OUT,
+    },
     programs::{Preparation, Program, Running},
     registration::{ROUTE, body, listed, register, send, server},
     sandbox::Folder,

@@ -6,13 +6,13 @@ use switchyard_proto::v1::{
     self, Change, DeploymentState, PlanRequest, Verdict, fleet_input::Source,
 };
 use switchyard_tests::harness::{
-    design::{Design, ThroughAdapter as _},
-    pair::{SHOP, ScriptedPair},
+    clusters::{SHOP, namespace_on_both},
+    design::{Design, config_map},
+    request::undeploy,
+    services::Services,
 };
 
-use super::{
-    CONFIG_MAP, adapter, by_adapter, config_map, deploy, namespace, of, run, seen, stored, undeploy,
-};
+use super::{CONFIG_MAP, adapter, by_adapter, deploy, of, run, seen, stored};
 
 /// Gives the ConfigMap `one` other data on a cluster.
 fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) -> PlanRequest {
@@ -34,27 +34,27 @@ fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) 
 
 #[tokio::test]
 async fn each_call_has_the_declaration_and_the_kubeconfig_of_its_own_clusters() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&[]).await;
     let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(SHOP));
     let request = with_override(deploy(&design, of(&adapter)), "west", &json!({"colour": "red"}));
 
-    let up = pair.run(request.clone()).await;
+    let up = services.run(request.clone()).await;
 
     assert_eq!(
         (up.verdict(), by_adapter(&up, "one").change()),
         (Verdict::Succeeded, Change::Created)
     );
     assert_eq!(adapter.calls().iter().map(|call| call.kubeconfigs).collect::<Vec<_>>(), [1, 1]);
-    for (cluster, colour) in [(&pair.east, "blue"), (&pair.west, "red")] {
+    for (cluster, colour) in [(services.east(), "blue"), (services.west(), "red")] {
         assert_eq!(stored(cluster, "one").unwrap()["data"]["colour"], colour);
     }
-    let down = pair.run(undeploy(&request)).await;
+    let down = services.run(undeploy(&request)).await;
     assert_eq!(
         (down.verdict(), by_adapter(&down, "one").change()),
         (Verdict::Succeeded, Change::Removed)
     );
-    assert!(stored(&pair.east, "one").is_none() && stored(&pair.west, "one").is_none());
+    assert!(stored(services.east(), "one").is_none() && stored(services.west(), "one").is_none());
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn failed_call_withholds_the_dependents_and_each_cluster_has_its_own_resul
         ("east", [v1::Outcome::Failed, v1::Outcome::Cancelled], DeploymentState::Untouched),
         ("west", [v1::Outcome::Succeeded, v1::Outcome::Failed], DeploymentState::PartlyChanged),
     ] {
-        let namespace = namespace("variants-fail").await;
+        let namespace = namespace_on_both("variants-fail").await;
         let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(&namespace));
         let design = design.config_map("after", &namespace, &["one"]);
 

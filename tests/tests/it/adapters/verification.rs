@@ -1,15 +1,15 @@
 //! Checks on the clusters after an adapter's response.
 
-use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, Verdict};
 use switchyard_tests::{
     chart, client,
     fault::Proxy,
     harness::{
-        clusters::scripted_cluster,
-        design::{Design, ThroughAdapter},
-        pair::{Pair, SHOP, ScriptedPair},
+        clusters::{SHOP, namespace_on_both, scripted_cluster},
+        design::{Design, config_map},
+        request::{undeploy, with_step_timeout},
+        services::Services,
         user::User,
         wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
     },
@@ -17,8 +17,8 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, MESH, POLICY, adapter, again_and_down, by_adapter, config_map, deploy, failure,
-    namespace, of, policy, run, scripted_up_and_down, seen, stored, undeploy, up_and_down, within,
+    CONFIG_MAP, MESH, POLICY, adapter, again_and_down, by_adapter, deploy, failure, of, policy,
+    run, scripted_up_and_down, seen, stored, up_and_down,
 };
 
 fn routes_and_front(namespace: &str) -> Design {
@@ -31,10 +31,10 @@ fn routes_and_front(namespace: &str) -> Design {
 /// An OK without any effect is not a success, and dependents are withheld.
 #[tokio::test]
 async fn ok_with_nothing_done_is_indeterminate() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--ok-nothing"]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     let outcomes = outcome.outcomes();
     assert_eq!(
         (outcomes["routes"], outcomes["front"], outcomes["aside"]),
@@ -46,14 +46,14 @@ async fn ok_with_nothing_done_is_indeterminate() {
         adapter.address()
     );
     assert!(message.starts_with(&wanted), "{message}");
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// The adapter returns UNKNOWN without a message, after half of the clusters were written.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failure_without_a_word_says_what_each_cluster_holds() {
-    let namespace = namespace("fail-empty").await;
+    let namespace = namespace_on_both("fail-empty").await;
     let adapter = adapter(&["--fail-empty"]).await;
     let request = deploy(&routes_and_front(&namespace), of(&adapter));
     let outcome = run(request.clone()).await;
@@ -82,10 +82,10 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&[&format!("--write-late={}s", RUNS_OUT + 2)]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    let outcome = pair.run(within(request.clone(), RUNS_OUT)).await;
+    let outcome = services.run(with_step_timeout(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (reason, message) = failure(&outcome, "routes");
@@ -95,17 +95,17 @@ async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     assert!(call.deadline.is_some_and(|left| (1_000..RUNS_OUT_MS).contains(&left)), "{call:#?}");
     let written = adapter.wait_for(LIMIT, |entry| entry.event == "written").await.unwrap();
     assert!(written.left);
-    assert!(stored(&pair.west, "routes").is_some(), "as the message said");
-    again_and_down(&pair, &request).await;
+    assert!(stored(services.west(), "routes").is_some(), "as the message said");
+    again_and_down(&services, &request).await;
 }
 
 /// An adapter that dies after its work is called once, and the check of the clusters decides.
 #[tokio::test]
 async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--die-mid-call"]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let target = by_adapter(&outcome, "routes");
     assert!(
@@ -113,17 +113,17 @@ async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
         "{target:#?}"
     );
     assert_eq!(adapter.calls().len(), 1);
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 /// An adapter that dies before its work is also called only once, and the check of the clusters
 /// decides.
 #[tokio::test]
 async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--ok-nothing", "--die-mid-call"]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    let outcome = pair.run(request.clone()).await;
+    let outcome = services.run(request.clone()).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (_, message) = failure(&outcome, "routes");
@@ -135,18 +135,18 @@ async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again(
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0].run, outcome.summary.run_id, "a call says what it belongs to");
     assert_eq!(calls[0].step, outcome.result("routes").unwrap().step_id);
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// A component that is no object of any cluster cannot be checked.
 #[tokio::test]
 async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--ok-nothing"]).await;
     let design = Design::new().mesh("the-mesh", MESH, &[], "{spec: {profile: demo}}");
     let request = deploy(&design, of(&adapter));
     for request in [request.clone(), undeploy(&request)] {
-        let outcome = pair.run(request).await;
+        let outcome = services.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         let target = by_adapter(&outcome, "the-mesh");
         assert_eq!(target.change(), Change::Acknowledged);
@@ -160,11 +160,11 @@ async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
 /// A removal that left the object is a failure, whatever the adapter answered.
 #[tokio::test]
 async fn removal_that_left_the_object_failed() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--keep-on-delete"]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
-    let outcome = pair.run(undeploy(&request)).await;
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    let outcome = services.run(undeploy(&request)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let (_, message) = failure(&outcome, "routes");
     assert!(
@@ -172,13 +172,13 @@ async fn removal_that_left_the_object_failed() {
             && message.contains("cluster east has the object"),
         "{message}"
     );
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 /// A refusal that the adapter swallows is not a success, but a first creation is.
 #[tokio::test]
 async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
-    let namespace = namespace("immutable").await;
+    let namespace = namespace_on_both("immutable").await;
     let adapter = adapter(&["--swallow-immutable"]).await;
     let fixed = format!(
         "{{metadata: {{namespace: {namespace}}}, immutable: true, data: {{colour: blue}}}}"
@@ -210,7 +210,7 @@ async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
 /// A check that cannot be done reveals no secret.
 #[tokio::test]
 async fn fields_that_differ_are_reported_without_secret_values() {
-    let namespace = namespace("immutable-secret").await;
+    let namespace = namespace_on_both("immutable-secret").await;
     let adapter = adapter(&["--swallow-immutable"]).await;
     let secret = format!(
         "{{metadata: {{namespace: {namespace}}}, immutable: true, \
@@ -244,29 +244,29 @@ async fn fields_that_differ_are_reported_without_secret_values() {
 /// An adapter skips what it cannot parse, and returns OK.
 #[tokio::test]
 async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--only-process-oam"]).await;
     let design = Design::new().mesh("routes", POLICY, &[], &policy(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let text = design
         .text()
         .replace("spec: {podSelector: {}, policyTypes: [Egress]}", "spec: 'podSelector: {}'");
     assert_ne!(text, design.text());
-    let second = pair
+    let second = services
         .run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() })
         .await;
     assert_eq!(second.outcomes()["routes"], Outcome::Indeterminate);
     let (_, message) = failure(&second, "routes");
     assert!(message.contains("not as declared: spec is "), "{message}");
-    again_and_down(&pair, &request).await;
+    again_and_down(&services, &request).await;
 }
 
 /// Adapters of ProcessOAM create objects from the spec only.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn configuration_that_did_not_travel_is_indeterminate() {
-    let namespace = namespace("beside-spec").await;
+    let namespace = namespace_on_both("beside-spec").await;
     let adapter = adapter(&["--only-process-oam"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let request = deploy(&design, of(&adapter));
@@ -281,7 +281,7 @@ async fn configuration_that_did_not_travel_is_indeterminate() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared() {
-    let namespace = namespace("spelt").await;
+    let namespace = namespace_on_both("spelt").await;
     let adapter = adapter(&[]).await;
     let in_namespace = |rest: &str| {
         format!("{{metadata: {{namespace: {namespace}, labels: {{}}, annotations: null}}, {rest}}}")
@@ -391,7 +391,7 @@ async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared
 
 #[tokio::test]
 async fn component_without_a_namespace_gets_the_default_one() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--need-namespace"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], "{data: {colour: blue}}");
     let mut request = deploy(&design, of(&adapter));
@@ -399,24 +399,25 @@ async fn component_without_a_namespace_gets_the_default_one() {
     for (request, change) in
         [(request.clone(), Change::Created), (undeploy(&request), Change::Removed)]
     {
-        let outcome = pair.run(request).await;
+        let outcome = services.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         assert_eq!(by_adapter(&outcome, "routes").change(), change);
     }
     assert_eq!(adapter.calls()[0].component["configuration"]["metadata"]["namespace"], SHOP);
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// An object that is gone counts as removed, whatever the adapter answers.
 #[tokio::test]
 async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let good = adapter(&[]).await;
     let request = deploy(&routes_and_front(SHOP), of(&good));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let adapter = adapter(&["--fail-after=the release is stuck"]).await;
-    let down =
-        pair.run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() })).await;
+    let down = services
+        .run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() }))
+        .await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let target = by_adapter(&down, "routes");
     assert_eq!(target.change(), Change::Removed);
@@ -424,37 +425,36 @@ async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
         target.warnings.iter().any(|warning| warning.contains("the release is stuck")),
         "{target:#?}"
     );
-    scripted_up_and_down(&pair, &request).await;
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// If no object exists, the adapter is not called, and so no namespace is created.
 #[tokio::test]
 async fn second_undeploy_calls_nobody_and_leaves_no_namespace() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let namespace = "made";
     let adapter = adapter(&["--namespace-on-delete", "--fail-on-absent"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace));
-    let outcome = pair.run(undeploy(&deploy(&design, of(&adapter)))).await;
+    let outcome = services.run(undeploy(&deploy(&design, of(&adapter)))).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(by_adapter(&outcome, "routes").change(), Change::Absent);
     let seen = seen(outcome.result("routes").unwrap());
     assert_eq!(["east", "west"].map(|cluster| seen[cluster].change()), [Change::Absent; 2]);
     assert_eq!(adapter.calls(), []);
-    for cluster in [&pair.east, &pair.west] {
+    for cluster in [services.east(), services.west()] {
         assert_eq!(cluster.scripted().get(&format!("/api/v1/namespaces/{namespace}")), None);
     }
 }
 
 #[tokio::test]
 async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&["--fail-on-absent"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
-    let removal = http::Request::delete(format!("/api/v1/namespaces/{SHOP}/configmaps/routes"));
-    assert_eq!(pair.west.bypass(removal.body(Bytes::new()).unwrap()).await.code(), 200);
-    let down = pair.run(undeploy(&request)).await;
+    assert_eq!(services.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    services.west().api().remove(&format!("/api/v1/namespaces/{SHOP}/configmaps/routes")).await;
+    let down = services.run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let seen = seen(down.result("routes").unwrap());
     assert_eq!(
@@ -462,14 +462,14 @@ async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
         [Change::Removed, Change::Absent]
     );
     let calls = adapter.calls();
-    assert_eq!(calls.last().unwrap().servers, [vec![pair.east.url()]], "{calls:#?}");
-    scripted_up_and_down(&pair, &request).await;
+    assert_eq!(calls.last().unwrap().servers, [vec![services.east().url()]], "{calls:#?}");
+    scripted_up_and_down(&services, &request).await;
 }
 
 /// Objects of adapters are waited for too, and their readiness is reported beside the outcome.
 #[tokio::test]
 async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let adapter = adapter(&[]).await;
     let balanced = format!(
         "{{metadata: {{namespace: {SHOP}}}, spec: {{type: LoadBalancer, \
@@ -480,9 +480,9 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         .mesh("front", ("v1", "Service"), &[], &balanced)
         .config_map("behind", SHOP, &["front"]);
     let plain = deploy(&design, of(&adapter));
-    let mut request = within(plain.clone(), RUNS_OUT);
+    let mut request = with_step_timeout(plain.clone(), RUNS_OUT);
     request.options.as_mut().unwrap().wait_until_ready = true;
-    let outcome = pair.run(request).await;
+    let outcome = services.run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
     for (component, readiness) in [("routes", Readiness::Ready), ("front", Readiness::Progressing)]
     {
@@ -490,19 +490,19 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         let found = ["east", "west"].map(|cluster| seen[cluster].readiness());
         assert_eq!(found, [readiness; 2], "{component}: {seen:#?}");
     }
-    again_and_down(&pair, &plain).await;
+    again_and_down(&services, &plain).await;
 }
 
 /// The check also forgets a kind that is no longer served.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("gone-kind").await;
+    let services = Services::shared().await;
+    let namespace = namespace_on_both("gone-kind").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
-    for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "POST", CRDS, &chart::widget_crd(&group)).await);
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
+        cluster.api().await.create(CRDS, &chart::widget_crd(&group)).await;
         until_served(cluster, &widgets, true).await;
     }
     let version = format!("{group}/v1");
@@ -516,8 +516,8 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     let absent = run(deploy(&design, of(&adapter))).await;
     assert_eq!(absent.outcomes()["w"], Outcome::Indeterminate, "{:#?}", absent.summary);
 
-    for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "DELETE", &format!("{CRDS}/widgets.{group}"), &Value::Null).await);
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
+        cluster.api().await.remove(&format!("{CRDS}/widgets.{group}")).await;
         until_served(cluster, &widgets, false).await;
     }
     let gone = run(deploy(&design, of(&adapter))).await;
@@ -530,12 +530,12 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn removal_that_left_an_object_of_another_version_failed() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("other-version").await;
+    let services = Services::shared().await;
+    let namespace = namespace_on_both("other-version").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
-    for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "POST", CRDS, &chart::widget_crd(&group)).await);
+    for cluster in [services.sandbox().east(), services.sandbox().west()] {
+        cluster.api().await.create(CRDS, &chart::widget_crd(&group)).await;
         until_served(cluster, &widgets, true).await;
     }
     let body = format!("{{metadata: {{namespace: {namespace}}}}}");
@@ -559,19 +559,9 @@ async fn removal_that_left_an_object_of_another_version_failed() {
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-/// Reports whether the API server accepts the request.
-async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool {
-    let request = http::Request::builder()
-        .method(method)
-        .uri(path)
-        .header("content-type", "application/json");
-    let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
-    let client = cluster.client().await.unwrap();
-    client.request::<Value>(request.body(body).unwrap()).await.is_ok()
-}
-
 async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
-    let is_as_wanted = async || ask(cluster, "GET", path, &Value::Null).await == is_served;
+    let api = cluster.api().await;
+    let is_as_wanted = async || api.send("GET", path, &Value::Null).await.is_ok() == is_served;
     eventually(&format!("{path} to come or go"), is_as_wanted).await;
 }
 

@@ -124,9 +124,9 @@ async fn successor_of_an_object_is_not_written() {
     stage.east.forget();
     let replace = async {
         stage.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/a")).await.unwrap();
-        stage.delete(&stage.east, &path).await;
+        stage.east.api().remove(&path).await;
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}});
-        stage.create(&stage.east, path.trim_end_matches("/a"), &object).await;
+        stage.east.api().create(path.trim_end_matches("/a"), &object).await;
         stage.east.cut();
     };
     let (outcome, ()) = tokio::join!(run_if(&stage, approved, &draft), replace);

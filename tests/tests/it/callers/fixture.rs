@@ -46,17 +46,8 @@ impl Stage {
     pub(super) async fn set() -> Self {
         let sandbox = Sandbox::shared().await.unwrap();
         let tenants = Tenants::on(sandbox.east()).await.unwrap();
-        let namespace = json!({"metadata": {"name": tenants.namespace()}}).to_string().into_bytes();
-        let request =
-            http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
-        sandbox
-            .west()
-            .client()
-            .await
-            .unwrap()
-            .request::<Value>(request.body(namespace).unwrap())
-            .await
-            .unwrap();
+        sandbox.west().api().await.create_namespace(tenants.namespace()).await;
+
         let home = Proxy::before(sandbox.east()).await.unwrap();
         let east = Proxy::before(sandbox.east()).await.unwrap();
         let west = Proxy::before(sandbox.west()).await.unwrap();

@@ -6,10 +6,9 @@ mod interfaces;
 use std::{collections::BTreeSet, sync::Mutex};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use bytes::Bytes;
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use prost_reflect::DescriptorPool;
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::derived;
 use switchyard_tests::{
     fault::Proxy,
@@ -152,10 +151,7 @@ impl Case<'_> {
     async fn value_on(&self, cluster: &Proxy, object: &str) -> Option<String> {
         let namespace = self.visitor.namespace;
         let path = format!("/api/v1/namespaces/{namespace}/configmaps/{}-{object}", self.name);
-        let response = cluster.bypass(http::Request::get(path).body(Bytes::new()).unwrap()).await;
-        assert!([200, 404].contains(&response.code()), "{response:?}");
-
-        let map: Value = serde_json::from_slice(response.body()).unwrap();
+        let map = cluster.api().read(&path).await?;
         map["data"]["v"].as_str().map(String::from)
     }
 

@@ -82,11 +82,7 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
         draft(&["east", "west"], default_namespace, of_object)
     };
     let with_class = on_both(home, home).apply("class", &[], &class);
-    let namespace = json!({"metadata": {"name": elsewhere}}).to_string().into_bytes();
-    let request =
-        http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
-    let west = Sandbox::shared().await.unwrap().west().client().await.unwrap();
-    west.request::<serde_json::Value>(request.body(namespace).unwrap()).await.unwrap();
+    Sandbox::shared().await.unwrap().west().api().await.create_namespace(&elsewhere).await;
 
     for of_stranger in
         [on_both(home, home), on_both(home, &elsewhere), on_both(&elsewhere, home), with_class]

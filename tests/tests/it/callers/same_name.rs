@@ -6,7 +6,7 @@ use switchyard_tests::{
     client::Client,
     fault::{Fault, Gate, Rule},
     fleet::{self, Fleet, KeyFile},
-    harness::{api::Api, objects::lease, user::User, wait::within},
+    harness::{objects::lease, user::User, wait::within},
     plan::Draft,
     programs::{Program, Running},
     sandbox::Sandbox,
@@ -123,7 +123,11 @@ async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
         "switchyard.dev/last-run": json!({"run": "old", "verdict": "GOING_ON"}).to_string(),
     });
     let held = json!({"metadata": {"annotations": annotations}, "spec": {"holderIdentity": "old"}});
-    Api::of(Sandbox::shared().await.unwrap().east())
+    Sandbox::shared()
+        .await
+        .unwrap()
+        .east()
+        .api()
         .await
         .patch(&lease(teams.id()), &held)
         .await

@@ -7,7 +7,10 @@ use bytes::Bytes;
 use rustix::process::{Pid, Signal, kill_process};
 use switchyard_tests::{
     chart::Serving,
-    harness::wait::{eventually, wait_for},
+    harness::{
+        clusters::namespace_on_both,
+        wait::{eventually, wait_for},
+    },
 };
 
 use super::*;
@@ -53,7 +56,7 @@ async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeco
     assert!(stand.scratch().len() > 1, "a killed executor cannot remove its folders");
 
     let helm = real_helm().await;
-    let next = Stand::executor(stand.pair, &stand.folder, &stand.authority).await.unwrap();
+    let next = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
     let _next = next.arg("--helm").arg(helm).start().await.unwrap();
     wait_for_scratch(&stand, |left| left == ["of-somebody-else"]).await;
 }
@@ -69,16 +72,19 @@ async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
     assert!(before > 0, "helm works in a folder");
     let nobodys = stand.folder.path().join("scratch/switchyard-private-zzz");
     std::fs::DirBuilder::new().mode(0o700).create(&nobodys).unwrap();
-    let next = Stand::executor(stand.pair, &stand.folder, &stand.authority).await.unwrap();
+    let next = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
     let next = next.start().await.unwrap();
     wait_for_scratch(&stand, |_| !nobodys.exists()).await;
     // It answers after the cleanup.
-    let next = Client::connect(&stand.pair.planner.url(), &next.url()).await.unwrap();
+    let next = Client::connect(&stand.services.planner.url(), &next.url()).await.unwrap();
     next.executor().list_runs(v1::ListRunsRequest::default()).await.unwrap();
     assert_eq!(stand.scratch().len(), before);
     execution.cancel("enough").await;
     execution.finish().await.unwrap();
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&release, 1, "failed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&release, 1, "failed")]
+    );
 }
 
 /// A chart URL without a file name, or with a strange one, leaves no files behind.
@@ -86,7 +92,7 @@ async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let namespace = namespace("charts_slash").await;
+    let namespace = namespace_on_both("charts_slash").await;
     let host = stand.host().await;
     let name = unique("slash");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();

@@ -4,17 +4,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use switchyard_proto::v1::{Change, Outcome, Verdict};
-use switchyard_tests::chart;
+use switchyard_tests::{chart, harness::clusters::namespace_on_both};
 
 use super::*;
-
-fn upgrading(request: PlanRequest) -> PlanRequest {
-    with(request, RunOptions { upgrade_dependencies: true, ..RunOptions::default() })
-}
-
-fn removing(request: &PlanRequest) -> PlanRequest {
-    with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
-}
 
 fn widget(model: &str, group: &str, namespace: &str) -> Design {
     let body = format!("{{metadata: {{namespace: {namespace}}}}}");
@@ -40,7 +32,7 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_are_no_proof_of_a_chart() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_again").await;
+    let namespace = namespace_on_both("charts_again").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let url = stand
@@ -56,7 +48,13 @@ async fn crds_are_no_proof_of_a_chart() {
         assert_eq!(installed.change(), Change::Created, "round {round}: {installed:#?}");
         let outcome = stand.run(removing(&request)).await;
         assert_eq!(need(&outcome, "widget", "east").change(), Change::Removed);
-        assert!(crds(stand.pair.world.east()).await.get(&format!("widgets.{group}")).await.is_ok());
+        assert!(
+            crds(stand.services.sandbox().east())
+                .await
+                .get(&format!("widgets.{group}"))
+                .await
+                .is_ok()
+        );
     }
 }
 
@@ -66,11 +64,11 @@ async fn crds_are_no_proof_of_a_chart() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_defined").await;
+    let namespace = namespace_on_both("charts_defined").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let second = format!("{}.example", unique("h"));
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let before = define(east, &group).await;
     let chart = |version: &str, value: &str| {
         let second = chart::widget_crd(&second).to_string();
@@ -107,13 +105,13 @@ async fn crds_that_are_there_stay_as_they_are() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_owned").await;
+    let namespace = namespace_on_both("charts_owned").await;
     let other = unique("other");
     let nobodys = unique("nobodys");
     let anothers = unique("anothers");
     let first = format!("{}.example", unique("g"));
     let second = format!("{}.example", unique("h"));
-    define(stand.pair.world.east(), &first).await;
+    define(stand.services.sandbox().east(), &first).await;
     install_as(stand, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace)
         .await;
     let first_url =
@@ -147,14 +145,14 @@ async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_other").await;
+    let namespace = namespace_on_both("charts_other").await;
     let name = unique("app");
     let other = unique("other");
     install_as(stand, &Chart::new(&other).config_map("precious", "a"), &name, &namespace).await;
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     for request in [request.clone(), upgrading(request)] {
         let outcome = stand.run(request).await;
         let (reason, message) = failure(&outcome, "a");
@@ -175,7 +173,7 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_theirs").await;
+    let namespace = namespace_on_both("charts_theirs").await;
     let good = unique("good");
     let bad = unique("bad");
     let chart =
@@ -184,7 +182,7 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     let (path, _folder) = chart(&bad, "1.0.0").endless_hook().package().await.unwrap();
     let mut install = tokio::process::Command::new(real_helm().await);
     let files = Folder::new("their").unwrap();
-    let kubeconfig = stand.pair.world.east().kubeconfig_admin().to_string();
+    let kubeconfig = stand.services.sandbox().east().kubeconfig_admin().to_string();
     let kubeconfig = files.write("kubeconfig", &kubeconfig).unwrap();
     install.args(["install", &bad]).arg(path).args([
         "--namespace",
@@ -218,7 +216,7 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     assert!(message.contains("has failed and was not installed by Switchyard"), "{message}");
     let mut wanted = [one(&good, 1, "deployed"), one(&bad, 1, "failed")];
     wanted.sort();
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, wanted);
+    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, wanted);
 }
 
 /// An older registry does not downgrade a release, unless it names the version.
@@ -226,7 +224,7 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_back").await;
+    let namespace = namespace_on_both("charts_back").await;
     let name = unique("back");
     let host = stand.host().await;
     let chart = |version: &str| Chart::new(&name).version(version).config_map("settings", version);
@@ -240,7 +238,7 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
     assert_eq!(reason, "CHART_CONFLICT");
     assert!(message.contains("1.10.0, newer than 1.9.0"), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
     let outcome = stand.run(upgrading(at(&old, "1.9.0"))).await;
@@ -259,7 +257,7 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_is_found_again_after_an_upgrade_and_removed() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_marked").await;
+    let namespace = namespace_on_both("charts_marked").await;
     let name = unique("marked");
     let host = stand.host().await;
     let serve = async |version: &str| {
@@ -284,7 +282,7 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
         (Change::Removed, name.as_str()),
         "{gone:#?}"
     );
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
+    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, []);
 }
 
 /// A chart with cluster-wide objects is installed once, in the first namespace that needs it, and
@@ -293,7 +291,8 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     let stand = Stand::shared().await;
-    let namespaces = [namespace("charts_here").await, namespace("charts_there").await];
+    let namespaces =
+        [namespace_on_both("charts_here").await, namespace_on_both("charts_there").await];
     let name = unique("operator");
     let url = stand
         .registry
@@ -327,7 +326,7 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
         );
         assert!(need.note.contains("components disagree on its namespace"), "{}", need.note);
     }
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     for namespace in &namespaces {
         let wanted = if *namespace == place { vec![one(&name, 1, "deployed")] } else { vec![] };
         assert_eq!(releases(east, namespace).await, wanted);
@@ -345,7 +344,7 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
     let stand = Stand::shared().await;
-    let namespaces = [namespace("charts_one").await, namespace("charts_two").await];
+    let namespaces = [namespace_on_both("charts_one").await, namespace_on_both("charts_two").await];
     let narrow = unique("narrow");
     let wide = unique("wide");
     let chart = |name: &str| Chart::new(name).config_map(name, "a");
@@ -387,10 +386,11 @@ async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough(
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executors_install_a_chart_once_between_them() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let other = Stand::executor(stand.pair, &stand.folder, &stand.authority).await.unwrap();
+    let other = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
     let other = other.arg("--helm").arg(real_helm().await).start().await.unwrap();
-    let other = Client::connect(&stand.pair.planner.url(), &other.url()).await.unwrap();
-    let namespaces = [namespace("charts_pair_a").await, namespace("charts_pair_b").await];
+    let other = Client::connect(&stand.services.planner.url(), &other.url()).await.unwrap();
+    let namespaces =
+        [namespace_on_both("charts_pair_a").await, namespace_on_both("charts_pair_b").await];
     let narrow = unique("narrow");
     let wide = unique("wide");
     let narrow_url =

@@ -3,7 +3,13 @@
 use std::collections::HashMap;
 
 use switchyard_proto::v1::{Outcome, Verdict};
-use switchyard_tests::{harness::control_planes::heavy, sandbox::closed_address};
+use switchyard_tests::{
+    harness::{
+        clusters::{SHOP, namespace_on_both},
+        control_planes::heavy,
+    },
+    sandbox::closed_address,
+};
 
 use super::{install::install_by_hand, *};
 
@@ -61,8 +67,8 @@ async fn helm_that_is_not_there_is_the_reason() {
     assert!(message.contains(helm.to_str().unwrap()), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 
-    let without = stand.pair.another_executor().env("PATH", "/nowhere").start().await.unwrap();
-    let client = stand.pair.client_of(&without).await;
+    let without = stand.services.another_executor().env("PATH", "/nowhere").start().await.unwrap();
+    let client = stand.services.client_of(&without).await;
     let outcome = client.run(request, vec![]).await.unwrap();
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");
@@ -77,7 +83,7 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     let _cores = heavy().await;
     // A separate executor, so that the charts of other tests do not delay it.
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let namespace = namespace("charts_hook").await;
+    let namespace = namespace_on_both("charts_hook").await;
     let name = unique("hook");
     let group = format!("{}.example", unique("g"));
     // The kind exists after the first attempt, but that does not replace the rest of the chart.
@@ -85,8 +91,8 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new().of_model("m", "a", (&format!("{group}/v1"), "Widget"), &[], &widget);
     let design = design.config_map("b", &namespace, &["a"]);
-    let request = within(deploy(&design, &["east"], &[("m", &url, "")]), 20);
-    let east = stand.pair.world.east();
+    let request = with_step_timeout(deploy(&design, &["east"], &[("m", &url, "")]), 20);
+    let east = stand.services.sandbox().east();
     for revision in 1..=2 {
         let outcome = stand.run(request.clone()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -105,7 +111,7 @@ async fn cancelled_install_leaves_a_failed_release() {
     let stand = Stand::shared().await;
     let Hanging { mut execution, namespace, release } =
         Hanging::begin(stand, "charts_cancel").await;
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     execution.cancel("enough").await;
     let outcome = execution.finish().await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
@@ -125,7 +131,10 @@ async fn executor_that_drains_leaves_a_failed_release() {
     let (outcome, (status, log)) = tokio::join!(execution.finish(), stand.executor.stop());
     assert!(status.success(), "{log}");
     assert_eq!(outcome.unwrap().verdict(), Verdict::Cancelled);
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&release, 1, "failed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&release, 1, "failed")]
+    );
 }
 
 /// A pending release is reported, with instructions.
@@ -133,7 +142,7 @@ async fn executor_that_drains_leaves_a_failed_release() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pending_release_is_reported_and_left_alone() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_pending").await;
+    let namespace = namespace_on_both("charts_pending").await;
     let name = unique("pending");
     let chart = Chart::new(&name).endless_hook();
     let url = stand.registry.push(&chart).await.unwrap();
@@ -148,7 +157,7 @@ async fn pending_release_is_reported_and_left_alone() {
     assert!(message.contains("is pending-install") && message.contains(&advice), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(
-        releases(stand.pair.world.east(), &namespace).await,
+        releases(stand.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "pending-install")]
     );
 }
@@ -157,7 +166,7 @@ async fn pending_release_is_reported_and_left_alone() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_over() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_there").await;
+    let namespace = namespace_on_both("charts_there").await;
     let first = Design::new().config_map("settings", &namespace, &[]);
     stand.run(client::deploy(first.text(), &["east"])).await;
     let url = stand
@@ -174,7 +183,7 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
         "{message}"
     );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let settings = get(stand.pair.world.east(), &namespace, "settings").await.unwrap();
+    let settings = get(stand.services.sandbox().east(), &namespace, "settings").await.unwrap();
     assert_eq!(settings.data.unwrap()["colour"], "blue");
     assert!(
         settings.metadata.annotations.unwrap().keys().all(|key| !key.starts_with("meta.helm.sh/"))
@@ -185,7 +194,7 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn record_that_is_too_large_is_reported() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_record").await;
+    let namespace = namespace_on_both("charts_record").await;
     // Incompressible data, since the record is compressed too.
     let noise: Vec<u8> = (0..90_000).flat_map(|_| Uuid::new_v4().into_bytes()).collect();
     let chart = Chart::new(&unique("large")).file("noise", noise).config_map("settings", "a");

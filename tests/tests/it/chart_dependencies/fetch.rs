@@ -4,7 +4,10 @@ use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::{
     chart::{Archive, Serving},
-    harness::control_planes::heavy,
+    harness::{
+        clusters::{SHOP, namespace_on_both},
+        control_planes::heavy,
+    },
     sandbox::closed_address,
 };
 
@@ -36,7 +39,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
         let design = design.needs(name, name, SHOP, &[]);
         design.config_map(&format!("follows-{name}"), SHOP, &[name])
     });
-    let outcome = stand.run(within(deploy(&design, &["east"], &models), 20)).await;
+    let outcome = stand.run(with_step_timeout(deploy(&design, &["east"], &models), 20)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results.len(), 10);
     for (name, url, wanted) in &cases {
@@ -51,7 +54,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_without_time_is_asked_again() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_busy").await;
+    let namespace = namespace_on_both("charts_busy").await;
     let host = stand.host().await;
     let name = unique("busy");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
@@ -74,7 +77,7 @@ async fn host_without_time_is_asked_again() {
 #[tokio::test]
 async fn archive_of_another_version_than_the_registry_names_is_refused() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_version").await;
+    let namespace = namespace_on_both("charts_version").await;
     let host = stand.host().await;
     let url =
         host.serve(&Chart::new(&unique("version")).config_map("settings", "a")).await.unwrap();
@@ -179,7 +182,7 @@ async fn only_https_and_oci_are_fetched_from() {
     let stand = ScriptedStand::start().await;
     let url = stand.host.url("scheme-1.0.0.tgz");
     let design = Design::new().needs("m", "a", SHOP, &[]);
-    let client = stand.pair.client().await;
+    let client = stand.services.client().await;
     let plan = client.plan(deploy(&design, &["east"], &[("m", &url, "")])).await.unwrap();
     let plain = format!("http://{}/x.tgz", closed_address());
     let path = stand.folder.write("local.tgz", "").unwrap().display().to_string();

@@ -5,7 +5,10 @@ use serde_json::json;
 use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     adapter::{self, Adapter},
-    harness::wait::eventually,
+    harness::{
+        clusters::{SHOP, namespace_on_both},
+        wait::eventually,
+    },
 };
 
 use super::*;
@@ -15,7 +18,7 @@ use super::*;
 #[tokio::test]
 async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_once").await;
+    let namespace = namespace_on_both("charts_once").await;
     let tag = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let widgets = Chart::new(&tag).widgets(&group).config_map("widget-settings", "a");
@@ -100,7 +103,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn two_runs_that_need_one_chart_install_it_once() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_two_runs").await;
+    let namespace = namespace_on_both("charts_two_runs").await;
     let name = unique("shared");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let request = |component: &str| {
@@ -118,7 +121,10 @@ async fn two_runs_that_need_one_chart_install_it_once() {
     let mut changes = [first.change(), second.change()];
     changes.sort();
     assert_eq!(changes, [Change::Created, Change::Unchanged]);
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&name, 1, "deployed")]
+    );
 }
 
 /// A chart is upgraded only on request, and only to a newer version.
@@ -126,7 +132,7 @@ async fn two_runs_that_need_one_chart_install_it_once() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_upgrade").await;
+    let namespace = namespace_on_both("charts_upgrade").await;
     let name = unique("upgraded");
     let old = Chart::new(&name).config_map("settings", "old");
     let url = stand.registry.push(&old).await.unwrap();
@@ -138,7 +144,7 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
     let value = async || {
-        get(stand.pair.world.east(), &namespace, "settings").await.unwrap().data.unwrap()["value"]
+        get(stand.services.sandbox().east(), &namespace, "settings").await.unwrap().data.unwrap()["value"]
             .clone()
     };
     stand.run(at("1.0.0")).await;
@@ -163,7 +169,7 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let outcome = stand.run(upgrade("1.1.0")).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Unchanged);
     let wanted = [one(&name, 1, "superseded"), one(&name, 2, "deployed")];
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, wanted);
+    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, wanted);
 }
 
 /// An upgrade does not overwrite changes by others; that is reported, and the component is applied.
@@ -171,7 +177,7 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_conflict").await;
+    let namespace = namespace_on_both("charts_conflict").await;
     let name = unique("conflict");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "old")).await.unwrap();
     stand
@@ -182,7 +188,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
     stand.run(at("1.0.0")).await;
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let by_hand = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -219,7 +225,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_leaves_crds_as_they_are_and_says_so() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_definitions").await;
+    let namespace = namespace_on_both("charts_definitions").await;
     let name = unique("definitions");
     let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&Chart::new(&name).widgets(&group)).await.unwrap();
@@ -245,7 +251,7 @@ async fn upgrade_leaves_crds_as_they_are_and_says_so() {
 #[tokio::test]
 async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_adapter").await;
+    let namespace = namespace_on_both("charts_adapter").await;
     let name = unique("adapter");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let adapter = Adapter::prepare().start().await.unwrap();
@@ -269,7 +275,7 @@ async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_that_somebody_else_installed_is_left_as_it_is() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_by_hand").await;
+    let namespace = namespace_on_both("charts_by_hand").await;
     let name = unique("by-hand");
     let chart = Chart::new(&name).config_map("settings", "a");
     let url = stand.registry.push(&chart).await.unwrap();
@@ -290,7 +296,10 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
     let options = RunOptions { remove_dependencies: true, ..RunOptions::default() };
     let outcome = stand.run(undeploy(&with(request, options))).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Absent);
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&name, 1, "deployed")]
+    );
 }
 
 /// Plain Kubernetes models have no charts, and charts of models are ignored unless requested.
@@ -312,7 +321,7 @@ async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
 #[tokio::test]
 async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_dry").await;
+    let namespace = namespace_on_both("charts_dry").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let chart = Chart::new(&name).widgets(&group).config_map("settings", "a");
@@ -347,7 +356,7 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     assert!(message.contains("would not be installed") && message.contains("no"), "{message}");
     assert_eq!(outcome.outcomes()["plain"], Outcome::Succeeded);
 
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, []);
     assert!(get(east, &namespace, "settings").await.is_none());
     let writes = east.audit().unwrap().into_iter().filter(|event| {
@@ -364,13 +373,13 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_helm_does_is_in_the_trace() {
     let stand = Stand::with_telemetry(&real_helm().await, "info").await;
-    let namespace = namespace("charts_trace").await;
+    let namespace = namespace_on_both("charts_trace").await;
     let name = unique("traced");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
-    let collector = stand.pair.world.collector();
+    let collector = stand.services.sandbox().collector();
     let complete =
         |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
     let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
@@ -419,7 +428,7 @@ pub(super) async fn install_by_hand(
 ) -> (std::process::Child, Folder) {
     let (path, folder) = chart.package().await.unwrap();
     let kubeconfig = folder
-        .write("kubeconfig", &stand.pair.world.east().kubeconfig_admin().to_string())
+        .write("kubeconfig", &stand.services.sandbox().east().kubeconfig_admin().to_string())
         .unwrap();
     let name = path.file_stem().unwrap().to_string_lossy().replace("-1.0.0", "");
     let mut command = std::process::Command::new(real_helm().await);
@@ -431,7 +440,7 @@ pub(super) async fn install_by_hand(
         .arg(kubeconfig);
     command.args(flags).env("HOME", folder.path()).stdout(std::process::Stdio::null());
     let child = command.spawn().unwrap();
-    wait_for_any_release(stand.pair.world.east(), namespace).await;
+    wait_for_any_release(stand.services.sandbox().east(), namespace).await;
     (child, folder)
 }
 
@@ -445,10 +454,10 @@ async fn user_of_one_namespace_installs_a_chart_there_with_helm_at_a_relative_pa
     // By way of `src`, so that the path leads to helm only from the working directory.
     let up = "../".repeat(std::env::current_dir().unwrap().components().count());
     let stand = Stand::with_helm(&format!("src/{up}{}", real_helm().await.display())).await;
-    let namespace = namespace("charts_tenant").await;
+    let namespace = namespace_on_both("charts_tenant").await;
     let release = unique("tenant");
     let user = unique("tenant");
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     east.grant_in(&namespace, &user, &["*"], "*", &["*"]).await.unwrap();
     let access =
         vec![client::kubeconfig("east", east.kubeconfig_for(&user, &[]).unwrap().to_string())];

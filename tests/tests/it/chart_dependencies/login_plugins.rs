@@ -4,7 +4,11 @@
 use k8s_openapi::api::core::v1::ServiceAccount;
 use serde_json::json;
 use switchyard_proto::v1::{Change, Verdict};
-use switchyard_tests::adapter::{self, Adapter};
+use switchyard_tests::{
+    adapter::{self, Adapter},
+    harness::clusters::namespace_on_both,
+    sandbox::Sandbox,
+};
 
 use super::*;
 
@@ -17,7 +21,7 @@ async fn chart_and_adapter_work(
     secret: &str,
 ) {
     let stand = Stand::shared().await;
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     east.grant(user, &["get", "list", "watch", "create", "update", "patch", "delete"], "*", &["*"])
         .await
         .unwrap();
@@ -64,7 +68,7 @@ async fn chart_and_adapter_work(
     let design =
         Design::new().of_model("mesh", "a", ("v1", "ConfigMap"), &[], &config_map(namespace));
     let request = PlanRequest { registry: Some(registry), ..deploy(&design, &["east"], &[]) };
-    let client = Client::connect(&stand.pair.planner.url(), &executor.url()).await.unwrap();
+    let client = Client::connect(&stand.services.planner.url(), &executor.url()).await.unwrap();
 
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
@@ -94,8 +98,8 @@ async fn chart_and_adapter_work(
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
-    let namespace = namespace("charts_token").await;
-    let client = Pair::shared().await.world.east().client().await.unwrap();
+    let namespace = namespace_on_both("charts_token").await;
+    let client = Sandbox::shared().await.unwrap().east().client().await.unwrap();
     let accounts = Api::<ServiceAccount>::namespaced(client, &namespace);
     let metadata = ObjectMeta { name: Some("robot".into()), ..ObjectMeta::default() };
     let post = PostParams::default();
@@ -116,9 +120,9 @@ async fn token_of_a_plugin_serves_helm_and_an_allowed_adapter() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn certificate_of_a_plugin_serves_helm_and_an_allowed_adapter() {
-    let namespace = namespace("charts_certificate").await;
+    let namespace = namespace_on_both("charts_certificate").await;
     let user = unique("plugin");
-    let identity = Pair::shared().await.world.east().authority().client(&user, &[]).unwrap();
+    let identity = Sandbox::shared().await.unwrap().east().authority().client(&user, &[]).unwrap();
     let status =
         json!({"clientCertificateData": identity.certificate, "clientKeyData": identity.key});
     chart_and_adapter_work(&namespace, &user, status, identity.key.lines().nth(2).unwrap()).await;

@@ -4,7 +4,10 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use bytes::Bytes;
 use switchyard_proto::v1::Verdict;
-use switchyard_tests::{chart::Serving, harness::control_planes::heavy};
+use switchyard_tests::{
+    chart::Serving,
+    harness::{clusters::namespace_on_both, control_planes::heavy},
+};
 
 use super::*;
 
@@ -37,7 +40,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
     let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
-    let namespace = namespace("charts_secret").await;
+    let namespace = namespace_on_both("charts_secret").await;
     let guarded = Registry::start(&stand.authority, Some(("robot", PASSWORD))).await.unwrap();
     let first = unique("guarded");
     let second = unique("basic");
@@ -73,7 +76,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
         ("hook", &hook, ""),
     ];
     // An account with the rights of `k8s/base/rbac.yaml`, which are enough for helm.
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"];
     east.grant("charts-robot", &verbs, "*", &["*"]).await.unwrap();
     let kubeconfig = east.kubeconfig_for("charts-robot", &[]).unwrap().to_string();
@@ -83,8 +86,10 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let access = vec![client::kubeconfig("east", kubeconfig)];
     let parent = TraceParent::random();
     let client = stand.client().await.traced(parent.clone());
-    let outcome =
-        client.run(within(deploy(&design, &["east"], &models), 40), access).await.unwrap();
+    let outcome = client
+        .run(with_step_timeout(deploy(&design, &["east"], &models), 40), access)
+        .await
+        .unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (component, release) in [("oci", &first), ("https", &second), ("signed", &third)] {
         let installed = need(&outcome, component, "east");
@@ -98,7 +103,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     failure(&outcome, "hook");
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("run").count() == 1;
-    let collector = stand.pair.world.collector();
+    let collector = stand.services.sandbox().collector();
     collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
     for (place, text) in [

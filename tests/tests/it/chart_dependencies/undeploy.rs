@@ -1,18 +1,14 @@
 //! Charts in an undeploy.
 
 use switchyard_proto::v1::{Change, Outcome, Verdict};
-use switchyard_tests::harness::wait::eventually;
+use switchyard_tests::harness::{clusters::namespace_on_both, wait::eventually};
 
 use super::*;
-
-fn removing(request: &PlanRequest) -> PlanRequest {
-    with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
-}
 
 #[tokio::test]
 async fn undeploy_leaves_charts_installed_and_says_so() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_stay").await;
+    let namespace = namespace_on_both("charts_stay").await;
     let name = unique("stays");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("m", "b", &namespace, &[]);
@@ -45,7 +41,7 @@ async fn undeploy_leaves_charts_installed_and_says_so() {
 #[tokio::test]
 async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_go").await;
+    let namespace = namespace_on_both("charts_go").await;
     let name = unique("goes");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("m", "b", &namespace, &["a"]);
@@ -54,7 +50,7 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 
     let dry = stand.run(PlanRequest { dry_run: true, ..removing(&request) }).await;
     assert_eq!(need(&dry, "a", "east").change(), Change::Removed);
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
     let outcome = stand.run(removing(&request)).await;
@@ -83,7 +79,7 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_stays_while_its_crds_hold_objects_of_others() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_foreign").await;
+    let namespace = namespace_on_both("charts_foreign").await;
     let name = unique("operator");
     let group = format!("{}.example", unique("g"));
     let url = stand.registry.push(&Chart::new(&name).widgets_of_the_release(&group)).await.unwrap();
@@ -99,7 +95,7 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
     let outcome = stand.run(client::deploy(other.text(), &["east"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let kept = |outcome: &client::Outcome| {
         let (reason, message) = failure(outcome, "mine");
         assert_eq!(reason, "FOREIGN_CONTENTS", "{message}");
@@ -130,11 +126,11 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_needed").await;
+    let namespace = namespace_on_both("charts_needed").await;
     let name = unique("needed");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     // Without our ownership label, so that the undeploy refuses to delete it.
-    let client = stand.pair.world.east().client().await.unwrap();
+    let client = stand.services.sandbox().east().client().await.unwrap();
     let metadata = ObjectMeta { name: Some("foreign".into()), ..ObjectMeta::default() };
     let object = ConfigMap { metadata, ..ConfigMap::default() };
     let design = Design::new().needs("m", "a", &namespace, &[]);
@@ -150,13 +146,16 @@ async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     assert_eq!(outcome.outcomes()["foreign"], Outcome::Failed);
     assert!(need(&outcome, "a", "east").note.ends_with("still needed by foreign"));
     assert!(outcome.result("foreign").unwrap().prerequisites.is_empty());
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&name, 1, "deployed")]
+    );
 }
 
 #[tokio::test]
 async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_data").await;
+    let namespace = namespace_on_both("charts_data").await;
     let name = unique("data");
     let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: \
                  {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
@@ -164,10 +163,10 @@ async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
     let url = stand.registry.push(&chart).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
 
     // This cluster has no controller that binds the PVC, or that clears its finalizer.
-    let api = switchyard_tests::harness::api::Api::of(east).await;
+    let api = east.api().await;
     let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data");
     let binding = async {
         let patch =

@@ -1,7 +1,7 @@
 //! Values of a chart: when they cause an upgrade, and that they are never shown.
 
 use switchyard_proto::v1::Change;
-use switchyard_tests::harness::{control_planes::heavy, user::User};
+use switchyard_tests::harness::{clusters::namespace_on_both, control_planes::heavy, user::User};
 
 use super::{secrets::watched, *};
 
@@ -18,10 +18,6 @@ fn chart(name: &str) -> Chart {
         .file("templates/settings.yaml", template)
         .file("charts/sub/Chart.yaml", "apiVersion: v2\nname: sub\nversion: 1.0.0\n")
         .file("charts/sub/values.yaml", "a: b\n")
-}
-
-pub(super) fn upgrading(request: PlanRequest) -> PlanRequest {
-    with(request, RunOptions { upgrade_dependencies: true, ..RunOptions::default() })
 }
 
 /// Gives the models of a request these values, in order.
@@ -51,9 +47,9 @@ async fn result(stand: &Stand, request: PlanRequest) -> (Change, String) {
 async fn only_other_values_cause_an_upgrade(tool: Tool) {
     let _cores = heavy().await;
     let stand = Stand::with_tool(tool).await;
-    let namespace = namespace("charts_values").await;
+    let namespace = namespace_on_both("charts_values").await;
     let name = unique("values");
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
@@ -106,9 +102,9 @@ async fn only_other_values_cause_an_upgrade_with_helm_4() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_kept").await;
+    let namespace = namespace_on_both("charts_kept").await;
     let name = unique("kept");
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     stand.registry.push(&chart(&name).version("1.1.0")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
@@ -127,7 +123,7 @@ async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_keeps_its_values() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_theirs").await;
+    let namespace = namespace_on_both("charts_theirs").await;
     let name = unique("theirs");
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     install_as(stand, &chart(&name), &name, &namespace).await;
@@ -140,16 +136,19 @@ async fn release_of_somebody_else_keeps_its_values() {
         change == Change::Unchanged && note.ends_with("not changed to the registry's values"),
         "{note}"
     );
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
+    assert_eq!(
+        releases(stand.services.sandbox().east(), &namespace).await,
+        [one(&name, 1, "deployed")]
+    );
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn models_that_share_a_release_must_agree_on_its_values() {
     let stand = Stand::shared().await;
-    let namespace = namespace("charts_agree").await;
+    let namespace = namespace_on_both("charts_agree").await;
     let name = unique("agree");
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("n", "b", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, ""), ("n", &url, "")]);
@@ -174,11 +173,11 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
     let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
-    let namespace = namespace("charts_masked").await;
+    let namespace = namespace_on_both("charts_masked").await;
     let url = stand.registry.push(&chart(&unique("masked"))).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
-    let collector = stand.pair.world.collector();
+    let collector = stand.services.sandbox().collector();
     let mut shown = Vec::new();
     for (request, masked) in [
         (valued(&request, &["fails: canary-of-template"]), Some("no [redacted] [redacted]")),
@@ -220,7 +219,7 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn command_installs_with_the_values_of_a_registry_file_and_prints_none() {
     let stand = Stand::shared().await;
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let (user, namespace) = User::of(east, "charts_command").await;
     let url = stand.registry.push(&chart(&unique("command"))).await.unwrap();
     user.write("authority.pem", stand.authority.certificate());

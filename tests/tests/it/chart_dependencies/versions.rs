@@ -3,9 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use switchyard_proto::v1::Change;
-use switchyard_tests::harness::control_planes::heavy;
+use switchyard_tests::harness::{clusters::namespace_on_both, control_planes::heavy};
 
-use super::{install::install_by_hand, values::upgrading, *};
+use super::{install::install_by_hand, *};
 
 /// Returns a chart whose ConfigMap `settings` has these entries.
 fn chart(name: &str, version: &str, data: &str) -> Chart {
@@ -15,7 +15,7 @@ fn chart(name: &str, version: &str, data: &str) -> Chart {
 }
 
 async fn settings(stand: &Stand, namespace: &str) -> Option<serde_json::Value> {
-    Some(serde_json::json!(get(stand.pair.world.east(), namespace, "settings").await?.data))
+    Some(serde_json::json!(get(stand.services.sandbox().east(), namespace, "settings").await?.data))
 }
 
 async fn change(stand: &Stand, request: PlanRequest) -> Change {
@@ -25,16 +25,12 @@ async fn change(stand: &Stand, request: PlanRequest) -> Change {
     need.change()
 }
 
-fn removing(request: &PlanRequest) -> PlanRequest {
-    with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
-}
-
 async fn life_of_a_release(tool: Tool) {
     let _cores = heavy().await;
     let stand = Stand::with_tool(tool).await;
-    let namespace = namespace("charts_life").await;
+    let namespace = namespace_on_both("charts_life").await;
     let name = unique("life");
-    let east = stand.pair.world.east();
+    let east = stand.services.sandbox().east();
     let group = format!("{}.example", unique("g"));
     let url = stand
         .registry
@@ -106,7 +102,7 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
     let mut three = Stand::with_tool(Tool::Helm3).await;
     let four = Stand::shared().await;
     // Both must trust the same registry, since the URL identifies the chart.
-    let trusting = Stand::executor(four.pair, &three.folder, &four.authority).await.unwrap();
+    let trusting = Stand::executor(four.services, &three.folder, &four.authority).await.unwrap();
     three.executor = trusting.arg("--helm").arg(helm_of(Tool::Helm3).await).start().await.unwrap();
     let name = unique("both");
     let mut url = String::new();
@@ -115,7 +111,7 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
         url = four.registry.push(&chart(&name, &format!("1.{round}.0"), &data)).await.unwrap();
     }
     for stands in [[&three, four], [four, &three]] {
-        let namespace = namespace("charts_both").await;
+        let namespace = namespace_on_both("charts_both").await;
         let design = Design::new().needs("m", "a", &namespace, &[]);
         let of = |round: usize| {
             upgrading(deploy(&design, &["east"], &[("m", &url, &format!("1.{round}.0"))]))
@@ -138,7 +134,7 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_3_reports_what_is_in_the_way() {
     let stand = Stand::with_tool(Tool::Helm3).await;
-    let namespace = namespace("charts_three").await;
+    let namespace = namespace_on_both("charts_three").await;
     let pending = Chart::new(&unique("pending")).endless_hook();
     let (mut child, _files) = install_by_hand(&stand, &pending, &namespace, &[]).await;
     child.kill().unwrap();
@@ -177,7 +173,7 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
     };
     put("echo v3.15.4+gfa9efb0");
     let stand = Stand::with_helm(folder.path().join("helm").to_str().unwrap()).await;
-    let namespace = namespace("charts_old").await;
+    let namespace = namespace_on_both("charts_old").await;
     let url = stand.registry.push(&chart(&unique("old"), "1.0.0", "{}")).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
@@ -202,7 +198,7 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_4_installs_and_upgrades_a_chart_that_repeats_a_variable() {
     let stand = Stand::with_tool(Tool::Helm).await;
-    let namespace = namespace("charts_lax").await;
+    let namespace = namespace_on_both("charts_lax").await;
     let name = unique("lax");
     let pod = "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: 'lax-{{ .Chart.Version \
                }}'}\ntemplate: {spec: {containers: [{name: app, image: app, env: [{name: A, \

@@ -5,17 +5,17 @@ use switchyard_tests::{
     chart::{Chart, Host, Registry, widget_crd},
     fault::{Canned, Fault, Gate, Rule, Seen},
     harness::{
-        api::Api,
+        clusters::cluster_with_controllers,
         manifests::config_map,
         objects::{object, path, with},
+        team::Team,
         user::User,
         wait::eventually,
-        world::World,
     },
     sandbox::{Sandbox, Tool, certs::Authority},
 };
 
-use super::case::{Case, WEB};
+use super::templates::WEB;
 
 pub(super) const PASSWORD: &str = r#"{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
 apiVersion: v1
@@ -33,68 +33,68 @@ data:
 "#;
 
 async fn chart_sees_its_cluster(helm: Tool) {
-    let case = Case::new("chart", helm).await;
-    let group = format!("{}.example", case.id);
+    let team = Team::new("chart").await.with_helm(helm).await;
+    let group = format!("{}.example", team.id);
     let widget = format!(
         "{{{{ if .Capabilities.APIVersions.Has \"{group}/v1\" }}}}\n{}\n{{{{ end }}}}",
-        object("Widget", "asked", &case.id)
+        object("Widget", "asked", &team.id)
     );
     let mut crd = widget_crd(&group);
-    case.user.chart(&[
+    team.user.chart(&[
         ("crds/widgets.yaml", &crd.to_string()),
         ("templates/password.yaml", PASSWORD),
         ("templates/seen.yaml", SEEN),
         ("templates/asked.yaml", &widget),
-        ("templates/plain.yaml", &object("Widget", "plain", &case.id).to_string()),
+        ("templates/plain.yaml", &object("Widget", "plain", &team.id).to_string()),
         ("templates/NOTES.txt", "Welcome to {{ .Release.Name }}\x1b[2J"),
     ]);
-    let installed = case.run("deploy -y --chart chart").await;
-    installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", case.id)]);
-    let password = case.get("Secret", "password").await.unwrap();
-    let seen = case.get("ConfigMap", "seen").await.unwrap();
-    let version = case.cluster.read("/version").await.unwrap()["gitVersion"].take();
+    let installed = team.run("deploy -y --chart chart").await;
+    installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", team.id)]);
+    let password = team.find("Secret", "password").await.unwrap();
+    let seen = team.find("ConfigMap", "seen").await.unwrap();
+    let version = team.api.read("/version").await.unwrap()["gitVersion"].take();
     assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()));
-    assert_eq!(seen["data"]["release"], format!("{} true false", case.id));
+    assert_eq!(seen["data"]["release"], format!("{} true false", team.id));
 
-    crd["spec"]["names"]["shortNames"] = json!([case.id]);
-    case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
-    case.run("deploy -y -f chart")
+    crd["spec"]["names"]["shortNames"] = json!([team.id]);
+    team.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
+    team.run("deploy -y -f chart")
         .await
         .ends(0, &["configured CustomResourceDefinition", "2 configured", "Welcome"]);
     assert_eq!(
-        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"],
-        format!("{} false true", case.id)
+        team.find("ConfigMap", "seen").await.unwrap()["data"]["release"],
+        format!("{} false true", team.id)
     );
-    assert_eq!(case.get("Secret", "password").await.unwrap(), password);
-    case.run("diff --chart chart").await.ends(0, &["nothing to change"]);
+    assert_eq!(team.find("Secret", "password").await.unwrap(), password);
+    team.run("diff --chart chart").await.ends(0, &["nothing to change"]);
 
-    case.user.chart(&[("templates/seen.yaml", "apiVersion: v1\nkind: ConfigMap\n")]);
-    case.run("validate --chart chart")
+    team.user.chart(&[("templates/seen.yaml", "apiVersion: v1\nkind: ConfigMap\n")]);
+    team.run("validate --chart chart")
         .await
         .ends(2, &[])
         .notes(&["shop/templates/seen.yaml (rendered)"]);
-    case.user.chart(&[("templates/seen.yaml", "{{ fail .Values.token }}")]);
-    let failed = case.run("deploy -y --chart chart --set token=canary-value").await;
+    team.user.chart(&[("templates/seen.yaml", "{{ fail .Values.token }}")]);
+    let failed = team.run("deploy -y --chart chart --set token=canary-value").await;
     failed.ends(2, &[]).notes(&[
         "helm cannot render the chart chart for cluster",
         "shop/templates/seen.yaml:1",
         "[redacted]",
     ]);
 
-    case.user
+    team.user
         .run("kubectl annotate secret password helm.sh/resource-policy=keep")
         .await
         .ends(0, &[]);
-    case.run("undeploy -y").await.ends(0, &["3 deleted, 2 kept"]);
-    assert!(case.cluster.api().has(&crd).await);
-    case.user.chart(&[("templates/seen.yaml", SEEN)]);
-    case.run("deploy -y --chart chart").await.ends(0, &["3 created"]);
+    team.run("undeploy -y").await.ends(0, &["3 deleted, 2 kept"]);
+    assert!(team.api.has(&crd).await);
+    team.user.chart(&[("templates/seen.yaml", SEEN)]);
+    team.run("deploy -y --chart chart").await.ends(0, &["3 created"]);
     assert_eq!(
-        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"],
-        format!("{} true false", case.id)
+        team.find("ConfigMap", "seen").await.unwrap()["data"]["release"],
+        format!("{} true false", team.id)
     );
-    assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
-    case.cluster.api().delete(&crd).await;
+    assert_eq!(team.find("Secret", "password").await.unwrap()["data"], password["data"]);
+    team.api.delete(&crd).await;
 }
 
 #[tokio::test]
@@ -112,15 +112,15 @@ async fn chart_sees_its_cluster_with_helm_3() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
-    let case = Case::scripted("chart-other-helm", Tool::Helm).await;
-    case.user.install(Tool::Helm3, "helm3").await;
-    case.user.chart(&[("templates/seen.yaml", SEEN)]);
-    let version = case.cluster.read("/version").await.unwrap()["gitVersion"].take();
+    let team = Team::scripted("chart-other-helm").await.with_helm(Tool::Helm).await;
+    team.user.install(Tool::Helm3, "helm3").await;
+    team.user.chart(&[("templates/seen.yaml", SEEN)]);
+    let version = team.api.read("/version").await.unwrap()["gitVersion"].take();
     for helm in ["helm3", "helm3", "helm", "helm3"] {
-        case.run(&format!("deploy -y --chart chart --helm $(command -v {helm})"))
+        team.run(&format!("deploy -y --chart chart --helm $(command -v {helm})"))
             .await
             .ends(0, &[]);
-        let seen = case.get("ConfigMap", "seen").await.unwrap();
+        let seen = team.find("ConfigMap", "seen").await.unwrap();
         assert_eq!(
             seen["data"]["cluster"],
             format!("{} false", version.as_str().unwrap()),
@@ -131,46 +131,46 @@ async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
 
 #[tokio::test]
 async fn chart_that_cannot_be_rendered_without_its_cluster_is_previewed_with_its_crds() {
-    let case = Case::scripted("chart-needs-cluster", Tool::Helm).await;
+    let team = Team::scripted("chart-needs-cluster").await.with_helm(Tool::Helm).await;
     let needs =
         r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
-    let crd = widget_crd(&format!("{}.example", case.id)).to_string();
-    case.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
-    case.run("deploy --dry-run --chart chart").await.ends(0, &["1 to create"]);
+    let crd = widget_crd(&format!("{}.example", team.id)).to_string();
+    team.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
+    team.run("deploy --dry-run --chart chart").await.ends(0, &["1 to create"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_is_told_from_an_install_without_the_lease() {
-    let mut case = Case::new("chart-no-lease", Tool::Helm).await;
-    let cluster = World::shared().await.cluster();
-    let is_upgrade = async |case: &Case, flags: &str| {
-        case.user.chart(&[("templates/seen.yaml", SEEN)]);
-        case.run(&format!("deploy -y --chart chart -n {} {flags}", case.id)).await.ends(0, &[]);
-        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"]
-            == format!("{} false true", case.id)
+    let mut team = Team::new("chart-no-lease").await.with_helm(Tool::Helm).await;
+    let cluster = cluster_with_controllers().await;
+    let is_upgrade = async |team: &Team, flags: &str| {
+        team.user.chart(&[("templates/seen.yaml", SEEN)]);
+        team.run(&format!("deploy -y --chart chart -n {} {flags}", team.id)).await.ends(0, &[]);
+        team.find("ConfigMap", "seen").await.unwrap()["data"]["release"]
+            == format!("{} false true", team.id)
     };
     // No Lease is written, so the second run finds none.
-    assert!(!is_upgrade(&case, "--run-lock process").await && is_upgrade(&case, "").await);
+    assert!(!is_upgrade(&team, "--run-lock process").await && is_upgrade(&team, "").await);
 
-    case = Case::new("chart-restricted", Tool::Helm).await;
-    cluster.grant_in(&case.id, &case.id, &["*"], "", &["configmaps"]).await.unwrap();
-    case.user.write(".kube/config", &cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
-    assert!(!is_upgrade(&case, "").await && is_upgrade(&case, "").await);
+    team = Team::new("chart-restricted").await.with_helm(Tool::Helm).await;
+    cluster.grant_in(&team.id, &team.id, &["*"], "", &["configmaps"]).await.unwrap();
+    team.user.write(".kube/config", &cluster.kubeconfig_for(&team.id, &[]).unwrap().to_string());
+    assert!(!is_upgrade(&team, "").await && is_upgrade(&team, "").await);
 }
 
 #[tokio::test]
 async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
-    let case = Case::scripted("chart-values", Tool::Helm).await;
-    case.user.chart(&[
+    let team = Team::scripted("chart-values").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[
         ("templates/seen.yaml", SEEN),
         ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]"),
     ]);
-    case.user.write("b.yaml", "items: [{a: 0}]\nfirst: 1");
-    case.user.write("a.yaml", "file: canary-file\nitems: [{a: 1}, {b: 2}]\nlater: 1");
-    case.user.write("logging", "#!/bin/sh\necho \"$@\" >> arguments\nexec helm \"$@\"\n");
+    team.user.write("b.yaml", "items: [{a: 0}]\nfirst: 1");
+    team.user.write("a.yaml", "file: canary-file\nitems: [{a: 1}, {b: 2}]\nlater: 1");
+    team.user.write("logging", "#!/bin/sh\necho \"$@\" >> arguments\nexec helm \"$@\"\n");
     let flags = r#"--set-json 'j={"a.b":["canary",1.5,null]}' --set-literal 'l=canary,\x' --values b.yaml,a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml"#;
-    let theirs = case.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
+    let theirs = team.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
     let theirs: String = serde_json::from_str(
         theirs.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("  values: ")).unwrap(),
     )
@@ -180,18 +180,18 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
         "chmod +x logging; echo 'later: 2' | switchyard deploy -y --name a --helm ./logging \
          --chart chart {flags}"
     );
-    let ours = case.user.run(&line.replace("--name a", &format!("--name {}", case.id))).await;
+    let ours = team.user.run(&line.replace("--name a", &format!("--name {}", team.id))).await;
 
     assert!(!ours.ends(0, &[]).out.contains("canary") && !ours.err.contains("canary"));
-    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["values"], theirs);
-    let arguments = std::fs::read_to_string(case.user.folder.path().join("arguments")).unwrap();
+    assert_eq!(team.find("ConfigMap", "seen").await.unwrap()["data"]["values"], theirs);
+    let arguments = std::fs::read_to_string(team.user.folder.path().join("arguments")).unwrap();
     assert!(arguments.contains("template") && !arguments.contains("canary"), "{arguments}");
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_downloaded_once() {
-    let case = Case::scripted("chart-url", Tool::Helm).await;
+    let team = Team::scripted("chart-url").await.with_helm(Tool::Helm).await;
     let authority = Authority::new("charts").unwrap();
     let host = Host::start(&authority).await.unwrap();
     let url = host
@@ -202,12 +202,12 @@ async fn chart_is_downloaded_once() {
         )
         .await
         .unwrap();
-    case.user.write("authority.pem", authority.certificate());
+    team.user.write("authority.pem", authority.certificate());
     let line =
-        format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", case.id);
-    case.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
+        format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", team.id);
+    team.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
     assert_eq!(host.asked(url.rsplit('/').next().unwrap()), 1);
-    case.user
+    team.user
         .run(&format!("{line} {url}.gone"))
         .await
         .ends(2, &[])
@@ -216,17 +216,17 @@ async fn chart_is_downloaded_once() {
 
 #[tokio::test]
 async fn chart_comes_from_a_registry_with_the_login_of_helm() {
-    let case = Case::scripted("chart-oci", Tool::Helm).await;
+    let team = Team::scripted("chart-oci").await.with_helm(Tool::Helm).await;
     let authority = Authority::new("charts").unwrap();
     let registry = Registry::start(&authority, Some(("me", "canary"))).await.unwrap();
     let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
     let url = registry.push(&chart("1.0.0")).await.unwrap();
     registry.push(&chart("2.0.0")).await.unwrap();
-    case.user.write("authority.pem", authority.certificate());
+    team.user.write("authority.pem", authority.certificate());
     let run = async |line: &str| {
-        case.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await
+        team.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await
     };
-    let deploy = format!("switchyard deploy -y --name {} --chart {url} --version 1.0.0", case.id);
+    let deploy = format!("switchyard deploy -y --name {} --chart {url} --version 1.0.0", team.id);
     run(&deploy).await.ends(2, &[]).notes(&["helm cannot download the chart"]);
 
     run(&format!(
@@ -237,15 +237,15 @@ async fn chart_comes_from_a_registry_with_the_login_of_helm() {
     .ends(0, &[]);
 
     run(&deploy).await.ends(0, &["1 created"]);
-    assert_eq!(case.get("ConfigMap", "remote").await.unwrap()["data"]["value"], "1.0.0");
+    assert_eq!(team.find("ConfigMap", "remote").await.unwrap()["data"]["value"], "1.0.0");
 }
 
 #[tokio::test]
 async fn wrong_input_says_what_to_type() {
-    let case = Case::scripted("chart-usage", Tool::Helm).await;
-    case.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
-    case.user.write("kustomization.yaml", "resources: []");
-    case.user.write("old", "#!/bin/sh\n[ $1 = version ] && echo v3.9.0\n");
+    let team = Team::scripted("chart-usage").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[("templates/none.yaml", "{{ if false }}a: b{{ end }}")]);
+    team.user.write("kustomization.yaml", "resources: []");
+    team.user.write("old", "#!/bin/sh\n[ $1 = version ] && echo v3.9.0\n");
     for (line, advice) in [
         ("switchyard deploy -y --chart chart", "deploy NAME --chart"),
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
@@ -273,20 +273,20 @@ async fn wrong_input_says_what_to_type() {
         ),
         ("s=$(command -v switchyard); PATH=/nothing $s validate -k .", "neither is on PATH"),
     ] {
-        case.user.run(line).await.ends(2, &[]).notes(&[advice]);
+        team.user.run(line).await.ends(2, &[]).notes(&[advice]);
     }
 }
 
 #[tokio::test]
 async fn kustomize_folder_is_built() {
-    let case = Case::scripted("kustomize", Tool::Helm).await;
-    std::fs::create_dir(case.user.folder.path().join("overlay")).unwrap();
-    case.user.write("overlay/a.yaml", &config_map("a", "1"));
-    case.user.write("overlay/kustomization.yaml", "resources: [a.yaml]\nnamePrefix: prod-\n");
-    case.run("deploy -y -k overlay").await.ends(0, &["/prod-a", "1 created"]);
-    case.run("diff -f overlay").await.ends(0, &["nothing to change"]);
-    case.user.write("overlay/kustomization.yaml", "resources: [gone.yaml]\n");
-    case.run("deploy -y --prune -k overlay")
+    let team = Team::scripted("kustomize").await.with_helm(Tool::Helm).await;
+    std::fs::create_dir(team.user.folder.path().join("overlay")).unwrap();
+    team.user.write("overlay/a.yaml", &config_map("a", "1"));
+    team.user.write("overlay/kustomization.yaml", "resources: [a.yaml]\nnamePrefix: prod-\n");
+    team.run("deploy -y -k overlay").await.ends(0, &["/prod-a", "1 created"]);
+    team.run("diff -f overlay").await.ends(0, &["nothing to change"]);
+    team.user.write("overlay/kustomization.yaml", "resources: [gone.yaml]\n");
+    team.run("deploy -y --prune -k overlay")
         .await
         .ends(2, &[])
         .notes(&["cannot build overlay", "gone.yaml"]);
@@ -294,63 +294,62 @@ async fn kustomize_folder_is_built() {
 
 #[tokio::test]
 async fn kustomization_prunes_its_generated_objects_and_refuses_a_namespace_that_it_overrides() {
-    let case = Case::scripted("kustomize-generated", Tool::Helm).await;
+    let team = Team::scripted("kustomize-generated").await.with_helm(Tool::Helm).await;
     for (value, result) in [(1, "1 created"), (2, "1 deleted")] {
         let generator = format!("configMapGenerator: [{{name: settings, literals: [A={value}]}}]");
-        case.user.write("kustomization.yaml", &format!("namespace: {}\n{generator}\n", case.id));
-        case.run("deploy -y --prune -k .").await.ends(0, &[result]);
+        team.user.write("kustomization.yaml", &format!("namespace: {}\n{generator}\n", team.id));
+        team.run("deploy -y --prune -k .").await.ends(0, &[result]);
     }
-    case.run("deploy -y -k . -n elsewhere").await.ends(2, &[]).notes(&["elsewhere", &case.id]);
+    team.run("deploy -y -k . -n elsewhere").await.ends(2, &[]).notes(&["elsewhere", &team.id]);
 }
 
 async fn release_is_taken_over(helm: Tool) {
-    let case = Case::new("from-helm", helm).await;
+    let team = Team::new("from-helm").await.with_helm(helm).await;
     let dropped = config_map("dropped", "1");
     let deleted = config_map("deleted", "1");
     let mut files = vec![("templates/web.yaml", WEB), ("templates/password.yaml", PASSWORD)];
     files.extend([("templates/dropped.yaml", &*dropped), ("templates/deleted.yaml", &*deleted)]);
-    case.user.chart(&files);
-    case.run("deploy -y --chart chart --from-helm")
+    team.user.chart(&files);
+    team.run("deploy -y --chart chart --from-helm")
         .await
         .ends(3, &[])
         .notes(&["there is no Helm release"]);
-    case.user
-        .run(&format!("helm install {0} chart && helm upgrade {0} chart --set image=mine", case.id))
+    team.user
+        .run(&format!("helm install {0} chart && helm upgrade {0} chart --set image=mine", team.id))
         .await
         .ends(0, &[]);
-    case.cluster
-        .api()
-        .delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id))
+    team.api
+        .delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*team.id))
         .await;
-    let web = case.get("Deployment", "web").await.unwrap();
-    let password = case.get("Secret", "password").await.unwrap();
+    let web = team.find("Deployment", "web").await.unwrap();
+    let password = team.find("Secret", "password").await.unwrap();
     let is_listed =
-        async || case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id);
+        async || team.user.run("helm list --short").await.ends(0, &[]).out.contains(&team.id);
 
     let wrong = config_map("wrong", "1") + "nonsense: 1\n";
-    case.user.chart(&[("templates/dropped.yaml", ""), ("templates/deleted.yaml", &wrong)]);
-    case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
-    case.run("deploy --dry-run --chart chart --from-helm")
+    team.user.chart(&[("templates/dropped.yaml", ""), ("templates/deleted.yaml", &wrong)]);
+    team.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
+    team.run("deploy --dry-run --chart chart --from-helm")
         .await
         .notes(&["become left-overs", "/dropped"]);
     assert!(
-        case.get("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]
+        team.find("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]
             ["design.meshery.io/id"]
             .is_null()
     );
-    let line = format!("switchyard deploy --chart chart --from-helm --name {}", case.id);
-    let mut asking = case.user.on_terminal(&line).await;
+    let line = format!("switchyard deploy --chart chart --from-helm --name {}", team.id);
+    let mut asking = team.user.on_terminal(&line).await;
     asking.until("[y/N]").await;
     asking.types("y\n").await;
     asking.end().await.ends(4, &["nonsense"]);
     assert!(is_listed().await);
-    case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
-    case.user.chart(&[("templates/deleted.yaml", "")]);
-    let taken = case.run("deploy -y --chart chart --from-helm").await;
+    team.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
+    team.user.chart(&[("templates/deleted.yaml", "")]);
+    let taken = team.run("deploy -y --chart chart --from-helm").await;
 
     taken.ends(0, &["left over"]).notes(&["is taken over"]);
-    assert!(!is_listed().await && case.get("ConfigMap", "deleted").await.is_none());
-    let now = case.get("Deployment", "web").await.unwrap();
+    assert!(!is_listed().await && team.find("ConfigMap", "deleted").await.is_none());
+    let now = team.find("Deployment", "web").await.unwrap();
     assert_eq!((&now["spec"], &now["metadata"]["uid"]), (&web["spec"], &web["metadata"]["uid"]));
     assert!(
         now["metadata"]["managedFields"]
@@ -359,9 +358,9 @@ async fn release_is_taken_over(helm: Tool) {
             .iter()
             .all(|entry| entry["manager"] != "helm")
     );
-    assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
-    assert_eq!(case.get("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
-    case.run("deploy -y --chart chart --from-helm").await.ends(0, &["2 unchanged"]);
+    assert_eq!(team.find("Secret", "password").await.unwrap()["data"], password["data"]);
+    assert_eq!(team.find("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
+    team.run("deploy -y --chart chart --from-helm").await.ends(0, &["2 unchanged"]);
     let saved = taken
         .err
         .split_once("the values of the release are in ")
@@ -370,7 +369,7 @@ async fn release_is_taken_over(helm: Tool) {
         .split(';')
         .next()
         .unwrap();
-    case.run(&format!("deploy -y --chart chart --prune --values {saved}"))
+    team.run(&format!("deploy -y --chart chart --prune --values {saved}"))
         .await
         .ends(0, &["2 unchanged", "1 deleted"]);
 }
@@ -380,50 +379,50 @@ async fn release_is_taken_over(helm: Tool) {
 async fn takeover_after_a_question_deletes_nothing_that_its_preview_lacks() {
     // With one object that stays, the adoption leaves the run without any token.
     for staying in [1, 2] {
-        let case = Case::new("from-helm-asked", Tool::Helm).await;
+        let team = Team::new("from-helm-asked").await.with_helm(Tool::Helm).await;
         let stays: String =
             (0..staying).map(|ix| config_map(&format!("stays-{ix}"), "1")).collect();
         let dropped = config_map("dropped", "1");
-        case.user.chart(&[("templates/stays.yaml", &stays), ("templates/dropped.yaml", &dropped)]);
-        case.given("helm install $ID chart").await;
-        case.user.chart(&[("templates/dropped.yaml", "")]);
+        team.user.chart(&[("templates/stays.yaml", &stays), ("templates/dropped.yaml", &dropped)]);
+        team.given("helm install $ID chart").await;
+        team.user.chart(&[("templates/dropped.yaml", "")]);
 
-        let line = format!("switchyard deploy {} --chart chart --from-helm --prune", case.id);
-        let mut asking = case.user.on_terminal(&line).await;
+        let line = format!("switchyard deploy {} --chart chart --from-helm --prune", team.id);
+        let mut asking = team.user.on_terminal(&line).await;
         assert!(asking.until("[y/N]").await.contains("this run prunes nothing"));
         asking.types("y\n").await;
         asking.end().await.ends(0, &["left over", "is taken over"]);
 
-        assert!(case.mode("dropped").await.is_some());
-        case.run("deploy -y --chart chart --prune").await.ends(0, &["1 deleted"]);
+        assert!(team.mode("dropped").await.is_some());
+        team.run("deploy -y --chart chart --prune").await.ends(0, &["1 deleted"]);
     }
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_adopts_an_object_that_a_patch_drops() {
-    let case = Case::new("from-helm-patched", Tool::Helm).await;
-    case.user.chart(&[
+    let team = Team::new("from-helm-patched").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[
         ("templates/one.yaml", &config_map("one", "1")),
         ("templates/two.yaml", &config_map("two", "1")),
     ]);
-    case.user.run(&format!("helm install {} chart", case.id)).await.ends(0, &[]);
-    case.user.write("patch.yaml", "{target: ConfigMap/two, merge: {$patch: delete}}");
+    team.user.run(&format!("helm install {} chart", team.id)).await.ends(0, &[]);
+    team.user.write("patch.yaml", "{target: ConfigMap/two, merge: {$patch: delete}}");
 
-    case.run("deploy -y --chart chart --from-helm --patch patch.yaml")
+    team.run("deploy -y --chart chart --from-helm --patch patch.yaml")
         .await
         .ends(0, &["left over"]);
 
-    assert!(case.get("ConfigMap", "two").await.is_some());
-    case.run("deploy -y --chart chart --patch patch.yaml --prune").await.ends(0, &["1 deleted"]);
+    assert!(team.find("ConfigMap", "two").await.is_some());
+    team.run("deploy -y --chart chart --patch patch.yaml --prune").await.ends(0, &["1 deleted"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
-    let case = Case::scripted("from-helm-unlisted", Tool::Helm).await;
-    case.user.chart(&[("templates/web.yaml", WEB)]);
-    let proxy = case.proxy().await;
+    let team = Team::scripted("from-helm-unlisted").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[("templates/web.yaml", WEB)]);
+    let proxy = team.use_new_proxy().await;
     for response in [
         Canned::status(500),
         Canned::status(404).text("<html>not found</html>"),
@@ -431,45 +430,45 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
     ] {
         proxy.clear();
         proxy.add(Rule::get("/secrets", Fault::Respond(response)));
-        case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
+        team.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
     }
-    assert!(case.get("Deployment", "web").await.is_none());
+    assert!(team.find("Deployment", "web").await.is_none());
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
-    let case = Case::scripted("chart-crds-ahead", Tool::Helm).await;
-    let mut crd = widget_crd(&format!("{}.example", case.id));
-    case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
-    case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
-    let proxy = case.proxy().await;
-    case.user.write(
+    let team = Team::scripted("chart-crds-ahead").await.with_helm(Tool::Helm).await;
+    let mut crd = widget_crd(&format!("{}.example", team.id));
+    team.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
+    team.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
+    let proxy = team.use_new_proxy().await;
+    team.user.write(
         "waiting",
         "#!/bin/sh\ntimeout 300 sh -c 'until [ -e go ]; do sleep 0.05; done' && exec helm \"$@\"\n",
     );
     let line = format!(
         "chmod +x waiting; switchyard deploy -y --chart chart --helm ./waiting --name {}",
-        case.id
+        team.id
     );
     let is_list = |seen: &Seen| seen.path.ends_with("/customresourcedefinitions");
-    let (ran, ()) = tokio::join!(case.user.run(&line), async {
+    let (ran, ()) = tokio::join!(team.user.run(&line), async {
         proxy.wait_for(1, is_list).await.unwrap();
-        case.user.write("go", "");
+        team.user.write("go", "");
     });
     ran.ends(0, &["2 unchanged"]);
     assert_eq!(proxy.count(is_list), 1);
     assert_eq!(proxy.count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 
-    crd["spec"]["names"]["shortNames"] = json!([case.id]);
-    case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
-    case.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
+    crd["spec"]["names"]["shortNames"] = json!([team.id]);
+    team.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
+    team.run("deploy -y --chart chart").await.ends(0, &["1 configured, 1 unchanged"]);
 
     // The CRDs of manifests are listed while they are planned. With a wrong id, the list would be
     // of no use, and another Lease would be read.
-    case.run("deploy -y -f chart/crds").await.ends(0, &[]);
+    team.run("deploy -y -f chart/crds").await.ends(0, &[]);
     let before = proxy.seen().len();
-    case.run("deploy -y -f chart/crds").await.ends(0, &["1 unchanged"]);
+    team.run("deploy -y -f chart/crds").await.ends(0, &["1 unchanged"]);
     let seen = proxy.seen().split_off(before);
     assert_eq!(seen.iter().filter(|seen| is_list(seen)).count(), 1);
     for lease in seen.iter().filter(|seen| seen.is_about_a_lock()) {
@@ -479,29 +478,29 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
 
 #[tokio::test]
 async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_is_not_installed() {
-    let case = Case::scripted("chart-render-ahead", Tool::Helm).await;
-    case.user.chart(&[("templates/web.yaml", WEB)]);
+    let team = Team::scripted("chart-render-ahead").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[("templates/web.yaml", WEB)]);
     // Its upgrades have no objects.
-    case.user.write(
+    team.user.write(
         "noting",
         "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n",
     );
     let line = format!(
         "chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}",
-        case.id
+        team.id
     );
-    let proxy = case.proxy().await;
+    let proxy = team.use_new_proxy().await;
     let gate = Gate::shut();
-    let began = case.user.folder.path().join("began");
+    let began = team.user.folder.path().join("began");
     proxy.add(Rule::get("/replicationcontrollers", Fault::Hold(gate.clone())));
-    let (ran, ()) = tokio::join!(case.user.run(&line), async {
+    let (ran, ()) = tokio::join!(team.user.run(&line), async {
         eventually("helm to begin", async || began.exists()).await;
         gate.open();
     });
     ran.ends(0, &["1 to create"]);
 
     std::fs::remove_file(&began).unwrap();
-    let kubeconfig = std::fs::read_to_string(case.user.folder.path().join(".kube/config")).unwrap();
+    let kubeconfig = std::fs::read_to_string(team.user.folder.path().join(".kube/config")).unwrap();
     let (start, token) = kubeconfig.trim_end().rsplit_once("token: ").unwrap();
     let version = "client.authentication.k8s.io/v1";
     let credential =
@@ -512,27 +511,27 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
         "args": [credential.to_string()],
         "interactiveMode": "Never",
     });
-    case.user.write(".kube/config", &format!("{start}exec: {exec}\n"));
-    case.user.run(&line).await.ends(0, &["1 to create"]);
+    team.user.write(".kube/config", &format!("{start}exec: {exec}\n"));
+    team.user.run(&line).await.ends(0, &["1 to create"]);
     assert!(!began.exists());
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothing() {
-    let case = Case::new("from-helm-halfway", Tool::Helm).await;
+    let team = Team::new("from-helm-halfway").await.with_helm(Tool::Helm).await;
     let one = config_map("one", "1");
     let two = config_map("two", "1");
-    case.user.chart(&[
+    team.user.chart(&[
         ("templates/one.yaml", &one),
         ("templates/two.yaml", &two),
         ("templates/dropped.yaml", &config_map("dropped", "1")),
     ]);
-    case.user.run(&format!("helm install {} chart", case.id)).await.ends(0, &[]);
-    case.user.chart(&[("templates/dropped.yaml", "")]);
-    let proxy = case.proxy().await;
-    let line = format!("switchyard deploy --chart chart --from-helm --name {}", case.id);
-    let mut asking = case.user.on_terminal(&line).await;
+    team.user.run(&format!("helm install {} chart", team.id)).await.ends(0, &[]);
+    team.user.chart(&[("templates/dropped.yaml", "")]);
+    let proxy = team.use_new_proxy().await;
+    let line = format!("switchyard deploy --chart chart --from-helm --name {}", team.id);
+    let mut asking = team.user.on_terminal(&line).await;
     asking.until("[y/N]").await;
 
     proxy.add(Rule::patch(
@@ -548,7 +547,7 @@ async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothi
             .out
             .contains("nothing was changed")
     );
-    assert!(case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id));
+    assert!(team.user.run("helm list --short").await.ends(0, &[]).out.contains(&team.id));
 }
 
 #[tokio::test]
@@ -617,9 +616,9 @@ async fn clusters_with_other_output_share_one_run_and_one_question() {
         "path": "/spec/template/spec/containers/0/image",
         "value": "hotfix",
     }]);
-    Api::of(east).await.patch(&web, &edit).await.unwrap();
+    east.api().await.patch(&web, &edit).await.unwrap();
     let image_on_west = async || {
-        let mut live = Api::of(west).await.send("GET", &path(&web), &Value::Null).await.unwrap();
+        let mut live = west.api().await.send("GET", &path(&web), &Value::Null).await.unwrap();
         live["spec"]["template"]["spec"]["containers"][0]["image"].take()
     };
     let before = image_on_west().await;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::{Value, json};
 use switchyard_tests::{
     harness::{
-        api::Api,
+        api::ClusterApi,
         control_planes::heavy,
         controllers::end_job,
         objects::{text, with},
@@ -106,12 +106,12 @@ fn templates(dice: &mut Dice) -> Vec<(String, String)> {
         .collect()
 }
 
-pub(super) async fn list(api: &Api, path: &str) -> Vec<Value> {
+pub(super) async fn list(api: &ClusterApi, path: &str) -> Vec<Value> {
     api.send("GET", path, &Value::Null).await.unwrap()["items"].as_array().unwrap().clone()
 }
 
 pub(super) async fn run_jobs(cluster: &Cluster) {
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     loop {
         for job in list(&api, "/apis/batch/v1/jobs")
             .await
@@ -128,7 +128,7 @@ pub(super) async fn run_jobs(cluster: &Cluster) {
 /// Returns the version of each object, and the order in which hooks were created and the
 /// application was written.
 async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, Vec<String>) {
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     let marker = uuid::Uuid::new_v4().to_string();
     let mut objects = list(&api, &format!("/apis/batch/v1/namespaces/{namespace}/jobs")).await;
     objects.extend(

@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    harness::{
-        api::Api, control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User,
-    },
+    harness::{control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User},
     sandbox::{Cluster, ControlPlane, Tool},
 };
 
 use super::{
-    case::when,
     random_hooks::{list, run_jobs},
+    templates::when,
 };
 
 const DEPLOY: &str = "deploy shop -y --prune --chart chart";
@@ -139,7 +137,7 @@ fn write_chart(user: &User, templates: &[String], version: usize, step: &Step) {
 /// Returns the value and the label `tier` of each ConfigMap.
 async fn objects(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Value> {
     let all =
-        list(&Api::of(cluster).await, &format!("/api/v1/namespaces/{namespace}/configmaps")).await;
+        list(&cluster.api().await, &format!("/api/v1/namespaces/{namespace}/configmaps")).await;
     let entry = |object: &Value| {
         let metadata = &object["metadata"];
         (

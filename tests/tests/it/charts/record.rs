@@ -3,11 +3,11 @@
 use serde_json::json;
 use switchyard_tests::{
     chart::widget_crd,
-    harness::{manifests::config_map, objects::object},
+    harness::{manifests::config_map, objects::object, team::Team},
     sandbox::Tool,
 };
 
-use super::case::{Case, WEB, hook, when};
+use super::templates::{WEB, hook, when};
 
 const DEPLOY: &str = "deploy -y --chart chart";
 const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
@@ -16,43 +16,43 @@ const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_without_values_keeps_the_last_ones_until_the_user_resets_them() {
-    let case = Case::scripted("chart-no-values", Tool::Helm).await;
-    case.user.chart(&[
+    let team = Team::scripted("chart-no-values").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[
         ("templates/one.yaml", &config_map("one", "{{ .Values.mode }}")),
         ("templates/data.yaml", &when(".Values.persist", &config_map("data", "kept"))),
     ]);
-    case.run(&format!("{DEPLOY} --set persist=true,mode=a")).await.ends(0, &["2 created"]);
+    team.run(&format!("{DEPLOY} --set persist=true,mode=a")).await.ends(0, &["2 created"]);
 
     for _ in 0..2 {
-        case.run(&format!("{DEPLOY} --prune")).await.ends(0, &["2 unchanged"]);
+        team.run(&format!("{DEPLOY} --prune")).await.ends(0, &["2 unchanged"]);
     }
-    case.run(&format!("{DEPLOY} --prune --reuse-values --set mode=b"))
+    team.run(&format!("{DEPLOY} --prune --reuse-values --set mode=b"))
         .await
         .ends(0, &["1 configured, 1 unchanged"]);
     assert_eq!(
-        case.run("get values -o json").await.ends(0, &[]).json(),
+        team.run("get values -o json").await.ends(0, &[]).json(),
         [json!({"mode": "b", "persist": true})]
     );
-    case.run(&format!("{DEPLOY} --prune --reset-values")).await.ends(0, &["1 deleted"]);
+    team.run(&format!("{DEPLOY} --prune --reset-values")).await.ends(0, &["1 deleted"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
-    let case = Case::scripted("chart-get", Tool::Helm).await;
-    case.user.chart(&[
+    let team = Team::scripted("chart-get").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[
         ("templates/login.yaml", LOGIN),
         ("templates/web.yaml", WEB),
         ("templates/NOTES.txt", "{{ .Values.image }} takes {{ .Values.pin }}"),
     ]);
-    case.run(&format!("{DEPLOY} --set image=one,pin=canary-first")).await.ends(0, &[]);
+    team.run(&format!("{DEPLOY} --set image=one,pin=canary-first")).await.ends(0, &[]);
     let values = "--set image=two,pin=canary-second";
-    let rendered = case.run(&format!("render --chart chart {values} --show-secrets")).await;
-    let comment = case.run(&format!("{DEPLOY} {values} -o markdown")).await;
+    let rendered = team.run(&format!("render --chart chart {values} --show-secrets")).await;
+    let comment = team.run(&format!("{DEPLOY} {values} -o markdown")).await;
     assert!(!comment.ends(0, &["2 configured"]).notes(&["two takes"]).out.contains("canary"));
 
     assert_eq!(
-        case.run("get manifests --show-secrets").await.ends(0, &["image: two"]).out,
+        team.run("get manifests --show-secrets").await.ends(0, &["image: two"]).out,
         rendered.out
     );
     for (arguments, wanted) in [
@@ -63,7 +63,7 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
         (&*format!("render --chart chart {values}"), "pin: \"[redacted]\""),
         (&*format!("render --chart chart {values} --offline -o json"), "[redacted]"),
     ] {
-        let printed = case.run(arguments).await;
+        let printed = team.run(arguments).await;
         printed.ends(0, &[wanted]);
         assert!(
             !printed.out.contains("canary") && !printed.out.contains("Y2FuYXJ5"),
@@ -71,27 +71,27 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
             printed.out
         );
     }
-    case.run("get values --revision 3").await.ends(3, &[]).notes(&["only 1, 2"]);
-    case.given("switchyard rollback $ID 1 -y").await;
-    case.run("get notes --show-secrets").await.ends(0, &["one takes canary-first"]);
+    team.run("get values --revision 3").await.ends(3, &[]).notes(&["only 1, 2"]);
+    team.given("switchyard rollback $ID 1 -y").await;
+    team.run("get notes --show-secrets").await.ends(0, &["one takes canary-first"]);
 }
 
 async fn revision_counts_the_changes(helm: Tool) {
-    let case = Case::scripted("chart-revision", helm).await;
-    case.user.chart(&[
+    let team = Team::scripted("chart-revision").await.with_helm(helm).await;
+    team.user.chart(&[
         ("templates/web.yaml", WEB),
         (
             "templates/job.yaml",
             &config_map("migrate-{{ .Release.Revision }}", "{{ .Release.IsInstall }}"),
         ),
     ]);
-    case.run(&format!("{DEPLOY} --set image=a")).await.ends(0, &["/migrate-1"]);
-    case.run(&format!("{DEPLOY} --set image=b --prune"))
+    team.run(&format!("{DEPLOY} --set image=a")).await.ends(0, &["/migrate-1"]);
+    team.run(&format!("{DEPLOY} --set image=b --prune"))
         .await
         .ends(0, &["/migrate-2", "1 created", "1 deleted"]);
-    case.run("diff --chart chart --set image=b --prune").await.ends(0, &["nothing to change"]);
-    case.run(&format!("{DEPLOY} --set image=b --prune")).await.ends(0, &["2 unchanged"]);
-    case.run(&format!("{DEPLOY} --set image=c")).await.ends(0, &["/migrate-3"]);
+    team.run("diff --chart chart --set image=b --prune").await.ends(0, &["nothing to change"]);
+    team.run(&format!("{DEPLOY} --set image=b --prune")).await.ends(0, &["2 unchanged"]);
+    team.run(&format!("{DEPLOY} --set image=c")).await.ends(0, &["/migrate-3"]);
 }
 
 #[tokio::test]
@@ -109,8 +109,8 @@ async fn revision_counts_the_changes_with_helm_3() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_install_is_repeated_with_its_hooks_and_a_lost_hook_comes_back() {
-    let case = Case::new("chart-retry", Tool::Helm).await;
-    case.user.chart(&[
+    let team = Team::new("chart-retry").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[
         ("templates/web.yaml", WEB),
         (
             "templates/wrong.yaml",
@@ -119,81 +119,81 @@ async fn failed_install_is_repeated_with_its_hooks_and_a_lost_hook_comes_back() 
         ("templates/init.yaml", &when(".Release.IsInstall", &hook("init", "post-install"))),
         ("templates/settings.yaml", &hook("settings", "pre-install,pre-upgrade")),
     ]);
-    case.run(&format!("{DEPLOY} --set wrong=true")).await.ends(4, &["nonsense"]);
-    assert!(case.get("Deployment", "web").await.is_some() && case.mode("init").await.is_none());
+    team.run(&format!("{DEPLOY} --set wrong=true")).await.ends(4, &["nonsense"]);
+    assert!(team.find("Deployment", "web").await.is_some() && team.mode("init").await.is_none());
 
     let repaired = format!("{DEPLOY} --set wrong=false");
-    case.run(&repaired).await.ends(0, &[]);
-    assert!(case.mode("init").await.is_some());
+    team.run(&repaired).await.ends(0, &[]);
+    assert!(team.mode("init").await.is_some());
 
-    case.given("kubectl delete configmap init settings").await;
-    case.run(&repaired).await.ends(0, &[]);
-    assert_eq!([case.mode("init").await, case.mode("settings").await], [None, Some("hook".into())]);
+    team.given("kubectl delete configmap init settings").await;
+    team.run(&repaired).await.ends(0, &[]);
+    assert_eq!([team.mode("init").await, team.mode("settings").await], [None, Some("hook".into())]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revisions_go_with_their_namespace_and_with_an_undeploy_that_keeps_objects() {
-    let case = Case::new("chart-tenant", Tool::Helm).await;
-    case.user
+    let team = Team::new("chart-tenant").await.with_helm(Tool::Helm).await;
+    team.user
         .chart(&[("templates/login.yaml", LOGIN), ("templates/one.yaml", &config_map("one", "a"))]);
-    case.run(&format!("{DEPLOY} --set pin=former-tenant")).await.ends(0, &[]);
-    case.given("kubectl delete namespace $ID --timeout 10m").await;
+    team.run(&format!("{DEPLOY} --set pin=former-tenant")).await.ends(0, &[]);
+    team.given("kubectl delete namespace $ID --timeout 10m").await;
 
-    case.run(&format!("{DEPLOY} --set pin=present-tenant --create-namespace"))
+    team.run(&format!("{DEPLOY} --set pin=present-tenant --create-namespace"))
         .await
         .ends(0, &["2 created"]);
 
-    case.run("rollback -y").await.ends(3, &[]).notes(&["no earlier revision"]);
-    case.given("kubectl annotate configmap one helm.sh/resource-policy=keep").await;
-    case.run("undeploy -y").await.ends(0, &["1 deleted, 1 kept"]);
-    assert_eq!(case.user.run("kubectl get secrets -o name").await.ends(0, &[]).out, "");
+    team.run("rollback -y").await.ends(3, &[]).notes(&["no earlier revision"]);
+    team.given("kubectl annotate configmap one helm.sh/resource-policy=keep").await;
+    team.run("undeploy -y").await.ends(0, &["1 deleted, 1 kept"]);
+    assert_eq!(team.user.run("kubectl get secrets -o name").await.ends(0, &[]).out, "");
 }
 
 #[tokio::test]
 async fn chart_sees_its_own_crds_and_objects_as_with_helm() {
-    let case = Case::new("chart-own", Tool::Helm).await;
-    let group = format!("{}.example", case.id);
+    let team = Team::new("chart-own").await.with_helm(Tool::Helm).await;
+    let group = format!("{}.example", team.id);
     let crd = widget_crd(&group);
     let has_crd = format!(".Capabilities.APIVersions.Has \"{group}/v1\"");
     let beside = config_map("one", "a")
-        + &when(&has_crd, &format!("---\n{}", object("Widget", "asked", &case.id)));
+        + &when(&has_crd, &format!("---\n{}", object("Widget", "asked", &team.id)));
     let look = "{{ $old := lookup \"v1\" \"ConfigMap\" .Release.Namespace \"data\" }}";
     let is_own = r#"or (not $old) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name)"#;
-    case.user.chart(&[
+    team.user.chart(&[
         ("crds/widgets.yaml", &format!("---\n# Source: upstream/templates/crds.yaml\n{crd}\n")),
         ("templates/requires.yaml", &when(&format!("not ({has_crd})"), "{{ fail \"no CRD\" }}")),
         ("templates/beside.yaml", &beside),
         ("templates/data.yaml", &format!("{look}{}", when(is_own, &config_map("data", "a")))),
     ]);
 
-    case.run(&format!("{DEPLOY} --prune")).await.ends(0, &["/asked", "4 created"]);
-    case.run(&format!("{DEPLOY} --prune")).await.ends(0, &[]);
-    assert!(case.mode("data").await.is_some());
-    case.run("undeploy -y").await.ends(0, &["3 deleted, 1 kept"]);
-    case.cluster.api().delete(&crd).await;
+    team.run(&format!("{DEPLOY} --prune")).await.ends(0, &["/asked", "4 created"]);
+    team.run(&format!("{DEPLOY} --prune")).await.ends(0, &[]);
+    assert!(team.mode("data").await.is_some());
+    team.run("undeploy -y").await.ends(0, &["3 deleted, 1 kept"]);
+    team.api.delete(&crd).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_renders_nothing_prunes_all_only_if_that_is_allowed() {
-    let case = Case::scripted("chart-nothing", Tool::Helm).await;
-    case.user.chart(&[("templates/one.yaml", &when(".Values.enabled", &config_map("one", "a")))]);
-    case.run(&format!("{DEPLOY} --set enabled=true")).await.ends(0, &["1 created"]);
+    let team = Team::scripted("chart-nothing").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[("templates/one.yaml", &when(".Values.enabled", &config_map("one", "a")))]);
+    team.run(&format!("{DEPLOY} --set enabled=true")).await.ends(0, &["1 created"]);
     let off = format!("{DEPLOY} --set enabled=false --prune");
-    case.run(&off).await.ends(4, &["--allow-prune-all"]);
-    case.run(&format!("{off} --allow-prune-all")).await.ends(0, &["1 deleted"]);
+    team.run(&off).await.ends(4, &["--allow-prune-all"]);
+    team.run(&format!("{off} --allow-prune-all")).await.ends(0, &["1 deleted"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn kept_numbers_have_the_type_that_they_were_given_with() {
-    let case = Case::scripted("chart-numbers", Tool::Helm).await;
+    let team = Team::scripted("chart-numbers").await.with_helm(Tool::Helm).await;
     let template = "{apiVersion: v1, kind: ConfigMap, metadata: {name: sizes}, \
                     data: {mode: '{{ .Values.set }} {{ .Values.file }}'}}";
-    case.user.chart(&[("templates/sizes.yaml", template)]);
-    case.user.write("values.yaml", "file: 2000000");
-    case.user.write("other.yaml", "set: 3000000");
+    team.user.chart(&[("templates/sizes.yaml", template)]);
+    team.user.write("values.yaml", "file: 2000000");
+    team.user.write("other.yaml", "set: 3000000");
 
     for (flags, wanted) in [
         ("--values values.yaml --set set=1000000", "1000000 2e+06"),
@@ -201,7 +201,7 @@ async fn kept_numbers_have_the_type_that_they_were_given_with() {
         ("--reuse-values --set unused=a", "1000000 2e+06"),
         ("--reuse-values --values other.yaml", "3e+06 2e+06"),
     ] {
-        case.run(&format!("{DEPLOY} {flags}")).await.ends(0, &[]);
-        assert_eq!(case.mode("sizes").await.unwrap(), wanted, "{flags}");
+        team.run(&format!("{DEPLOY} {flags}")).await.ends(0, &[]);
+        assert_eq!(team.mode("sizes").await.unwrap(), wanted, "{flags}");
     }
 }

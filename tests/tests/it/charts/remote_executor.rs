@@ -5,8 +5,9 @@ use switchyard_tests::{
     chart::widget_crd,
     fault::{Canned, Fault, Rule},
     harness::{
-        clusters::TestCluster,
+        clusters::{east_and_west, scripted},
         manifests::config_map,
+        team::Team,
         user::{Ran, User},
     },
     programs::{Program, Running},
@@ -15,8 +16,8 @@ use switchyard_tests::{
 use tonic::{Code, Response, Status};
 
 use super::{
-    case::{Case, WEB, hook, when},
     input::PASSWORD,
+    templates::{WEB, hook, when},
 };
 
 const DEPLOY: &str = "deploy -y --chart chart";
@@ -24,7 +25,7 @@ const RELEASE: &str = "{{ .Release.IsInstall }} {{ .Release.Revision }} {{ .Valu
 
 /// A user whose kubeconfig has gone to an executor. `KUBECONFIG=theirs` gives it back.
 struct Remote {
-    case: Case,
+    team: Team,
     executor: Running,
     context: String,
 }
@@ -40,9 +41,9 @@ async fn serve(user: &User) -> Running {
 }
 
 impl Remote {
-    async fn of(case: Case) -> Self {
-        let context = case.user.run("kubectl config current-context").await.out.trim().to_owned();
-        Self { executor: serve(&case.user).await, case, context }
+    async fn of(team: Team) -> Self {
+        let context = team.user.run("kubectl config current-context").await.out.trim().to_owned();
+        Self { executor: serve(&team.user).await, team, context }
     }
 
     async fn run(&self, arguments: &str) -> Ran {
@@ -50,7 +51,7 @@ impl Remote {
     }
 
     async fn run_with(&self, kubeconfig: &str, arguments: &str) -> Ran {
-        let Self { case: Case { user, id, .. }, executor, context } = self;
+        let Self { team: Team { user, id, .. }, executor, context } = self;
         let address = executor.address();
         user.run(&format!(
             "KUBECONFIG={kubeconfig} switchyard {arguments} --name {id} -n {id} --context \
@@ -61,37 +62,37 @@ impl Remote {
 }
 
 async fn chart_sees_what_it_sees_without_a_server(helm: Tool) {
-    let case = Case::new("served", helm).await;
+    let team = Team::new("served").await.with_helm(helm).await;
     // Other tests add and remove groups on the shared cluster, so only some are compared.
     let cluster = "{{ with .Capabilities.KubeVersion }}{{ .Version }} {{ .Major }} {{ .Minor }}\
                    {{ end }}\
                    {{ range .Capabilities.APIVersions | toStrings | uniq | sortAlpha }}\
                    {{ if regexMatch `^(v1|apps|batch|policy|networking.k8s.io)(/|$)` . }} {{ . }}\
                    {{ end }}{{ end }}";
-    case.user.chart(&[
+    team.user.chart(&[
         ("templates/cluster.yaml", &config_map("cluster", cluster)),
         ("templates/release.yaml", &config_map("release", RELEASE)),
         ("templates/test.yaml", &hook("tested", "test")),
         ("templates/unused.yaml", &when(".Values.password", PASSWORD)),
     ]);
-    let remote = Remote::of(case).await;
-    let case = &remote.case;
+    let remote = Remote::of(team).await;
+    let team = &remote.team;
 
     remote.run(&format!("{DEPLOY} --set mode=a")).await.ends(0, &["2 created"]);
-    assert_eq!(case.mode("release").await.unwrap(), "true 1 a");
-    assert!(case.mode("cluster").await.unwrap().contains(" apps/v1/Scale "));
+    assert_eq!(team.mode("release").await.unwrap(), "true 1 a");
+    assert!(team.mode("cluster").await.unwrap().contains(" apps/v1/Scale "));
     remote.run(&format!("{DEPLOY} --reuse-values")).await.ends(0, &["1 configured, 1 unchanged"]);
-    assert_eq!(case.mode("release").await.unwrap(), "false 2 a");
+    assert_eq!(team.mode("release").await.unwrap(), "false 2 a");
 
-    case.given("KUBECONFIG=theirs switchyard diff $ID --chart chart --set mode=a").await;
+    team.given("KUBECONFIG=theirs switchyard diff $ID --chart chart --set mode=a").await;
     remote.run("diff --chart chart --set mode=a").await.ends(0, &["nothing to change"]);
     remote.run(&format!("{DEPLOY} --set mode=b")).await.ends(0, &["1 configured"]);
     remote.run("get values").await.ends(0, &["mode: b"]);
     remote.run("rollback -y").await.ends(0, &["1 configured"]);
-    assert_eq!(case.mode("release").await.unwrap(), "false 2 a");
+    assert_eq!(team.mode("release").await.unwrap(), "false 2 a");
     remote.run("test --chart chart").await.ends(0, &["tested"]);
     remote.run("undeploy -y --chart chart").await.ends(0, &[]);
-    assert_eq!(case.mode("release").await, None);
+    assert_eq!(team.mode("release").await, None);
 }
 
 #[tokio::test]
@@ -107,31 +108,31 @@ async fn chart_sees_what_it_sees_without_a_server_with_helm_3() {
 }
 
 async fn lookup_needs_an_own_context_of_the_same_cluster(helm: Tool) {
-    let case = Case::scripted("looked-up", helm).await;
+    let team = Team::scripted("looked-up").await.with_helm(helm).await;
     // No file of the chart has the name of the function.
     let hidden = "{{ tpl (.Files.Get `password` | replace `hidden` (print `look` `up`)) . }}";
-    case.user.chart(&[
+    team.user.chart(&[
         ("charts/db/Chart.yaml", "apiVersion: v2\nname: db\nversion: 1.0.0\n"),
         ("charts/db/password", &PASSWORD.replace("lookup", "hidden")),
         ("charts/db/templates/password.yaml", hidden),
     ]);
-    let other = TestCluster::scripted("east").await;
-    case.user.write("other", &other.proxy().kubeconfig().to_string());
-    let remote = Remote::of(case).await;
-    let case = &remote.case;
+    let other = scripted("east").await;
+    team.user.write("other", &other.kubeconfig().to_string());
+    let remote = Remote::of(team).await;
+    let team = &remote.team;
 
     let advice = ["`lookup`", "your own context east"];
     remote.run(DEPLOY).await.ends(3, &[]).notes(&advice);
-    assert_eq!(case.get("Secret", "password").await, None);
+    assert_eq!(team.find("Secret", "password").await, None);
     remote.run_with("theirs", DEPLOY).await.ends(0, &["1 created"]);
-    let password = case.get("Secret", "password").await;
+    let password = team.find("Secret", "password").await;
 
     let elsewhere = remote.run_with("other", DEPLOY).await;
     elsewhere.ends(3, &[]).notes(&advice).notes(&["same API server"]);
     // The proxy has another address, but the record of the deployment proves its cluster.
-    let _proxy = case.proxy().await;
+    let _proxy = team.use_new_proxy().await;
     remote.run_with(".kube/config", DEPLOY).await.ends(0, &["1 unchanged"]);
-    assert_eq!(case.get("Secret", "password").await, password);
+    assert_eq!(team.find("Secret", "password").await, password);
 }
 
 #[tokio::test]
@@ -149,19 +150,19 @@ async fn lookup_needs_an_own_context_of_the_same_cluster_with_helm_3() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_helm_is_refused_unless_an_own_context_takes_it_over() {
-    let case = Case::new("served-release", Tool::Helm).await;
+    let team = Team::new("served-release").await.with_helm(Tool::Helm).await;
     let invalid = config_map("invalid", "a") + "  not a key: a";
-    case.user.chart(&[
+    team.user.chart(&[
         ("templates/data.yaml", &config_map("data", "{{ .Values.mode }}")),
         ("templates/invalid.yaml", &when(".Values.invalid", &invalid)),
         ("templates/wipe.yaml", &hook("wipe", "pre-delete")),
     ]);
-    case.given("helm install $ID chart --set mode=mine").await;
-    let remote = Remote::of(case).await;
-    let case = &remote.case;
+    team.given("helm install $ID chart --set mode=mine").await;
+    let remote = Remote::of(team).await;
+    let team = &remote.team;
     let fleet =
         format!("clusters: [{{name: {}}}]\nstages: [{{name: all, select: '*'}}]\n", remote.context);
-    case.user.write("fleet.yaml", &fleet);
+    team.user.write("fleet.yaml", &fleet);
 
     for arguments in [DEPLOY, "diff --chart chart", "undeploy -y --chart chart"] {
         remote.run(arguments).await.ends(3, &[]).notes(&["is a Helm release"]);
@@ -172,35 +173,35 @@ async fn release_of_helm_is_refused_unless_an_own_context_takes_it_over() {
 
     remote.run_with("theirs", &format!("{takeover} --set invalid=true")).await.ends(4, &[]);
     remote.run("undeploy -y").await.ends(3, &[]).notes(&["helm uninstall"]);
-    assert_eq!((case.mode("data").await.unwrap(), case.mode("wipe").await), ("mine".into(), None));
+    assert_eq!((team.mode("data").await.unwrap(), team.mode("wipe").await), ("mine".into(), None));
 
     remote.run_with("theirs", &takeover).await.ends(0, &[]).notes(&["is taken over"]);
     remote.run("diff --chart chart --reuse-values").await.ends(0, &["nothing to change"]);
     remote.run("undeploy -y").await.ends(0, &[]);
-    assert_eq!(case.mode("data").await, None);
+    assert_eq!(team.mode("data").await, None);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn workload_that_kubectl_has_applied_makes_the_first_run_an_upgrade() {
-    let case = Case::new("served-applied", Tool::Helm).await;
+    let team = Team::new("served-applied").await.with_helm(Tool::Helm).await;
     let release = config_map("release", "{{ .Release.IsUpgrade }}");
-    case.user.chart(&[("templates/web.yaml", WEB), ("templates/release.yaml", &release)]);
-    let remote = Remote::of(case).await;
-    let case = &remote.case;
+    team.user.chart(&[("templates/web.yaml", WEB), ("templates/release.yaml", &release)]);
+    let remote = Remote::of(team).await;
+    let team = &remote.team;
 
     remote.run("diff --chart chart").await.ends(1, &["false"]);
-    case.given("helm template chart -s templates/web.yaml | KUBECONFIG=theirs kubectl apply -f -")
+    team.given("helm template chart -s templates/web.yaml | KUBECONFIG=theirs kubectl apply -f -")
         .await;
     remote.run(&format!("{DEPLOY} --existing adopt")).await.ends(0, &[]);
 
-    assert_eq!(case.mode("release").await.unwrap(), "true");
+    assert_eq!(team.mode("release").await.unwrap(), "true");
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn charts_are_rolled_out_past_a_cluster_that_is_down_and_deployed_as_a_project() {
-    let (kubeconfig, [east, west]) = TestCluster::east_and_west().await;
+    let (kubeconfig, [east, west]) = east_and_west().await;
     let user = User::new(&kubeconfig.to_string());
     user.install(Tool::Helm, "helm").await;
     let own_crd = "{{ .Capabilities.APIVersions.Has `served.example/v1/Widget` }}";
@@ -210,7 +211,7 @@ async fn charts_are_rolled_out_past_a_cluster_that_is_down_and_deployed_as_a_pro
     ]);
     let executor = serve(&user).await;
     let server = format!("--executor {}", executor.address());
-    west.proxy().add(Rule::get("/version", Fault::Respond(Canned::status(401))));
+    west.add(Rule::get("/version", Fault::Respond(Canned::status(401))));
 
     let diff = format!("switchyard diff a --chart chart -n shop --context east {server}");
     user.run(&diff).await.ends(1, &["mode: \"true\""]);
@@ -222,7 +223,7 @@ async fn charts_are_rolled_out_past_a_cluster_that_is_down_and_deployed_as_a_pro
     );
     let deploy = "switchyard deploy a -y --chart chart --skip-crds -n shop --fleet fleet.yaml";
     user.run(&format!("{deploy} {server}")).await.ends(7, &["does not accept the credentials"]);
-    assert_eq!(east.config_map("shop", "a").await.unwrap()["data"]["mode"], "false");
+    assert_eq!(east.api().config_map("shop", "a").await.unwrap()["data"]["mode"], "false");
 
     user.write(
         "switchyard.yaml",
@@ -232,7 +233,7 @@ async fn charts_are_rolled_out_past_a_cluster_that_is_down_and_deployed_as_a_pro
     user.run(&format!("switchyard deploy -e prod -y {server}")).await.ends(0, &["1 installed"]);
     user.run(&format!("switchyard diff -e prod {server}")).await.ends(0, &[]);
     user.run(&format!("switchyard undeploy -e prod -y {server}")).await.ends(0, &["1 undeployed"]);
-    assert_eq!(east.config_map("shop", "b").await, None);
+    assert_eq!(east.api().config_map("shop", "b").await, None);
 }
 
 #[tokio::test]
@@ -240,8 +241,7 @@ async fn cluster_is_described_by_its_name_or_a_kubeconfig() {
     let (user, cluster) = User::with_scripted_cluster().await;
     let executor = serve(&user).await;
     let client = DeploymentServiceClient::connect(executor.url()).await.unwrap();
-    let kubeconfig =
-        v1::cluster_access::Source::Kubeconfig(cluster.proxy().kubeconfig().to_string());
+    let kubeconfig = v1::cluster_access::Source::Kubeconfig(cluster.kubeconfig().to_string());
     let access = v1::ClusterAccess { name: "mine".into(), source: Some(kubeconfig) };
 
     for (name, access, code) in [
@@ -258,7 +258,7 @@ async fn cluster_is_described_by_its_name_or_a_kubeconfig() {
         let Ok(v1::GetClusterResponse { cluster: info, api_versions, .. }) = response else {
             continue;
         };
-        assert_eq!(info.unwrap().server, cluster.proxy().url());
+        assert_eq!(info.unwrap().server, cluster.url());
         assert!(api_versions.is_sorted() && api_versions.contains(&"v1/ConfigMap".into()));
     }
 }

@@ -6,11 +6,10 @@ use switchyard_tests::{
         console::{all_pages, visit},
         random::Dice,
         seeds::seeds,
+        team::Team,
     },
     sandbox::Tool,
 };
-
-use super::case::Case;
 
 const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData:\n  \
                       config: {{ toYaml .Values.file | quote }}\n  \
@@ -90,9 +89,9 @@ fn misplaced(secret: &str) -> String {
 
 async fn play(seed: u64) {
     let dice = &mut Dice(seed);
-    let case = Case::scripted("planted", Tool::Helm).await;
-    let id = &case.id;
-    let user = &case.user;
+    let team = Team::scripted("planted").await.with_helm(Tool::Helm).await;
+    let id = &team.id;
+    let user = &team.user;
     user.chart(&[
         ("templates/secret.yaml", SECRET),
         ("templates/settings.yaml", SETTINGS),
@@ -168,10 +167,10 @@ async fn planted_secrets_appear_in_no_output() {
 
 #[tokio::test]
 async fn error_of_a_chart_hides_the_secret_values_of_a_file() {
-    let case = Case::scripted("secret-in-error", Tool::Helm).await;
-    case.user.chart(&[("templates/a.yaml", "{{ fail (cat .Values.mode .Values.db.password) }}")]);
-    case.user.write("v.yaml", "{mode: careful, db: {password: tangerine-walrus}}");
+    let team = Team::scripted("secret-in-error").await.with_helm(Tool::Helm).await;
+    team.user.chart(&[("templates/a.yaml", "{{ fail (cat .Values.mode .Values.db.password) }}")]);
+    team.user.write("v.yaml", "{mode: careful, db: {password: tangerine-walrus}}");
 
-    let failed = case.run("deploy -y --chart chart --values v.yaml").await;
+    let failed = team.run("deploy -y --chart chart --values v.yaml").await;
     failed.ends(2, &[]).notes(&["careful [redacted]"]);
 }

@@ -3,11 +3,9 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::widget_crd,
-    harness::{manifests::config_map, random::Dice, seeds::seeds},
+    harness::{manifests::config_map, random::Dice, seeds::seeds, team::Team},
     sandbox::Tool,
 };
-
-use super::case::Case;
 
 const DEPLOY: &str = "deploy -y --chart chart --helm ./logging --values values.yaml";
 const OUTSIDE: &str = "/api/v1/namespaces/default/configmaps/outside";
@@ -71,14 +69,14 @@ enum Change {
 }
 
 /// A user whose helm notes its calls.
-struct Watched(Case);
+struct Watched(Team);
 
 impl Watched {
     async fn new(name: &str, helm: Tool) -> Self {
-        let case = Case::scripted(name, helm).await;
-        case.user.script("logging", "echo \"$1\" >> calls\nexec helm \"$@\"");
-        case.user.write("values.yaml", "");
-        Self(case)
+        let team = Team::scripted(name).await.with_helm(helm).await;
+        team.user.script("logging", "echo \"$1\" >> calls\nexec helm \"$@\"");
+        team.user.write("values.yaml", "");
+        Self(team)
     }
 
     /// Runs the command, and reports whether helm has rendered the chart for it.
@@ -154,7 +152,7 @@ async fn play(seed: u64) {
     let dice = &mut Dice(seed);
     let mut helm = *dice.one_of(&[Tool::Helm, Tool::Helm3]);
     let watched = Watched::new(&format!("unchanged-{seed}"), helm).await;
-    let cluster = watched.0.cluster.proxy().scripted();
+    let cluster = watched.0.scripted_cluster();
     let metadata = json!({"name": "outside", "namespace": "default"});
     cluster.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
 
@@ -204,21 +202,21 @@ async fn helm_is_left_out_only_where_it_would_render_the_same() {
 #[tokio::test]
 async fn unchanged_chart_repairs_drift_without_helm_unless_that_needs_special_rights() {
     let watched = Watched::new("unchanged-drift", Tool::Helm).await;
-    let case = &watched.0;
-    let cluster = case.cluster.proxy().scripted();
+    let team = &watched.0;
+    let cluster = team.scripted_cluster();
     let drift = || {
         let path = "/api/v1/namespaces/unchanged-drift/configmaps/one";
         cluster.edit(path, |object| object["data"] = json!({}));
     };
-    case.user.chart(&[("templates/one.yaml", &config_map("one", "{{ .Release.Name }}"))]);
+    team.user.chart(&[("templates/one.yaml", &config_map("one", "{{ .Release.Name }}"))]);
     assert!(watched.renders(DEPLOY, &["1 created"]).await);
 
     drift();
     assert!(!watched.renders(DEPLOY, &["1 configured"]).await);
-    assert_eq!(case.mode("one").await.unwrap(), "unchanged-drift");
+    assert_eq!(team.mode("one").await.unwrap(), "unchanged-drift");
 
     let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: a}}";
-    case.user.chart(&[("templates/role.yaml", role)]);
+    team.user.chart(&[("templates/role.yaml", role)]);
     assert!(watched.renders(DEPLOY, &["1 created"]).await);
     assert!(!watched.renders(DEPLOY, &["2 unchanged"]).await);
 

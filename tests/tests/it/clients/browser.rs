@@ -10,11 +10,7 @@ use serde_json::json;
 use switchyard_tests::{
     browser::flags,
     clients::{Client, Language},
-    harness::{
-        design::Design,
-        pair::{SHOP, ScriptedPair},
-        wait::within,
-    },
+    harness::{clusters::SHOP, design::Design, services::Services, wait::within},
     prerequisites::{Prerequisite, chromium},
     sandbox::{Folder, Process, certs::Authority},
 };
@@ -49,7 +45,7 @@ async fn page_shows_a_refusal_and_deploys() {
     let origin = format!("http://{}", listener.local_addr().unwrap());
     let folder = Folder::new("browser").unwrap();
     let identity = Authority::new("executor").unwrap().server(&["127.0.0.1"]).unwrap();
-    let pair = ScriptedPair::start_with(|executor| {
+    let services = Services::scripted_with(|executor| {
         executor
             .arg(format!("--grpc-web-origins={origin}"))
             .env("SWITCHYARD_TLS_CERT", folder.write("tls.crt", &identity.certificate).unwrap())
@@ -63,7 +59,7 @@ async fn page_shows_a_refusal_and_deploys() {
         "{}<script type=module>const designs = {}, executor = 'https://{}'; {USER}</script>",
         fs::read_to_string(built.join("../index.html")).unwrap(),
         json!(designs),
-        pair.executor.address(),
+        services.executor.address(),
     );
     let script = fs::read(built.join("page.js")).unwrap();
     let (posted, mut outputs) = mpsc::unbounded_channel();

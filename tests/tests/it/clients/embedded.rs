@@ -1,9 +1,8 @@
 //! The executor inside another program, called without a socket.
 
-use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use k8s_openapi::api::{coordination::v1::Lease, core::v1::ConfigMap};
-use kube::{Api, api::ObjectList};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::Api;
 use serde_json::json;
 use switchyard_executor::embedded::{Embedded, Settings};
 use switchyard_proto::v1::{
@@ -14,7 +13,10 @@ use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
 use switchyard_tests::{
     client::Outcome,
     fault::Proxy,
-    harness::{clusters::scripted_cluster, pair::SHOP, world::World},
+    harness::{
+        clusters::{SHOP, cluster_with_controllers, scripted_cluster},
+        objects::text,
+    },
     plan::Draft,
 };
 use tonic::{Streaming, service::Routes};
@@ -31,11 +33,8 @@ async fn start(kubeconfig: &str, lock_namespace: &str) -> Embedded {
 /// Returns the number of Leases in the namespace `shop` that have a holder.
 async fn held(cluster: &Proxy) -> usize {
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/{SHOP}/leases");
-    let response = cluster.bypass(http::Request::get(path).body(Bytes::new()).unwrap()).await;
-    let leases: ObjectList<Lease> = serde_json::from_slice(response.body()).unwrap();
-
-    let holders = leases.into_iter().filter_map(|lease| lease.spec?.holder_identity);
-    holders.filter(|holder| !holder.is_empty()).count()
+    let leases = cluster.api().list(&path).await;
+    leases.iter().filter(|lease| !text(&lease["spec"]["holderIdentity"]).is_empty()).count()
 }
 
 async fn execute(routes: Routes, plan: &Draft) -> Streaming<ExecuteResponse> {
@@ -54,7 +53,7 @@ async fn outcome(mut events: Streaming<ExecuteResponse>) -> Outcome {
 
 #[tokio::test]
 async fn plan_is_deployed_to_the_current_context() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let namespace = cluster.namespace_for("embedded").await.unwrap();
     let executor = start(&cluster.kubeconfig_admin().to_string(), &namespace).await;
     let object = json!({

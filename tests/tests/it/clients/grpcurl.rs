@@ -5,8 +5,9 @@ use std::{net::SocketAddr, process::Stdio};
 use switchyard_proto::v1;
 use switchyard_tests::{
     harness::{
+        clusters::SHOP,
         design::Design,
-        pair::{SHOP, ScriptedPair, planner},
+        services::{Services, shared_planner},
     },
     sandbox::{Tool, Toolbox},
 };
@@ -38,12 +39,13 @@ async fn call(address: SocketAddr, method: &str, input: &str) -> String {
 
 #[tokio::test]
 async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().config_map("piped", SHOP, &[]).config_map("after", SHOP, &["piped"]);
     let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
         .to_string();
-    let plan = call(pair.planner.address(), "PlannerService/Plan", &request).await;
-    let execute = async || call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
+    let plan = call(services.planner.address(), "PlannerService/Plan", &request).await;
+    let execute =
+        async || call(services.executor.address(), "ExecutorService/Execute", &plan).await;
     assert!(execute().await.contains("VERDICT_SUCCEEDED"));
     let again = execute().await;
     assert_eq!(
@@ -55,7 +57,7 @@ async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
 
 #[tokio::test]
 async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().config_map("one", "piped-fleet", &[]);
     let patch = serde_json::json!({"target": "ConfigMap/one", "merge": "data: {colour: red}"});
     let fleet = serde_json::json!({
@@ -70,11 +72,11 @@ async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
         "onePlan": true,
     });
 
-    let plan = call(pair.planner.address(), "PlannerService/Plan", &request.to_string()).await;
-    let events = call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
+    let plan = call(services.planner.address(), "PlannerService/Plan", &request.to_string()).await;
+    let events = call(services.executor.address(), "ExecutorService/Execute", &plan).await;
 
     assert!(events.contains("VERDICT_SUCCEEDED"), "{events}");
-    for (cluster, colour) in [(&pair.east, "blue"), (&pair.west, "red")] {
+    for (cluster, colour) in [(services.east(), "blue"), (services.west(), "red")] {
         let object = cluster.scripted().get("/api/v1/namespaces/piped-fleet/configmaps/one");
         assert_eq!(object.unwrap()["data"]["colour"], colour);
     }
@@ -82,11 +84,11 @@ async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
 
 #[tokio::test]
 async fn both_services_report_what_they_are_and_how_they_are() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let grpcurl = grpcurl().await;
     for (address, service) in [
-        (pair.planner.address(), "switchyard.v1.PlannerService"),
-        (pair.executor.address(), "switchyard.v1.ExecutorService"),
+        (services.planner.address(), "switchyard.v1.PlannerService"),
+        (services.executor.address(), "switchyard.v1.ExecutorService"),
     ] {
         let address = address.to_string();
         let listed =
@@ -115,10 +117,10 @@ async fn both_services_report_what_they_are_and_how_they_are() {
 /// Contexts are listed by name, without their contents.
 #[tokio::test]
 async fn executor_says_what_it_can_reach() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let request = v1::ExecutorServiceGetCapabilitiesRequest {};
     let reported =
-        pair.client().await.executor().get_capabilities(request).await.unwrap().into_inner();
+        services.client().await.executor().get_capabilities(request).await.unwrap().into_inner();
     assert_eq!(reported.contexts, ["east", "west"]);
     assert_eq!(
         (reported.max_runs, reported.max_in_flight, reported.takes_kubeconfigs),
@@ -137,7 +139,7 @@ async fn the_details_of_a_refusal_are_readable() {
     let design = Design::new().config_map("lonely", "default", &["nobody"]);
     let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
         .to_string();
-    let address = planner().await.address().to_string();
+    let address = shared_planner().await.address().to_string();
     let output = Command::new(&grpcurl)
         .args(["-plaintext", "-d", &request, &address, "switchyard.v1.PlannerService/Plan"])
         .output()

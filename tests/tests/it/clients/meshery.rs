@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     adapter::Adapter,
     clients::{Client, Language},
-    harness::pair::Pair,
+    harness::services::Services,
+    sandbox::Sandbox,
 };
 use tokio::io::AsyncWriteExt as _;
 use uuid::Uuid;
@@ -16,7 +17,7 @@ async fn stage(input: &Value, options: Value) -> Value {
     let Client::Ready(client) = Language::Go.client().await.unwrap() else { panic!("no Go") };
     let mut program =
         tokio::process::Command::new(Path::new(client.get_program()).with_file_name("meshery"));
-    program.arg(Pair::shared().await.executor.address().to_string());
+    program.arg(Services::shared().await.executor.address().to_string());
     let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
 
     let mut input = input.clone();
@@ -40,7 +41,7 @@ fn rows<'a>(summary: &'a Value, id: &str) -> Vec<(&'a str, &'a Value)> {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn design_is_tried_deployed_and_undeployed() {
-    let world = Pair::shared().await.world;
+    let sandbox = Sandbox::shared().await.unwrap();
     let adapter = Adapter::prepare().start().await.unwrap();
     let id = Uuid::new_v4().to_string();
     let component = |name: &str, kind: [&str; 2], depends_on: &[&str], mut configuration: Value| {
@@ -73,15 +74,15 @@ async fn design_is_tried_deployed_and_undeployed() {
             "id-policy": {"kind": "meshery", "metadata": address},
         },
         "contexts": {
-            "1f0a": world.east().kubeconfig_admin().to_string(),
-            "2b7c": world.west().kubeconfig_admin().to_string(),
+            "1f0a": sandbox.east().kubeconfig_admin().to_string(),
+            "2b7c": sandbox.west().kubeconfig_admin().to_string(),
         },
     });
 
     let summary = stage(&input, json!({})).await;
     let mut good = rows(&summary, "id-good");
-    good.sort_by_key(|(location, _)| !location.starts_with(&world.east().url()));
-    assert!(good[1].0.starts_with(&world.west().url()), "{summary:#}");
+    good.sort_by_key(|(location, _)| !location.starts_with(&sandbox.east().url()));
+    assert!(good[1].0.starts_with(&sandbox.west().url()), "{summary:#}");
     for (_, row) in good.iter().chain(&rows(&summary, "id-policy")) {
         assert_eq!((&row["Success"], &row["Model"]), (&json!(true), &json!("one-model")), "{row}");
     }

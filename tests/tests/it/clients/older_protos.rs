@@ -4,10 +4,7 @@ use prost::{Message, Oneof};
 use switchyard_proto::v1::{self, ExecuteResponse, PlanRequest, execute_response::Event};
 use switchyard_tests::{
     client,
-    harness::{
-        design::Design,
-        pair::{SHOP, ScriptedPair},
-    },
+    harness::{clusters::SHOP, design::Design, services::Services},
 };
 use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
@@ -57,12 +54,12 @@ async fn grpc(url: String) -> Grpc<Channel> {
 
 /// Plans, passes every part on unread, and returns Execute's response.
 async fn pass_on(
-    pair: &ScriptedPair,
+    services: &Services,
     request: PlanRequest,
 ) -> Result<Vec<ExecuteResponse>, Status> {
     let plan = PathAndQuery::from_static("/switchyard.v1.PlannerService/Plan");
     let codec = ProstCodec::<PlanRequest, Carried>::default();
-    let mut parts = grpc(pair.planner.url())
+    let mut parts = grpc(services.planner.url())
         .await
         .server_streaming(Request::new(request), plan, codec)
         .await?
@@ -75,7 +72,7 @@ async fn pass_on(
     let codec = ProstCodec::<Carried, ExecuteResponse>::default();
     let request = Request::new(futures::stream::iter(carried));
     let mut events =
-        grpc(pair.executor.url()).await.streaming(request, execute, codec).await?.into_inner();
+        grpc(services.executor.url()).await.streaming(request, execute, codec).await?.into_inner();
     let mut reported = Vec::new();
     while let Some(event) = events.message().await? {
         reported.push(event);
@@ -85,18 +82,18 @@ async fn pass_on(
 
 #[tokio::test]
 async fn plan_in_bytes_survives_a_client_with_older_protos() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let design = Design::new().config_map("settings", SHOP, &[]);
     let request = client::deploy(design.text(), &["east"]);
 
-    let refused = pass_on(&pair, request.clone()).await.unwrap_err();
+    let refused = pass_on(&services, request.clone()).await.unwrap_err();
     assert_eq!(
         switchyard_service::status::reason_of(&refused).unwrap().as_str(),
         "PLAN_DIGEST_MISMATCH"
     );
     assert!(refused.message().contains("protos are older"), "{refused:?}");
 
-    let reported = pass_on(&pair, PlanRequest { encoded: true, ..request }).await.unwrap();
+    let reported = pass_on(&services, PlanRequest { encoded: true, ..request }).await.unwrap();
     let Some(Event::Summary(summary)) = reported.last().and_then(|last| last.event.clone()) else {
         panic!("{reported:?}")
     };

@@ -5,14 +5,14 @@ mod webhook;
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::{Failure, Outcome, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::{
     client,
     harness::{
         control_planes::SharedPlane,
         design::Design,
-        pair::Pair,
+        services::Services,
         wait::{LIMIT, eventually},
     },
     sandbox::{Cluster, ControlPlane, audit},
@@ -20,21 +20,11 @@ use switchyard_tests::{
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 
-pub(super) async fn post(
-    cluster: &Cluster,
-    path: &str,
-    object: &Value,
-) -> Result<Value, kube::Error> {
-    let request = http::Request::post(path).header("content-type", "application/json");
-    let request = request.body(object.to_string().into_bytes()).unwrap();
-    cluster.client().await.unwrap().request::<Value>(request).await
-}
-
 async fn try_run(
     cluster: &Cluster,
     request: PlanRequest,
 ) -> Result<client::Outcome, tonic::Status> {
-    let client = Pair::shared().await.client().await;
+    let client = Services::shared().await.client().await;
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     tokio::time::timeout(LIMIT, client.run(request, access)).await.expect("the run ends")
 }
@@ -88,10 +78,12 @@ async fn deny_key(cluster: &Cluster, namespace: &str, key: &str) {
             },
         },
     });
-    post(cluster, &format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.unwrap();
-    post(cluster, &format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+    cluster.api().await.create(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await;
+    cluster
+        .api()
         .await
-        .unwrap();
+        .create(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+        .await;
     let probe = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -99,15 +91,17 @@ async fn deny_key(cluster: &Cluster, namespace: &str, key: &str) {
         "data": {key: "x"},
     });
     let path = format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All");
-    eventually("the policy to be in force", async || post(cluster, &path, &probe).await.is_err())
-        .await;
+    eventually("the policy to be in force", async || {
+        cluster.api().await.send("POST", &path, &probe).await.is_err()
+    })
+    .await;
 }
 
 /// The refusal names the policy, and is final.
 #[tokio::test]
 async fn policy_that_denies_is_named_with_its_binding_and_holds_back_dependents_alone() {
-    let pair = Pair::shared().await;
-    let cluster = pair.world.east();
+    let services = Services::shared().await;
+    let cluster = services.sandbox().east();
     let namespace = cluster.namespace_for("denied").await.unwrap();
     deny_key(cluster, &namespace, "colour").await;
     let plain = format!("{{metadata: {{namespace: {namespace}}}, data: {{size: big}}}}");
@@ -169,8 +163,12 @@ async fn squash_colour(cluster: &Cluster, namespace: &str) {
             },
         },
     });
-    post(cluster, &format!("{ADMISSION}/mutatingadmissionpolicies"), &policy).await.unwrap();
-    post(cluster, &format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding).await.unwrap();
+    cluster.api().await.create(&format!("{ADMISSION}/mutatingadmissionpolicies"), &policy).await;
+    cluster
+        .api()
+        .await
+        .create(&format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding)
+        .await;
     let probe = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -179,7 +177,12 @@ async fn squash_colour(cluster: &Cluster, namespace: &str) {
     });
     let path = format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All");
     let is_in_force = async || {
-        post(cluster, &path, &probe).await.is_ok_and(|made| made["data"]["colour"] == "grey")
+        cluster
+            .api()
+            .await
+            .send("POST", &path, &probe)
+            .await
+            .is_ok_and(|made| made["data"]["colour"] == "grey")
     };
     eventually("the policy to be in force", is_in_force).await;
 }
@@ -187,8 +190,8 @@ async fn squash_colour(cluster: &Cluster, namespace: &str) {
 #[tokio::test]
 #[ignore = "Kubernetes 1.34 does not serve MutatingAdmissionPolicy v1; .ci/release runs it"]
 async fn fields_that_a_policy_rewrites_are_reported() {
-    let pair = Pair::shared().await;
-    let cluster = pair.world.east();
+    let services = Services::shared().await;
+    let cluster = services.sandbox().east();
     let namespace = cluster.namespace_for("rewritten").await.unwrap();
     squash_colour(cluster, &namespace).await;
     let plain = format!("{{metadata: {{namespace: {namespace}}}, data: {{size: big}}}}");
@@ -250,9 +253,11 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
         cluster.audit_has(LIMIT, refused).await.unwrap();
         let account =
             json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
-        post(cluster, &format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)
+        cluster
+            .api()
             .await
-            .unwrap();
+            .create(&format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)
+            .await;
     };
     let (outcome, ()) = tokio::join!(run(cluster, deploy(&design)), comes_late);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);

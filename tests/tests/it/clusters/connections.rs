@@ -384,11 +384,11 @@ async fn credentials_that_expire_are_named_and_not_tried_again() {
 #[tokio::test]
 async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guessed() {
     let folder = switchyard_tests::sandbox::Folder::new("own-kubeconfig").unwrap();
-    let world = Sandbox::shared().await.unwrap();
-    let own = world.east().kubeconfig_admin().merge(Kubeconfig::new().context(
+    let sandbox = Sandbox::shared().await.unwrap();
+    let own = sandbox.east().kubeconfig_admin().merge(Kubeconfig::new().context(
         "elsewhere",
-        &world.west().url(),
-        world.west().authority().certificate(),
+        &sandbox.west().url(),
+        sandbox.west().authority().certificate(),
         Credential::Nothing,
     ));
     let path = folder.write("kubeconfig", &own.to_string()).unwrap();

@@ -295,9 +295,9 @@ async fn a_kind_that_appears_during_the_run_is_found() {
     let (outcome, ()) = tokio::join!(stage.run(&draft), async {
         stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-        stage.create(&stage.east, all, &crd(&group, "constraints", "Constraint")).await;
+        stage.east.api().create(all, &crd(&group, "constraints", "Constraint")).await;
         eventually("the kind to be served", async || {
-            stage.read(&stage.east, &version).await.is_some()
+            stage.east.api().read(&version).await.is_some()
         })
         .await;
         gate.open();
@@ -519,7 +519,7 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
     assert_eq!(outcome.outcomes()["object"], Outcome::Withheld);
     let stored = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
     eventually("the definition to be stored", async || {
-        stage.read(&stage.east, &stored).await.is_some()
+        stage.east.api().read(&stored).await.is_some()
     })
     .await;
 }
@@ -661,11 +661,9 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     let alone = Draft::on(&["east"]).apply("engine", &[], &custom(&stage, "Engine", "engine"));
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
-    stage.delete(&stage.east, &path).await;
-    eventually("the definition to be gone", async || {
-        stage.read(&stage.east, &path).await.is_none()
-    })
-    .await;
+    stage.east.api().remove(&path).await;
+    eventually("the definition to be gone", async || stage.east.api().read(&path).await.is_none())
+        .await;
 
     assert_failed(&stage.run(&alone).await, "engine", "KIND_UNKNOWN", &[]);
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
@@ -729,9 +727,9 @@ async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served()
     let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    stage.create(&stage.east, crds, &crd(&group, "widgets", "Widget")).await;
+    stage.east.api().create(crds, &crd(&group, "widgets", "Widget")).await;
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
-    eventually("the kind to be served", async || stage.read(&stage.east, &path).await.is_some())
+    eventually("the kind to be served", async || stage.east.api().read(&path).await.is_some())
         .await;
     let mut object = custom(&stage, "Widget", "w");
     object["apiVersion"] = json!(format!("{group}/v2"));

@@ -533,16 +533,16 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
 /// own certificate.
 #[tokio::test]
 async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
-    let world = Sandbox::shared().await.unwrap();
-    let east = world.east();
-    let west = world.west();
+    let sandbox = Sandbox::shared().await.unwrap();
+    let east = sandbox.east();
+    let west = sandbox.west();
     let folder = Folder::new("kubeconfigs").unwrap();
     let via = format!(
         "{}\n    proxy-url: {}",
         east.url(),
         proxy(Scheme::Http, west.port(), Seen::default()).await
     );
-    let both = world
+    let both = sandbox
         .control_plane()
         .kubeconfig()
         .to_string()

@@ -7,7 +7,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use switchyard_proto::v1::{AdapterProtocol, Operation, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::{
     adapter, client,
-    harness::{design::Design, pair::Pair, wait::LIMIT, world::World},
+    harness::{design::Design, services::Services, wait::LIMIT},
     sandbox::audit,
 };
 use tokio::sync::mpsc;
@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 /// Writes, reads, watches, discovery and the Lease: all requests of a run name program and run.
 #[tokio::test]
 async fn every_request_to_an_api_server_names_the_program_and_the_run() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let user = format!("asker-{}", uuid::Uuid::new_v4());
-    let namespace = world.cluster().namespace_for("user-agent").await.unwrap();
-    let kubeconfig = world.cluster().kubeconfig_for(&user, &["system:masters"]).unwrap();
+    let namespace = services.cluster().namespace_for("user-agent").await.unwrap();
+    let kubeconfig = services.cluster().kubeconfig_for(&user, &["system:masters"]).unwrap();
     let workload = format!(
         "{{metadata: {{namespace: {namespace}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, \
          template: {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{{name: app, image: \
@@ -28,11 +28,11 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
     let options = Some(RunOptions { wait_until_ready: true, ..RunOptions::default() });
     let request = PlanRequest { options, ..client::deploy(design.text(), &["main"]) };
     let access = vec![client::kubeconfig("main", kubeconfig.to_string())];
-    let outcome = world.run_with(request.clone(), access.clone()).await;
+    let outcome = services.run_with(request.clone(), access.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..request };
-    let removed = world.run_with(down, access).await;
+    let removed = services.run_with(down, access).await;
     assert_eq!(removed.verdict(), Verdict::Succeeded, "{:#?}", removed.summary);
 
     let is_release = |event: &audit::Event| {
@@ -40,8 +40,8 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
             && event.verb == "delete"
             && event.is_about("leases", "kube-system")
     };
-    world.cluster().audit_has(LIMIT, is_release).await.unwrap();
-    let asked: Vec<_> = world
+    services.cluster().audit_has(LIMIT, is_release).await.unwrap();
+    let asked: Vec<_> = services
         .cluster()
         .audit()
         .unwrap()
@@ -95,13 +95,14 @@ async fn listener() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<String>) {
 
 #[tokio::test]
 async fn every_call_to_an_adapter_names_the_program() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let (address, mut agents) = listener().await;
     let design = Design::new().of_model("mesh", "mesh", ("mesh.example/v1", "Mesh"), &[], "{}");
     let registry = Some(adapter::registry(address, AdapterProtocol::Auto));
     let request = PlanRequest { registry, ..client::deploy(design.text(), &["east"]) };
-    let access = vec![client::kubeconfig("east", pair.world.east().kubeconfig_admin().to_string())];
-    let outcome = pair.client().await.run(request, access).await.unwrap();
+    let access =
+        vec![client::kubeconfig("east", services.sandbox().east().kubeconfig_admin().to_string())];
+    let outcome = services.client().await.run(request, access).await.unwrap();
     assert_eq!(
         outcome.verdict(),
         Verdict::Failed,

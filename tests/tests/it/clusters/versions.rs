@@ -1,14 +1,14 @@
 //! The oldest and the newest supported API server, and one without aggregated discovery.
 
 use anyhow::ensure;
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
     harness::{
         control_planes::heavy,
         design::Design,
-        pair::Pair,
+        services::Services,
         wait::{LIMIT, wait_for},
     },
     sandbox::{Builder, Cluster, ControlPlane, Tool, Toolbox},
@@ -66,7 +66,7 @@ fn design(group: &str, namespace: &str) -> Design {
 }
 
 async fn run(cluster: &Cluster, request: PlanRequest) -> Outcome {
-    let client = Pair::shared().await.client().await;
+    let client = Services::shared().await.client().await;
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     let run = tokio::time::timeout(LIMIT, client.run(request, access)).await;
     run.expect("the run ends").expect("the run starts")
@@ -83,20 +83,17 @@ fn assert_all(outcome: &Outcome, change: Change) {
 /// Finalises a namespace that is being deleted, since there is no controller manager of the old
 /// version.
 async fn finish(cluster: &Cluster, namespace: &str) {
-    let client = cluster.client().await.unwrap();
+    let api = cluster.api().await;
     let path = format!("/api/v1/namespaces/{namespace}");
     let mut object = wait_for(async || {
-        let request = http::Request::get(&path).body(Vec::new()).unwrap();
-        let object = client.request::<Value>(request).await.unwrap();
+        let object = api.read(&path).await.unwrap();
         ensure!(object["metadata"]["deletionTimestamp"].is_string(), "{path} was not deleted");
         Ok(object)
     })
     .await;
 
     object["spec"]["finalizers"] = json!([]);
-    let request =
-        http::Request::put(format!("{path}/finalize")).header("content-type", "application/json");
-    client.request::<Value>(request.body(object.to_string().into_bytes()).unwrap()).await.unwrap();
+    api.write("PUT", &format!("{path}/finalize"), &object).await;
 }
 
 /// Tests a dry run, a deploy, a second deploy, and an undeploy with a namespace that first has an
@@ -135,16 +132,14 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
         "metadata": {"name": "theirs", "namespace": namespace},
     });
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases");
-    let client = cluster.client().await.unwrap();
-    let request = http::Request::post(&leases).header("content-type", "application/json");
-    client.request::<Value>(request.body(foreign.to_string().into_bytes()).unwrap()).await.unwrap();
+    let api = cluster.api().await;
+    api.create(&leases, &foreign).await;
     let kept = run(cluster, PlanRequest { dry_run: true, ..down.clone() }).await;
     let failure = kept.target(&namespace, "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FOREIGN_CONTENTS", "{}", failure.message);
     assert!(failure.message.contains("leases"), "{}", failure.message);
 
-    let request = http::Request::delete(format!("{leases}/theirs")).body(Vec::new()).unwrap();
-    client.request::<Value>(request).await.unwrap();
+    api.remove(&format!("{leases}/theirs")).await;
     let (gone, ()) = tokio::join!(run(cluster, down), finish(cluster, &namespace));
     assert_all(&gone, Change::Removed);
 }

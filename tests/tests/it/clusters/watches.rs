@@ -35,7 +35,7 @@ async fn watches(stage: &Stage) -> (usize, usize) {
         let namespace = format!("{}-{number}", stage.namespace);
         let object =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        stage.create(&stage.east, "/api/v1/namespaces", &object).await;
+        stage.east.api().create("/api/v1/namespaces", &object).await;
         draft = draft.apply(&namespace, &[], &deployment(&namespace));
     }
     stage.east.forget();

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::Command};
 
 use switchyard_tests::{
-    harness::{api::Api, control_planes::heavy, objects::object, user::User},
+    harness::{control_planes::heavy, objects::object, user::User},
     sandbox::{ControlPlane, Tool, Toolbox},
 };
 
@@ -64,7 +64,7 @@ async fn published_applications_with_hooks_are_upgraded_and_rolled_back() {
     let control_plane =
         ControlPlane::builder().controller_manager().scheduler().kwok().start().await.unwrap();
     let user = User::new(&control_plane.kubeconfig().to_string());
-    let api = Api::of(control_plane.first()).await;
+    let api = control_plane.first().api().await;
     let nodes = api.send("GET", "/api/v1/nodes", &serde_json::Value::Null).await.unwrap();
     let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
     api.edit(&node, serde_json::json!({"labels": {"kubernetes.io/os": "linux"}})).await;

@@ -10,13 +10,13 @@ async fn nothing_is_written_without_a_yes() {
     user.write("a.yaml", &config_map("one", "a"));
 
     for (answer, code) in [("\n", 3), ("\x03", 130), ("y\n", 0)] {
-        assert!(cluster.config_map("shop", "one").await.is_none());
+        assert!(cluster.api().config_map("shop", "one").await.is_none());
         let mut going = user.on_terminal("exec switchyard deploy -f - --name ask < a.yaml").await;
         assert!(going.until(ASKS).await.contains("\x1b[32m+ create"));
         going.types(answer).await;
         going.end().await.ends(code, &[]);
     }
-    assert!(cluster.config_map("shop", "one").await.is_some());
+    assert!(cluster.api().config_map("shop", "one").await.is_some());
 
     let again =
         user.on_terminal("NO_COLOR=1 switchyard deploy -f a.yaml --name ask").await.end().await;
@@ -37,13 +37,13 @@ async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
     let mut going =
         user.on_terminal("switchyard deploy -f a.yaml --name stale --force-conflicts").await;
     going.until(ASKS).await;
-    cluster.proxy().scripted().edit("/api/v1/namespaces/shop/configmaps/one", |map| {
+    cluster.scripted().edit("/api/v1/namespaces/shop/configmaps/one", |map| {
         map["data"]["mode"] = "hotfix".into();
     });
     going.types("y\n").await;
 
     going.end().await.ends(3, &["hotfix"]);
-    assert_eq!(cluster.mode("shop").await, "hotfix");
+    assert_eq!(cluster.api().mode("shop").await, "hotfix");
 }
 
 #[tokio::test]
@@ -72,8 +72,8 @@ async fn only_the_deletions_that_were_shown_are_approved() {
     approve(prune, &["one", "two"]).await.ends(3, &["now they are configmaps shop/two"]);
     approve(prune, &["one", "new", "two", "three"]).await.ends(3, &["- DELETE", "shop/three"]);
     assert!(
-        cluster.config_map("shop", "two").await.is_some()
-            && cluster.config_map("shop", "three").await.is_some()
+        cluster.api().config_map("shop", "two").await.is_some()
+            && cluster.api().config_map("shop", "three").await.is_some()
     );
     approve(prune, &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);
     approve("switchyard undeploy --name prune", &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);

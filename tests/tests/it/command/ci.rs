@@ -4,10 +4,10 @@
 use serde_json::Value;
 use switchyard_tests::{
     harness::{
+        clusters::cluster_with_controllers,
         manifests::{NEVER_READY, config_map},
         repository::{examples, read, root},
         user::User,
-        world::World,
     },
     programs,
     sandbox::Tool,
@@ -61,11 +61,11 @@ async fn cancelled_job_for_github_is_rolled_back() {
 
     let mut step = user.start("env GITHUB_SHA=abc bash -e step.sh").await;
     step.until("Deployment shop/web on ").await;
-    assert_eq!(cluster.mode("shop").await, "bad");
+    assert_eq!(cluster.api().mode("shop").await, "bad");
     step.interrupt();
 
     step.end().await.ends(130, &["rolled back"]);
-    assert_eq!(cluster.mode("shop").await, "good");
+    assert_eq!(cluster.api().mode("shop").await, "good");
 }
 
 #[tokio::test]
@@ -130,7 +130,7 @@ async fn action_posts_the_diff_of_the_real_command() {
 
 /// Each job finds the kubeconfig in the file `secret`.
 async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let ns = format!("ci-{system}");
     let admin = User::new(&cluster.kubeconfig_admin().to_string());
     admin.install(Tool::Kubectl, "kubectl").await;

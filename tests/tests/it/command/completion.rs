@@ -2,7 +2,7 @@
 
 use switchyard_tests::{
     fault::{Canned, Fault, Loss, Rule},
-    harness::{clusters::TestCluster, manifests::config_map, user::User},
+    harness::{clusters::east_and_west, manifests::config_map, user::User},
 };
 
 /// A timeout that is waited for in full, and suffices for all else on a busy machine.
@@ -32,7 +32,7 @@ async fn offered_within(timeout: &str, user: &User, words: &str) -> Vec<String> 
 
 #[tokio::test]
 async fn names_come_from_the_kubeconfig_the_project_and_the_chosen_cluster() {
-    let (kubeconfig, _clusters) = TestCluster::east_and_west().await;
+    let (kubeconfig, _clusters) = east_and_west().await;
     let user = User::new(&kubeconfig.to_string());
     user.write("a.yaml", &config_map("one", "a"));
     user.write("other", "contexts: [{name: 'arn:aws:north', context: {cluster: a}}]");
@@ -70,7 +70,7 @@ async fn user_who_may_not_list_namespaces_gets_those_of_the_deployments() {
     user.run("switchyard deploy web -f a.yaml -y").await.ends(0, &[]);
 
     let forbidden = Fault::Respond(Canned::status(403));
-    cluster.proxy().add(Rule::get("/api/v1/namespaces", forbidden).whole());
+    cluster.add(Rule::get("/api/v1/namespaces", forbidden).whole());
 
     assert_eq!(offered(&user, "list -n ''").await, ["shop"]);
 }
@@ -78,12 +78,12 @@ async fn user_who_may_not_list_namespaces_gets_those_of_the_deployments() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cluster_that_does_not_answer_hides_no_names_of_the_others() {
-    let (kubeconfig, [_east, west]) = TestCluster::east_and_west().await;
+    let (kubeconfig, [_east, west]) = east_and_west().await;
     let user = User::new(&kubeconfig.to_string());
     user.write("a.yaml", &config_map("one", "a"));
     user.run("switchyard deploy web -f a.yaml -y -n shop --context east").await.ends(0, &[]);
 
-    west.proxy().add(Rule::get("/leases", Fault::Lose(Loss::Silence)));
+    west.add(Rule::get("/leases", Fault::Lose(Loss::Silence)));
 
     assert_eq!(offered_within(ENOUGH, &user, "status --context west,east ''").await, ["web"]);
 }

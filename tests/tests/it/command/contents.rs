@@ -1,6 +1,6 @@
 //! What a preview shows of the objects that it would create.
 
-use switchyard_tests::harness::{clusters::TestCluster, manifests::config_map, user::User};
+use switchyard_tests::harness::{clusters::east_and_west, manifests::config_map, user::User};
 
 const WITH_SECRETS: &str = r#"
 apiVersion: v1
@@ -74,7 +74,7 @@ async fn first_install_lists_every_object_and_says_which_contents_are_left_out()
 
 #[tokio::test]
 async fn content_is_shown_once_for_the_clusters_that_get_it_also_in_a_rollout() {
-    let (kubeconfig, _clusters) = TestCluster::east_and_west().await;
+    let (kubeconfig, _clusters) = east_and_west().await;
     let user = User::new(&kubeconfig.to_string());
     user.write("app.yaml", &(config_map("same", "everywhere") + &config_map("own", "plain")));
     let fleet = "clusters: [{name: east, labels: {at: us}}, {name: west}]\n\

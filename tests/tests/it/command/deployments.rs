@@ -4,13 +4,10 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_proto::derived;
 use switchyard_tests::harness::{
-    clusters::TestCluster,
+    clusters::{cluster_with_controllers, east_and_west},
     manifests::{NEVER_READY, config_map},
     user::User,
-    world::World,
 };
-
-use super::config_maps;
 
 /// Returns the deployments with this name as JSON.
 pub(super) async fn deployments_named(user: &User, name: &str) -> Vec<Value> {
@@ -21,7 +18,7 @@ pub(super) async fn deployments_named(user: &User, name: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "status").await;
     let deploy =
         format!("switchyard deploy -f a.yaml --name {ns} -y --app-version 1.2 --labels team=web");
@@ -39,7 +36,7 @@ async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
 
     user.write("a.yaml", &(config_map("one", "a") + &config_map("two", "a") + NEVER_READY));
     user.run(&deploy).await.ends(0, &[]);
-    let maps = config_maps(cluster, &ns).await;
+    let maps = cluster.config_maps(&ns).await;
     let by_hand =
         PatchParams { field_manager: Some("kubectl-edit".into()), ..PatchParams::default() };
     maps.patch("one", &by_hand, &Patch::Merge(json!({"data": {"mode": "edited"}}))).await.unwrap();
@@ -71,7 +68,7 @@ async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
 
 #[tokio::test]
 async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
-    let (kubeconfig, [east, _west]) = TestCluster::east_and_west().await;
+    let (kubeconfig, [east, _west]) = east_and_west().await;
     // Nothing listens on this port.
     let down = json!({
         "clusters": [{"name": "down", "cluster": {"server": "http://127.0.0.1:1"}}],
@@ -110,17 +107,17 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
         ["listed-prod"]
     );
     assert_eq!(
-        east.records("listed").await,
+        east.api().records("listed").await,
         ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]
     );
     user.run(&format!("switchyard undeploy {}", flags("prod"))).await.ends(0, &["2 deleted"]);
-    assert_eq!(east.records("listed").await, [""; 0]);
+    assert_eq!(east.api().records("listed").await, [""; 0]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "clash").await;
     let id = uuid::Uuid::new_v4().to_string();
     let model = json!({"name": "kubernetes"});
@@ -186,7 +183,7 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     // The killed run has stored a revision that no record names, and revisions hold the values of
     // Secrets.
     let revisions = async || {
-        let mut found = cluster.records("shop").await;
+        let mut found = cluster.api().records("shop").await;
         found.retain(|record| record.starts_with("Secret"));
         found.len()
     };

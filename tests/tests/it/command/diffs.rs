@@ -2,7 +2,11 @@
 
 use serde_json::json;
 use switchyard_tests::{
-    harness::{manifests::config_map, user::User, world::World},
+    harness::{
+        clusters::{DEPLOYER, cluster_with_controllers},
+        manifests::config_map,
+        user::User,
+    },
     sandbox::Credential,
 };
 
@@ -57,7 +61,7 @@ async fn diff_preview_and_deploy_show_the_same_change() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
-    let (user, _) = User::of(World::shared().await.cluster(), "diffs-rotation").await;
+    let (user, _) = User::of(cluster_with_controllers().await, "diffs-rotation").await;
     let secret = |own: &str| {
         format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
@@ -105,7 +109,7 @@ async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
 
 #[tokio::test]
 async fn diff_reports_what_the_server_would_refuse_if_it_may_ask() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "diffs-refused").await;
     let service = |name: &str, port: u32| {
         format!(
@@ -127,7 +131,7 @@ async fn diff_reports_what_the_server_would_refuse_if_it_may_ask() {
         ],
     );
 
-    let (token, reader) = World::DEPLOYER;
+    let (token, reader) = DEPLOYER;
     cluster.grant_in(&ns, reader, &["get", "list"], "", &["services"]).await.unwrap();
     let reader = User::new(&cluster.kubeconfig(Credential::Token(token.into())).to_string());
     reader.write("a.yaml", &(service("old", 80_000) + &service("new", 90_000)));

@@ -7,15 +7,13 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use switchyard_tests::{
     harness::{
+        clusters::cluster_with_controllers,
         manifests::{NEVER_READY, config_map},
         user::User,
         wait::eventually,
-        world::World,
     },
     programs::Program,
 };
-
-use super::config_maps;
 
 fn state_folder(user: &User) -> PathBuf {
     user.folder.path().join("state/switchyard")
@@ -112,9 +110,9 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
 
 #[tokio::test]
 async fn rollback_previews_asks_and_prunes_only_on_request() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "command-rollback").await;
-    let maps = config_maps(cluster, &ns).await;
+    let maps = cluster.config_maps(&ns).await;
     let mode = async || maps.get("one").await.unwrap().data.unwrap()["mode"].clone();
     let deploy = "switchyard deploy -f a.yaml --name rollback -y --prune --force-conflicts";
     user.write("a.yaml", &config_map("one", "a"));
@@ -181,7 +179,7 @@ async fn rollback_works_through_an_executor_that_has_a_store() {
         .notes(&["--store"]);
     user.run(&format!("{rollback} {remote}")).await.ends(0, &["configured ConfigMap shop/one"]);
 
-    assert_eq!(cluster.mode("shop").await, "a");
+    assert_eq!(cluster.api().mode("shop").await, "a");
     assert_eq!(run_ids(&user, &remote).await.len(), 3);
     assert!(!state_folder(&user,).exists());
 }
@@ -232,7 +230,7 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     let [id] = &run_ids(&user, "").await[..] else { panic!("there is one run") };
     let watched = user.run(&format!("switchyard watch {id}")).await;
     watched.ends(5, &["indeterminate Deployment ", ": 1 created, ", "the loss of its process"]);
-    assert!(cluster.config_map("shop", "after").await.is_none());
+    assert!(cluster.api().config_map("shop", "after").await.is_none());
 }
 
 #[tokio::test]

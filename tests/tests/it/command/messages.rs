@@ -89,8 +89,7 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
 
 #[tokio::test]
 async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
-    let (user, cluster) = User::with_scripted_cluster().await;
-    let proxy = cluster.proxy();
+    let (user, proxy) = User::with_scripted_cluster().await;
     let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\n\
                   stringData: {key: canary-of-the-plan}\n";
     user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
@@ -178,7 +177,7 @@ async fn spellings_of_helm_and_kubectl_are_accepted() {
     user.write("a.yaml", &config_map("one", "a"));
 
     user.run("switchyard deploy web -f a.yaml --dry-run=server").await.ends(0, &["1 to create"]);
-    assert_eq!(cluster.config_map("shop", "one").await, None);
+    assert_eq!(cluster.api().config_map("shop", "one").await, None);
 
     let version = user.run("switchyard --version").await.out;
     user.run("switchyard version").await.ends(0, &[&version]);

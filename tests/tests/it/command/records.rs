@@ -5,13 +5,13 @@ use switchyard_proto::v1::{self, execute_request::Part, follow_up::Action};
 use switchyard_tests::{
     client,
     harness::{
+        clusters::cluster_with_controllers,
         manifests::config_map,
         stage::{
             Stage,
             runs::{deployments, execute},
         },
         user::User,
-        world::World,
     },
     sandbox::Folder,
 };
@@ -33,7 +33,7 @@ fn workload(name: &str, image: &str) -> String {
 
 #[tokio::test]
 async fn status_has_the_images_that_were_applied_and_not_rolled_back() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "images").await;
+    let (user, ns) = User::of(cluster_with_controllers().await, "images").await;
     // The API server refuses such a name of a container.
     let broken = workload("db", "db:9").replace(r#""name":"main""#, r#""name":"Not Valid""#);
     for (file, manifests) in [
@@ -110,7 +110,7 @@ async fn commands_say_that_the_last_run_stored_no_revision() {
 
 #[tokio::test]
 async fn diff_fails_if_the_deploy_would() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "would-fail").await;
+    let (user, ns) = User::of(cluster_with_controllers().await, "would-fail").await;
     for name in ["theirs", "unmarked", "leaving"] {
         user.write(&format!("{name}.yaml"), &config_map(name, "a"));
     }
@@ -136,7 +136,7 @@ async fn diff_fails_if_the_deploy_would() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_whose_namespace_was_deleted_has_drifted_until_it_is_undeployed() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "gone").await;
+    let (user, ns) = User::of(cluster_with_controllers().await, "gone").await;
     user.write("app.yaml", &config_map("settings", "a"));
     user.run(&format!("switchyard deploy {ns} -f app.yaml -y")).await.ends(0, &[]);
     user.run(&format!("kubectl delete namespace {ns}")).await.ends(0, &[]);
@@ -153,7 +153,7 @@ async fn deployment_whose_namespace_was_deleted_has_drifted_until_it_is_undeploy
 
 #[tokio::test]
 async fn repair_is_held_to_the_digest_of_its_preview() {
-    let (user, ns) = User::of(World::shared().await.cluster(), "held").await;
+    let (user, ns) = User::of(cluster_with_controllers().await, "held").await;
     user.write("app.yaml", &config_map("settings", "a"));
     user.run(&format!("switchyard deploy {ns} -f app.yaml -y")).await.ends(0, &[]);
     user.run(&format!("kubectl delete configmap settings -n {ns}")).await.ends(0, &[]);

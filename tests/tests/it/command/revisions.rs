@@ -6,12 +6,11 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::derived;
 use switchyard_tests::{
     harness::{
-        api::Api,
-        clusters::TestCluster,
+        api::ClusterApi,
+        clusters::cluster_with_controllers,
         manifests::{NEVER_READY, config_map},
         objects::lease,
         user::User,
-        world::World,
     },
     sandbox::Sandbox,
 };
@@ -28,7 +27,7 @@ async fn numbers(user: &User, name: &str) -> Vec<u64> {
         .collect()
 }
 
-async fn secrets(cluster: &TestCluster, name: &str) -> usize {
+async fn secrets(cluster: &ClusterApi, name: &str) -> usize {
     cluster.records(name).await.iter().filter(|record| record.starts_with("Secret")).count()
 }
 
@@ -45,7 +44,7 @@ fn give_up(object: &mut Value) {
 #[tokio::test]
 async fn another_machine_rolls_back_to_the_last_good_revision() {
     let (user, cluster) = User::with_scripted_cluster().await;
-    cluster.proxy().scripted().control(give_up);
+    cluster.scripted().control(give_up);
     let deploy = async |version: &str, more: &str, flags: &str| {
         let secret = format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
@@ -59,14 +58,16 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
     };
     deploy("a", "", "").await.ends(0, &[]);
     deploy("a", "", "--wait").await.ends(0, &["2 unchanged"]);
-    let runner =
-        User::new(&cluster.proxy().kubeconfig().to_string().replace(": east\n", ": prod\n"));
+    let runner = User::new(&cluster.kubeconfig().to_string().replace(": east\n", ": prod\n"));
     let rollback = "switchyard rollback --name shop";
     runner.run(&format!("{rollback} -y")).await.ends(3, &[]).notes(&["no earlier revision"]);
     deploy("b", "", "").await.ends(0, &[]);
     deploy("c", NEVER_READY, "--wait").await.ends(4, &[]);
     deploy("d", NEVER_READY, "--dry-run").await.ends(0, &[]);
-    assert_eq!((numbers(&user, "shop").await, secrets(&cluster, "shop").await), (vec![1, 2, 3], 3));
+    assert_eq!(
+        (numbers(&user, "shop").await, secrets(&cluster.api(), "shop").await),
+        (vec![1, 2, 3], 3)
+    );
 
     let preview = runner.run(&format!("{rollback} --prune --dry-run")).await;
     preview
@@ -77,7 +78,7 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
             && !preview.out.contains(&STANDARD.encode("planted-pin-b"))
     );
     runner.run(&format!("{rollback} --prune -y")).await.ends(0, &["1 deleted"]);
-    assert_eq!(cluster.mode("shop").await, "b");
+    assert_eq!(cluster.api().mode("shop").await, "b");
     let history = runner.run("switchyard history shop").await;
     history.ends(
         0,
@@ -95,7 +96,7 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
         .ends(3, &[])
         .notes(&["no revision 9", "1, 2, 3, 4"]);
     runner.run(&format!("{rollback} --to 1 -y")).await.ends(0, &[]);
-    assert_eq!(cluster.mode("shop").await, "a");
+    assert_eq!(cluster.api().mode("shop").await, "a");
 
     deploy("e", "", "--history-max 0").await.ends(0, &[]);
     assert_eq!(
@@ -106,18 +107,21 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
         (5, &Value::Null)
     );
     deploy("f", "", "--history-max 2").await.ends(0, &[]);
-    assert_eq!((numbers(&user, "shop").await, secrets(&cluster, "shop").await), (vec![5, 6], 2));
+    assert_eq!(
+        (numbers(&user, "shop").await, secrets(&cluster.api(), "shop").await),
+        (vec![5, 6], 2)
+    );
     deploy("g", NEVER_READY, "--atomic").await.ends(4, &[]);
     user.run("switchyard list -n shop").await.ends(0, &["shop f 6 failed, rolled back"]);
 
     user.run("switchyard undeploy --name shop -y").await.ends(0, &[]);
-    assert_eq!(cluster.records("shop").await, [""; 0]);
+    assert_eq!(cluster.api().records("shop").await, [""; 0]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, ns) = User::of(cluster, "large-revision").await;
     let noise = |seed: u32| {
         (0..14_000_u32)
@@ -130,10 +134,10 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
         user.write("a.yaml", &(config_map("one", version) + more));
         user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --prune")).await.ends(0, &[]);
     }
-    assert_eq!(secrets(&TestCluster::real(cluster).await, &ns).await, 3);
+    assert_eq!(secrets(&cluster.api().await, &ns).await, 3);
     user.run(&format!("switchyard rollback --name {ns} -y")).await.ends(0, &["3 created"]);
 
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     let id = derived::id(&ns, "");
     let path = format!("/api/v1/namespaces/{ns}/secrets");
     let all = api
@@ -187,12 +191,12 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
         &[&format!("east {ns} {ns} v-b 4 deployed"), &format!("west {ns} {ns} v-a 3 deployed")],
     );
     assert_eq!([mode(east, ns).await, mode(west, ns).await], ["b", "a"]);
-    assert!(super::config_maps(west, ns).await.get_opt("only").await.unwrap().is_none());
+    assert!(west.config_maps(ns).await.get_opt("only").await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn undeploy_of_one_copy_keeps_the_revisions_of_another_that_the_lock_has_forgotten() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (user, name) = User::of(cluster, "forgotten").await;
     let flags = |copy: &str| format!("--name {name} -n {name}-{copy} -y");
     for (copy, version) in [("prod", "a"), ("prod", "b"), ("test", "a")] {
@@ -201,7 +205,7 @@ async fn undeploy_of_one_copy_keeps_the_revisions_of_another_that_the_lock_has_f
             .await
             .ends(0, &[]);
     }
-    Api::of(cluster).await.delete(&lease(&derived::id(&name, ""))).await;
+    cluster.api().await.delete(&lease(&derived::id(&name, ""))).await;
 
     user.run(&format!("switchyard undeploy {}", flags("test"))).await.ends(0, &["1 deleted"]);
 

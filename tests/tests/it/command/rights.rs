@@ -2,9 +2,9 @@
 
 use switchyard_tests::{
     harness::{
+        clusters::cluster_with_controllers,
         manifests::{NEVER_READY, config_map},
         user::User,
-        world::World,
     },
     sandbox::Cluster,
 };
@@ -30,7 +30,7 @@ async fn member(
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn developer_and_administrator_find_and_exclude_each_other() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (admin, ns) = User::of(cluster, "two-users").await;
     let developer = member(cluster, &ns, "developer", &["*"], &["*"]).await;
     let deploy = format!("switchyard deploy -f a.yaml --name {ns} -y");
@@ -85,7 +85,7 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
 
 #[tokio::test]
 async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (admin, ns) = User::of(cluster, "reader").await;
     let reader = member(cluster, &ns, "reader", &["get", "list"], &["configmaps", "leases"]).await;
     let objects =
@@ -118,7 +118,7 @@ async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn lease_beside_the_objects_follows_them_and_keeps_no_namespace() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let (admin, name) = User::of(cluster, "moving").await;
     let within = |ns: &str| {
         format!(

@@ -5,7 +5,7 @@
 
 use regex::Regex;
 use switchyard_tests::harness::{
-    clusters::TestCluster,
+    clusters::scripted,
     manifests::config_map,
     recordings,
     user::{Ran, User},
@@ -91,11 +91,10 @@ async fn files_are_validated_and_planned() {
 
 #[tokio::test]
 async fn deployment_is_changed_rolled_back_and_removed() {
-    let cluster = TestCluster::scripted("main").await;
-    let kubeconfig = cluster.proxy().kubeconfig().to_string();
-    let user = User::new(
-        &recordings::at_recorded_address(&kubeconfig, "main", &cluster.proxy().url()).await,
-    );
+    let cluster = scripted("main").await;
+    let kubeconfig = cluster.kubeconfig().to_string();
+    let user =
+        User::new(&recordings::at_recorded_address(&kubeconfig, "main", &cluster.url()).await);
 
     let unknown_kind = "---\napiVersion: example.com/v1\nkind: Absent\nmetadata: {name: last}\n";
     user.write("first.yaml", &(config_map("one", "a") + &config_map("two", "a")));

@@ -24,9 +24,7 @@ async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
         user.run(&line).await.ends(0, &[]);
     }
     let path = format!("/api/v1/namespaces/{namespace}/configmaps/one?fieldManager=by-hand");
-    let edit = http::Request::patch(path).header("content-type", "application/merge-patch+json");
-    let edit = edit.body(json!({"data": {"mode": "edited"}}).to_string().into_bytes()).unwrap();
-    cluster.client().await.unwrap().request::<serde_json::Value>(edit).await.unwrap();
+    cluster.api().await.write("PATCH", &path, &json!({"data": {"mode": "edited"}})).await;
 
     let (_console, visitor) = visit(&user, &format!("-n {namespace}")).await;
     let first = page_with(&visitor, "/", "1.1 deployed nginx").await;

@@ -143,7 +143,7 @@ async fn first_run_that_has_written_nothing_leaves_no_record() {
 
     assert_eq!(stage.run_design(mistyped.clone()).await.verdict(), Verdict::Failed);
     for kind in ["/api/v1/secrets", "/apis/coordination.k8s.io/v1/leases"] {
-        assert_eq!(stage.read(&stage.east, kind).await.unwrap()["items"], json!([]), "{kind}");
+        assert_eq!(stage.east.api().read(kind).await.unwrap()["items"], json!([]), "{kind}");
     }
 
     stage.run_design(deploy).await;

@@ -149,11 +149,13 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
             with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
         stage.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
         for name in ["deleted", "anew"] {
-            stage.delete(&stage.east, &deployed.path(name)).await;
+            stage.east.api().remove(&deployed.path(name)).await;
         }
         let maps = deployed.path("");
         stage
-            .create(&stage.east, maps.trim_end_matches('/'), &deployed.owned_config_map("anew"))
+            .east
+            .api()
+            .create(maps.trim_end_matches('/'), &deployed.owned_config_map("anew"))
             .await;
         gate.open();
     };

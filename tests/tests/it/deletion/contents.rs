@@ -65,7 +65,7 @@ async fn with_namespace(stage: &Stage) -> (String, Draft) {
 }
 
 async fn create_config_map(stage: &Stage, namespace: &str, object: &Value) -> Value {
-    stage.create(&stage.east, &format!("/api/v1/namespaces/{namespace}/configmaps"), object).await
+    stage.east.api().create(&format!("/api/v1/namespaces/{namespace}/configmaps"), object).await
 }
 
 /// Waits until all discovery endpoints of the API server list a kind.
@@ -135,7 +135,7 @@ pub(super) async fn delete_during_restart(stage: &Stage, list: &str, object: &st
     stage.east.add(Rule::get(list, Fault::Hold(gate.clone())).whole().after(1));
 
     stage.east.wait_for(3, |seen| seen.path == list).await.unwrap();
-    stage.delete(&stage.east, object).await;
+    stage.east.api().remove(object).await;
     gate.open();
 }
 
@@ -188,9 +188,7 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
         "kind": "Legacie",
         "metadata": {"name": "filter"},
     });
-    stage
-        .create(east, &format!("/apis/{group}/v1alpha1/namespaces/{name}/legacies"), &legacy)
-        .await;
+    east.api().create(&format!("/apis/{group}/v1alpha1/namespaces/{name}/legacies"), &legacy).await;
     assert_kept(&stage, &stage.run(&down).await, "namespace", &["legacies", "/filter"]);
 }
 
@@ -220,7 +218,7 @@ async fn owned_objects_keep_a_crd() {
         "metadata": {"name": "certificate"},
     });
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
-    stage.create(east, &path, &owned_by(widget, &owner)).await;
+    east.api().create(&path, &owned_by(widget, &owner)).await;
     let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
         "definition",
         &[],
@@ -244,7 +242,7 @@ async fn an_object_whose_owner_lies_elsewhere_keeps_a_namespace() {
         "metadata": {"name": format!("{name}-owner")}, "rules": [],
     });
     let role =
-        stage.create(&stage.east, "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await;
+        stage.east.api().create("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await;
     create_config_map(&stage, &name, &owned_by(config_map(&name, "report"), &role)).await;
     assert_kept(&stage, &stage.run(&down).await, "namespace", &["configmaps", "/report"]);
 }
@@ -268,7 +266,7 @@ async fn what_lost_its_owner_is_waited_for() {
     stage.east.forget();
     let collected = async {
         stage.east.wait_for(2, |seen| seen.path == path).await.unwrap();
-        stage.delete(&stage.east, &format!("{path}/orphan")).await;
+        stage.east.api().remove(&format!("{path}/orphan")).await;
     };
     tokio::join!(run_until_delete(&stage, &down), collected);
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");

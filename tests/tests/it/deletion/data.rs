@@ -10,8 +10,8 @@ use switchyard_tests::{
         outcomes::{deleted_data, left_overs, warnings},
         request::{Request, manifests},
         stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+        team::Team,
         wait::eventually,
-        workspace::{Case, ScriptedCase},
     },
 };
 use tokio::time::{Duration, sleep};
@@ -137,17 +137,17 @@ async fn loss_of_data_is_unconfirmed_until_its_owner_is_known_to_be_gone() {
 
 #[tokio::test]
 async fn command_does_not_claim_a_loss_of_data_that_is_unconfirmed() {
-    let case = ScriptedCase::on_loopback().await;
-    let data = bound(&case.object(PVC, "data"));
-    case.run("deploy", &[&data]).await.ends(0, &[]);
-    case.api.add(Rule::delete("/persistentvolumeclaims/data", Fault::Ignore));
+    let team = Team::scripted_with_controllers().await;
+    let data = bound(&team.object(PVC, "data"));
+    team.run_with("deploy", &[&data]).await.ends(0, &[]);
+    team.proxy().add(Rule::delete("/persistentvolumeclaims/data", Fault::Ignore));
 
-    let undeploy = case.run("undeploy --delete-data --timeout 3s", &[]).await;
+    let undeploy = team.run_with("undeploy --delete-data --timeout 3s", &[]).await;
 
     let wanted =
         "Data may have been deleted: PersistentVolumeClaim shop/data on main (not confirmed)";
     assert!(undeploy.out.contains(wanted), "{}", undeploy.out);
-    assert!(case.has(&data));
+    assert!(team.is_stored(&data));
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,20 +180,22 @@ async fn owner_of_data_stays_and_fails_the_run() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn namespace_stays_for_the_data_of_others_even_if_foreign_objects_may_go() {
-    let case = Case::new("data-inside").await;
-    let name = format!("{}-own", case.id);
+    let team = Team::new("data-inside").await;
+    let name = format!("{}-own", team.id);
     let namespace = object("Namespace", &name, "");
-    case.run("deploy", &[&namespace]).await.ends(0, &[]);
+    team.run_with("deploy", &[&namespace]).await.ends(0, &[]);
     let theirs = with(&bound(&object(PVC, "data", "")), "metadata namespace", &*name);
-    case.api.restore(&theirs).await.unwrap();
+    team.api.restore(&theirs).await.unwrap();
 
     for flags in ["", "--delete-foreign"] {
-        case.run(&format!("undeploy {flags}"), &[]).await.ends(0, &["it holds volumes with data"]);
+        team.run_with(&format!("undeploy {flags}"), &[])
+            .await
+            .ends(0, &["it holds volumes with data"]);
     }
-    case.run("undeploy --delete-data", &[]).await.ends(4, &["--delete-foreign"]);
-    assert!(case.api.has(&namespace).await && case.api.has(&theirs).await);
+    team.run_with("undeploy --delete-data", &[]).await.ends(4, &["--delete-foreign"]);
+    assert!(team.api.has(&namespace).await && team.api.has(&theirs).await);
 
-    let preview = case.run("undeploy --delete-data --delete-foreign --dry-run", &[]).await;
+    let preview = team.run_with("undeploy --delete-data --delete-foreign --dry-run", &[]).await;
     preview.ends(0, &[&format!("This DELETES DATA: {PVC} {name}/data")]);
 }
 
@@ -258,7 +260,7 @@ async fn object_stays_for_any_user_that_stays() {
             assert!(kept(&run).contains("which is not part of the"), "{user}: {}", kept(&run));
             assert!(exists(&stage, used));
 
-            stage.delete(&stage.east, &path(&user)).await;
+            stage.east.api().remove(&path(&user)).await;
             stage.run_design(repeated(removal)).await;
             assert!(!exists(&stage, used), "{user}");
         }
@@ -356,22 +358,22 @@ async fn rollback_leaves_the_new_owner_of_an_older_secret_but_not_of_its_own() {
 
 #[tokio::test]
 async fn command_keeps_data_until_it_is_asked_and_says_so_in_its_last_line() {
-    let case = ScriptedCase::on_loopback().await;
-    let data = bound(&case.object(PVC, "data"));
-    let settings = case.object("ConfigMap", "settings");
-    case.run("deploy --delete-data", &[&data, &settings]).await.ends(0, &[]);
-    let uid = case.get(&data).unwrap()["metadata"]["uid"].clone();
+    let team = Team::scripted_with_controllers().await;
+    let data = bound(&team.object(PVC, "data"));
+    let settings = team.object("ConfigMap", "settings");
+    team.run_with("deploy --delete-data", &[&data, &settings]).await.ends(0, &[]);
+    let uid = team.stored(&data).unwrap()["metadata"]["uid"].clone();
 
     // Neither the revision nor its run passes the flag on.
-    case.run("deploy", &[&settings]).await.ends(0, &[]);
-    case.run("deploy --prune --delete-data=pvc/other", &[&settings]).await.ends(0, &[]);
-    case.run("deploy --prune", &[]).await.ends(0, &["stays without --delete-data"]);
-    case.run("undeploy", &[]).await.ends(0, &["stays without --delete-data"]);
-    case.user.run("switchyard list").await.ends(0, &["undeployed, only data left"]);
+    team.run_with("deploy", &[&settings]).await.ends(0, &[]);
+    team.run_with("deploy --prune --delete-data=pvc/other", &[&settings]).await.ends(0, &[]);
+    team.run_with("deploy --prune", &[]).await.ends(0, &["stays without --delete-data"]);
+    team.run_with("undeploy", &[]).await.ends(0, &["stays without --delete-data"]);
+    team.user.run("switchyard list").await.ends(0, &["undeployed, only data left"]);
 
-    case.run("deploy", &[&data, &settings]).await.ends(0, &["1 created", "1 unchanged"]);
-    assert_eq!(case.get(&data).unwrap()["metadata"]["uid"], uid);
-    case.run("undeploy", &[]).await.ends(0, &[]);
+    team.run_with("deploy", &[&data, &settings]).await.ends(0, &["1 created", "1 unchanged"]);
+    assert_eq!(team.stored(&data).unwrap()["metadata"]["uid"], uid);
+    team.run_with("undeploy", &[]).await.ends(0, &[]);
 
     for (format, wanted) in [
         ("text", "This DELETES DATA: PersistentVolumeClaim shop/data on main"),
@@ -379,142 +381,146 @@ async fn command_keeps_data_until_it_is_asked_and_says_so_in_its_last_line() {
         ("json", r#""deletedDataCount":1"#),
     ] {
         let line = format!("switchyard undeploy shop --delete-data --dry-run -o {format}");
-        let preview = case.user.run(&line).await;
+        let preview = team.user.run(&line).await;
         let last_line = preview.ends(0, &[]).out.trim_end().lines().last().unwrap();
         assert!(last_line.contains(wanted), "{}", preview.out);
     }
 
-    case.run("undeploy --delete-data=StatefulSet/db", &[])
+    team.run_with("undeploy --delete-data=StatefulSet/db", &[])
         .await
         .ends(2, &[])
         .notes(&["--delete-data", "KIND is pvc, pv or crd"]);
-    case.run("undeploy --delete-data", &[]).await.ends(0, &["Data was deleted"]);
-    assert!(!case.has(&data));
-    assert!(!case.user.run("switchyard list").await.out.contains("shop"));
+    team.run_with("undeploy --delete-data", &[]).await.ends(0, &["Data was deleted"]);
+    assert!(!team.is_stored(&data));
+    assert!(!team.user.run("switchyard list").await.out.contains("shop"));
 }
 
 #[tokio::test]
 async fn command_names_the_claims_that_would_go_with_their_owner() {
-    let case = ScriptedCase::on_loopback().await;
-    let settings = case.object("ConfigMap", "settings");
-    case.run("deploy", &[&settings]).await.ends(0, &[]);
-    let data = bound(&case.object(PVC, "data"));
-    case.cluster.create(&owned_by(&case.get(&settings).unwrap(), &data));
+    let team = Team::scripted_with_controllers().await;
+    let settings = team.object("ConfigMap", "settings");
+    team.run_with("deploy", &[&settings]).await.ends(0, &[]);
+    let data = bound(&team.object(PVC, "data"));
+    team.scripted_cluster().create(&owned_by(&team.stored(&settings).unwrap(), &data));
 
-    let refused = case.user.run("switchyard undeploy shop --dry-run").await;
+    let refused = team.user.run("switchyard undeploy shop --dry-run").await;
     refused.ends(4, &["shop/data; data is deleted only with --delete-data"]);
 
-    let permitted = case.user.run("switchyard undeploy shop --dry-run --delete-data").await;
+    let permitted = team.user.run("switchyard undeploy shop --dry-run --delete-data").await;
     permitted.ends(0, &["This DELETES DATA: PersistentVolumeClaim shop/data"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stateful_set_loses_no_volume_to_a_rollback_or_a_smaller_number_of_replicas() {
-    let case = Case::new("scale-down").await;
+    let team = Team::new("scale-down").await;
     let db = |replicas, image| {
         let set = stateful_set(
-            &workload(&case.object("Deployment", "db"), image, &[]),
+            &workload(&team.object("Deployment", "db"), image, &[]),
             replicas,
             "whenScaled",
         );
         with(&set, "spec podManagementPolicy", "Parallel")
     };
-    let claims = [0, 1].map(|ordinal| case.object(PVC, &format!("data-db-{ordinal}")));
+    let claims = [0, 1].map(|ordinal| team.object(PVC, &format!("data-db-{ordinal}")));
     for claim in &claims {
-        case.api.restore(&with(claim, "spec storageClassName", "")).await.unwrap();
-        case.api.bind(claim).await;
+        team.api.restore(&with(claim, "spec storageClassName", "")).await.unwrap();
+        team.api.bind(claim).await;
     }
-    case.run("deploy --wait", &[&db(1, "v1")]).await.ends(0, &[]);
+    team.run_with("deploy --wait", &[&db(1, "v1")]).await.ends(0, &[]);
 
-    let refused = with(&case.object("ConfigMap", "broken"), "data", json!({"no such key!": ""}));
-    let after_db = format!("apps/namespaces/{}/StatefulSet/db", case.id);
+    let refused = with(&team.object("ConfigMap", "broken"), "data", json!({"no such key!": ""}));
+    let after_db = format!("apps/namespaces/{}/StatefulSet/db", team.id);
     let refused = with(&refused, "metadata annotations config.kubernetes.io/depends-on", after_db);
-    case.run("deploy --atomic --delete-data", &[&db(2, "v1"), &refused])
+    team.run_with("deploy --atomic --delete-data", &[&db(2, "v1"), &refused])
         .await
         .ends(4, &["data-db-1; a rollback never deletes data", "partly changed"]);
 
     let refusal = ["is not scaled down", "data-db-1; data is deleted only with --delete-data"];
-    case.run("deploy", &[&db(1, "v1")]).await.ends(4, &refusal);
-    case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await.ends(4, &[]);
-    case.run("rollback --to 1", &[]).await.ends(4, &refusal);
-    assert_eq!(case.live(&db(1, "v1")).await["spec"]["replicas"], 2);
-    assert!(case.api.has(&claims[1]).await);
+    team.run_with("deploy", &[&db(1, "v1")]).await.ends(4, &refusal);
+    team.user.run(&format!("switchyard diff -f app.yaml --name {}", team.id)).await.ends(4, &[]);
+    team.run_with("rollback --to 1", &[]).await.ends(4, &refusal);
+    assert_eq!(team.live(&db(1, "v1")).await["spec"]["replicas"], 2);
+    assert!(team.api.has(&claims[1]).await);
 
-    case.run("deploy --delete-data=pvc/data-db-1", &[&db(1, "v1")])
+    team.run_with("deploy --delete-data=pvc/data-db-1", &[&db(1, "v1")])
         .await
         .ends(0, &["Data was deleted"]);
-    eventually("the deletion of the PVC", async || !case.api.has(&claims[1]).await).await;
-    assert!(case.api.has(&claims[0]).await);
+    eventually("the deletion of the PVC", async || !team.api.has(&claims[1]).await).await;
+    assert!(team.api.has(&claims[0]).await);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crd_that_would_erase_fields_has_to_be_named() {
-    let case = Case::new("older-crd").await;
+    let team = Team::new("older-crd").await;
     let field = json!({"type": "string"});
-    let newer = case.crd(json!({"size": field, "backup": field}));
-    let older = case.crd(json!({"size": field}));
-    case.run("deploy", &[&newer]).await.ends(0, &[]);
-    let theirs = with(&case.object("Widget", "orders"), "spec backup", "daily");
-    case.api.restore(&theirs).await.unwrap();
+    let newer = team.crd(json!({"size": field, "backup": field}));
+    let older = team.crd(json!({"size": field}));
+    team.run_with("deploy", &[&newer]).await.ends(0, &[]);
+    let theirs = with(&team.object("Widget", "orders"), "spec backup", "daily");
+    team.api.restore(&theirs).await.unwrap();
 
-    let advice = format!("--delete-data=crd/widgets.{}.example", case.id);
+    let advice = format!("--delete-data=crd/widgets.{}.example", team.id);
     for flags in ["", "--delete-data", "--dry-run"] {
-        case.run(&format!("deploy {flags}"), &[&older]).await.ends(4, &["spec.backup", &advice]);
+        team.run_with(&format!("deploy {flags}"), &[&older])
+            .await
+            .ends(4, &["spec.backup", &advice]);
     }
-    let diff = case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await;
+    let diff = team.user.run(&format!("switchyard diff -f app.yaml --name {}", team.id)).await;
     diff.ends(4, &[&advice]);
-    assert_eq!(case.live(&theirs).await["spec"]["backup"], "daily");
+    assert_eq!(team.live(&theirs).await["spec"]["backup"], "daily");
 
     let deleted = format!("Data was deleted: {CRD}");
-    case.run(&format!("deploy {advice}"), &[&older]).await.ends(0, &[&deleted]);
+    team.run_with(&format!("deploy {advice}"), &[&older]).await.ends(0, &[&deleted]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_does_not_recreate_its_own_binding() {
-    let case = Case::new("own-binding").await;
+    let team = Team::new("own-binding").await;
     let binding = |role: &str| {
         json!({
             "apiVersion": format!("{RBAC}/v1"), "kind": "RoleBinding",
-            "metadata": {"name": "ci", "namespace": case.id},
+            "metadata": {"name": "ci", "namespace": team.id},
             "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": role},
-            "subjects": [{"apiGroup": RBAC, "kind": "User", "name": case.id}],
+            "subjects": [{"apiGroup": RBAC, "kind": "User", "name": team.id}],
         })
     };
-    case.run("deploy", &[&binding("cluster-admin")]).await.ends(0, &[]);
-    case.user.write("ci", &case.cluster.kubeconfig_for(&case.id, &[]).unwrap().to_string());
+    team.run_with("deploy", &[&binding("cluster-admin")]).await.ends(0, &[]);
+    team.user.write("ci", &team.cluster().kubeconfig_for(&team.id, &[]).unwrap().to_string());
 
-    let as_ci = format!("deploy --recreate-immutable --kubeconfig ci -n {}", case.id);
-    case.run(&as_ci, &[&binding("view")]).await.ends(4, &["grants the credentials of this run"]);
-    assert_eq!(case.live(&binding("view")).await["roleRef"]["name"], "cluster-admin");
+    let as_ci = format!("deploy --recreate-immutable --kubeconfig ci -n {}", team.id);
+    team.run_with(&as_ci, &[&binding("view")])
+        .await
+        .ends(4, &["grants the credentials of this run"]);
+    assert_eq!(team.live(&binding("view")).await["roleRef"]["name"], "cluster-admin");
 
-    case.run("deploy --recreate-immutable", &[&binding("view")]).await.ends(0, &[]);
+    team.run_with("deploy --recreate-immutable", &[&binding("view")]).await.ends(0, &[]);
 }
 
 #[tokio::test]
 async fn claims_get_the_volumes_that_are_reserved_for_them() {
-    let case = Case::new("reserved-volumes").await;
+    let team = Team::new("reserved-volumes").await;
     let class = json!({
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
-        "metadata": {"name": case.id},
+        "metadata": {"name": team.id},
         "provisioner": "example.test/nobody",
     });
     let pair = |number| {
-        let name = format!("{}-{number}", case.id);
-        let claim = with(&case.object(PVC, &name), "spec storageClassName", &*case.id);
+        let name = format!("{}-{number}", team.id);
+        let claim = with(&team.object(PVC, &name), "spec storageClassName", &*team.id);
         let volume = json!({
             "apiVersion": "v1",
             "kind": "PersistentVolume",
             "metadata": {"name": name},
             "spec": {
-                "storageClassName": case.id,
+                "storageClassName": team.id,
                 "accessModes": claim["spec"]["accessModes"],
                 "capacity": claim["spec"]["resources"]["requests"],
                 "hostPath": {"path": "/nowhere"},
-                "claimRef": {"namespace": case.id, "name": name},
+                "claimRef": {"namespace": team.id, "name": name},
             },
         });
         (claim, volume)
@@ -523,32 +529,32 @@ async fn claims_get_the_volumes_that_are_reserved_for_them() {
     let (claims, volumes): (Vec<_>, Vec<_>) = (0..30).map(pair).unzip();
 
     let all: Vec<_> = claims.iter().chain(&volumes).chain([&class]).collect();
-    case.run("deploy", &all).await.ends(0, &[]);
+    team.run_with("deploy", &all).await.ends(0, &[]);
 
     for claim in &claims {
         eventually("the PVC to be bound", async || {
-            case.live(claim).await["status"]["phase"] == "Bound"
+            team.live(claim).await["status"]["phase"] == "Bound"
         })
         .await;
-        let annotations = &case.live(claim).await["metadata"]["annotations"];
+        let annotations = &team.live(claim).await["metadata"]["annotations"];
         assert!(annotations["volume.kubernetes.io/storage-provisioner"].is_null(), "{annotations}");
     }
 }
 
 #[tokio::test]
 async fn recreation_that_fails_before_the_deletion_reports_no_loss() {
-    let case = Case::new("recreate-no-loss").await;
-    let claim = bound(&case.object(PVC, "data"));
-    case.run("deploy", &[&claim]).await.ends(0, &[]);
+    let team = Team::new("recreate-no-loss").await;
+    let claim = bound(&team.object(PVC, "data"));
+    team.run_with("deploy", &[&claim]).await.ends(0, &[]);
 
     // The first DELETE is a dry run.
-    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let proxy = Proxy::before(team.cluster()).await.unwrap();
     let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no delete", json!(null)));
     proxy.add(Rule::delete("/persistentvolumeclaims/data", forbidden).after(1));
-    case.user.write("proxied", &proxy.kubeconfig().to_string());
+    team.user.write("proxied", &proxy.kubeconfig().to_string());
 
     let changed = with(&claim, "spec accessModes", json!(["ReadWriteMany"]));
     let flags = "--recreate-immutable --delete-data --kubeconfig proxied -o json";
-    let ran = case.run(&format!("deploy {flags} -n {}", case.id), &[&changed]).await;
+    let ran = team.run_with(&format!("deploy {flags} -n {}", team.id), &[&changed]).await;
     assert!(!ran.ends(4, &["no delete"]).out.contains("deletedData"), "{}", ran.out);
 }

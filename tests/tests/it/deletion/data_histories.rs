@@ -12,15 +12,16 @@ use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Proxy, Rule},
     harness::{
-        api::Api,
+        api::ClusterApi,
+        clusters::DEPLOYER,
         control_planes::heavy,
         objects::{CRD, documents, object, path, text, with, workload},
         outcomes::left_overs,
         random::Dice,
         request::Request,
         seeds::{has_fixed_seeds, seeds},
+        services::Services,
         wait::eventually,
-        world::World,
     },
 };
 
@@ -61,8 +62,8 @@ enum Rights {
 type Snapshot = BTreeMap<String, Value>;
 
 struct History {
-    world: &'static World,
-    api: Api,
+    services: &'static Services,
+    api: ClusterApi,
     dice: Dice,
     /// The name of the namespace and of the first deployment.
     id: String,
@@ -80,8 +81,8 @@ struct History {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn no_data_and_no_kept_foreign_or_needed_object_disappears() {
     let _turn = heavy().await;
-    let world = World::shared().await;
-    let api = &Api::of(world.cluster()).await;
+    let services = Services::with_controllers().await;
+    let api = &services.cluster().api().await;
     api.restore(&object(CRD, "", GROUP)).await.unwrap();
 
     let histories = stream::iter(seeds(6, 0..40)).map(async |seed| {
@@ -89,7 +90,7 @@ async fn no_data_and_no_kept_foreign_or_needed_object_disappears() {
         let rights =
             *dice.one_of(&[Rights::Administrator, Rights::OneNamespace, Rights::BlindToClaims]);
         let mut history = History {
-            world,
+            services,
             api: api.clone(),
             dice,
             id: format!("losses-{seed}"),
@@ -131,9 +132,9 @@ impl History {
     }
 
     async fn grant(&self) -> anyhow::Result<()> {
-        let cluster = self.world.cluster();
+        let cluster = self.services.cluster();
         let grant = async |verbs: &[&str], group: &str, resources: &[&str]| {
-            cluster.grant_in(&self.id, World::DEPLOYER.1, verbs, group, resources).await
+            cluster.grant_in(&self.id, DEPLOYER.1, verbs, group, resources).await
         };
         let on_claims: &[&str] = match self.rights {
             Rights::Administrator => return Ok(()),
@@ -177,7 +178,7 @@ impl History {
             options.set_existing(Existing::TakeOver);
             options.recreate_immutable = true;
         });
-        let outcome = self.world.run(request.0).await;
+        let outcome = self.services.run(request.0).await;
         self.log.push(format!("deploy {}: {:?}", names(&objects), outcome.verdict()));
 
         if self.api.has(&self.placed(PVC, "data")).await {
@@ -227,7 +228,9 @@ impl History {
 
     async fn deploy_neighbour(&self, taken: &[Value]) {
         let request = self.request(&format!("{}-b", self.id), &[&self.neighbour, taken].concat());
-        self.world.run(request.options(|options| options.set_existing(Existing::TakeOver)).0).await;
+        self.services
+            .run(request.options(|options| options.set_existing(Existing::TakeOver)).0)
+            .await;
     }
 
     async fn add_dependent(&mut self, owner: &Value) {
@@ -285,7 +288,7 @@ impl History {
             std::future::pending().await
         };
         let outcome = tokio::select! {
-            outcome = self.world.run_with(request.0, vec![client::kubeconfig("main", kubeconfig)]) => outcome,
+            outcome = self.services.run_with(request.0, vec![client::kubeconfig("main", kubeconfig)]) => outcome,
             () = operate, if way == Way::Rollback => unreachable!(),
         };
         let after = self.snapshot().await;
@@ -338,7 +341,7 @@ impl History {
 
     /// Returns a proxy, and a kubeconfig that leads through it with the rights of the history.
     async fn proxy(&self) -> anyhow::Result<(Proxy, String)> {
-        let cluster = self.world.cluster();
+        let cluster = self.services.cluster();
         if self.rights == Rights::Administrator {
             let proxy = Proxy::before(cluster).await?;
             let kubeconfig = proxy.kubeconfig().to_string();
@@ -346,7 +349,7 @@ impl History {
         }
 
         let proxy = Proxy::with_callers_token(cluster).await?;
-        let kubeconfig = proxy.kubeconfig_with_token(World::DEPLOYER.0).to_string();
+        let kubeconfig = proxy.kubeconfig_with_token(DEPLOYER.0).to_string();
         Ok((proxy, kubeconfig))
     }
 
@@ -386,7 +389,7 @@ impl History {
         for name in [format!("{}-b", self.id), self.id.clone()] {
             let undeploy = self.request(&name, &[]).undeploy();
             let outcome =
-                self.world.run(undeploy.options(|options| options.delete_data = true).0).await;
+                self.services.run(undeploy.options(|options| options.delete_data = true).0).await;
             self.note(&outcome, &format!("last undeploy of {name}"));
             ensure!(outcome.verdict() == Verdict::Succeeded, "{:?}", outcome.summary);
         }

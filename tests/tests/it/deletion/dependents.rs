@@ -36,7 +36,7 @@ async fn finalize(stage: &Stage, object: &Value) {
         .scripted()
         .edit(&path(object), |object| object["metadata"]["finalizers"] = json!([]));
     if exists(stage, object) {
-        stage.delete(&stage.east, &path(object)).await;
+        stage.east.api().remove(&path(object)).await;
     }
 }
 
@@ -59,7 +59,7 @@ async fn service_account_and_dependency_outlast_the_pods_of_a_workload() {
             let kubelet = async {
                 sleep(A_WHILE).await;
                 assert!(!exists(&stage, &web) && exists(&stage, needed));
-                stage.delete(&stage.east, &path(&pod())).await;
+                stage.east.api().remove(&path(&pod())).await;
             };
 
             let (outcome, ()) = tokio::join!(stage.run_design(undeploy), kubelet);
@@ -80,7 +80,7 @@ async fn pods_are_waited_for_only_if_something_follows_and_only_until_the_timeou
         let stage = controlled_stage().await;
         stage.run_design(manifests(objects).0).await;
         stage.east.scripted().create(&with_finalizer(&pod()));
-        stage.delete(&stage.east, &path(&pod())).await;
+        stage.east.api().remove(&path(&pod())).await;
         let began = Instant::now();
 
         let outcome = stage.run_design(manifests(objects).undeploy().timeout(40).0).await;
@@ -129,7 +129,7 @@ async fn operator_stays_for_a_terminating_object_of_its_kinds_until_a_later_run(
         let stage = controlled_stage().await;
         stage.run_design(manifests(&[&crd, &operator]).0).await;
         stage.east.scripted().create(&task);
-        stage.delete(&stage.east, &path(&task)).await;
+        stage.east.api().remove(&path(&task)).await;
 
         let stuck = stage.run_design(undeploy.clone()).await;
         assert_ne!(stuck.verdict(), Verdict::Succeeded);
@@ -219,7 +219,7 @@ async fn failed_request_does_not_prove_that_everything_is_finalized() {
             stage.east.scripted().edit(&path(&task), |task| {
                 task["metadata"]["finalizers"] = json!([]);
             });
-            stage.delete(&stage.east, &path(&task)).await;
+            stage.east.api().remove(&path(&task)).await;
         };
 
         let undeploy = manifests(&objects).undeploy().timeout(40).0;
@@ -246,7 +246,7 @@ async fn failed_list_does_not_prove_that_pods_have_ended() {
             sleep(A_WHILE).await;
             assert_eq!(exists(&stage, &account), waits);
             stage.east.clear();
-            stage.delete(&stage.east, &path(&pod())).await;
+            stage.east.api().remove(&path(&pod())).await;
         };
 
         let undeploy = manifests(&[&account, &web]).undeploy().timeout(40).0;

@@ -17,7 +17,6 @@ use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Canned, Fault, Proxy, Rule},
     harness::{
-        api::Api,
         control_planes::heavy,
         design::design,
         objects::{object, with},
@@ -28,7 +27,7 @@ use switchyard_tests::{
         wait::HISTORY_TIMEOUT,
     },
     programs::Program,
-    sandbox::ControlPlane,
+    sandbox::{Cluster, ControlPlane},
 };
 
 use self::{
@@ -64,7 +63,7 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     let executor = Program::Executor.prepare().start().await.unwrap();
     let clusters = control_plane.clusters();
     let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
-    let apis = &join_all(clusters.iter().map(Api::of)).await;
+    let apis = &join_all(clusters.iter().map(Cluster::api)).await;
     let histories = stream::iter(seeds(3, 12..24)).map(async |seed| {
         let tag = format!("h{seed}");
         let sites = [0, 1].map(|ix| Site::new(&clusters[ix], &apis[ix], &tag));

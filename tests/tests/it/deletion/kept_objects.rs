@@ -9,66 +9,41 @@ use switchyard_tests::{
     client,
     fault::{Canned, Fault, Loss, Proxy, Rule},
     harness::{
-        api::Api,
         design::design,
-        objects::{lease, object, with},
+        objects::{CRD, PVC, lease, object, with},
         outcomes::fates,
         request::Request,
+        services::Services,
+        team::Team,
         wait::{RUNS_OUT, eventually},
-        world::World,
     },
 };
 
-const PVC: &str = "PersistentVolumeClaim";
-const CRD: &str = "CustomResourceDefinition";
 const LABEL: &str = "design.meshery.io/id";
 
-/// A design, a namespace and an API group that no other test has, all with the same name.
-struct Case {
-    pub(crate) api: Api,
-    pub(crate) id: String,
+/// Returns a team whose Namespace does not exist yet, so that a design can own it.
+async fn without_namespace(test: &str) -> Team {
+    let mut team = Team::new(test).await;
+    team.id += "-own";
+    team
 }
 
-impl Case {
-    async fn new(test: &str) -> Self {
-        let cluster = World::shared().await.cluster();
-        Self { api: Api::of(cluster).await, id: cluster.namespace_for(test).await.unwrap() }
-    }
-
-    /// Returns a case whose Namespace does not exist yet, so that a design can own it.
-    async fn without_namespace(test: &str) -> Self {
-        let case = Self::new(test).await;
-        Self { id: case.id + "-own", ..case }
-    }
-
-    fn object(&self, kind: &str, name: &str) -> Value {
-        with(&object(kind, name, &self.id), "metadata namespace", &*self.id)
-    }
-
-    fn cluster_scoped(&self, kind: &str) -> Value {
-        object(kind, &self.id, &self.id)
-    }
-
-    fn of(&self, objects: &[&Value]) -> Request {
-        Request::of(&design(&self.id, objects))
-    }
-
-    fn second(&self) -> String {
-        format!("{}-2", self.id)
-    }
+/// Returns the id of a second design of the team.
+fn second_id(team: &Team) -> String {
+    format!("{}-2", team.id)
 }
 
 #[tokio::test]
 async fn copy_with_another_default_namespace_leaves_the_first_alone() {
     for loses_lease in [false, true] {
-        let case = Case::new("copies").await;
+        let team = Team::new("copies").await;
         let data = object(PVC, "data", "");
-        let role = case.cluster_scoped("ClusterRole");
-        let [prod, staging] = [&case.id, &case.second()]
-            .map(|namespace| case.of(&[&data, &role]).default_namespace(namespace));
+        let role = team.cluster_scoped("ClusterRole");
+        let [prod, staging] = [&team.id, &second_id(&team)]
+            .map(|namespace| team.request(&[&data, &role]).default_namespace(namespace));
         prod.run(Succeeded).await;
         if loses_lease {
-            case.api.delete(&lease(&case.id)).await;
+            team.api.delete(&lease(&team.id)).await;
             staging.run(Succeeded).await;
         }
         staging.clone().prune().expect(Succeeded, &[]).await;
@@ -82,20 +57,20 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
             .expect(Succeeded, &[(&data, "REMOVED"), (&role, "SHARED")])
             .await;
         staging.clone().undeploy().expect(Succeeded, &[(&role, "OTHER_INSTANCE")]).await;
-        assert!(!case.api.has(&with(&data, "metadata namespace", case.second())).await);
+        assert!(!team.api.has(&with(&data, "metadata namespace", second_id(&team))).await);
         prod.undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&role, "REMOVED")]).await;
     }
 }
 
 #[tokio::test]
 async fn instances_have_labels_managers_and_leases_of_their_own() {
-    let case = Case::new("instances").await;
-    let a = case.object(PVC, "a");
-    let b = case.object(PVC, "b");
+    let team = Team::new("instances").await;
+    let a = team.object(PVC, "a");
+    let b = team.object(PVC, "b");
     let instance = |name: &str, object: &Value| {
-        Request(PlanRequest { instance: name.into(), ..case.of(&[object]).0 })
+        Request(PlanRequest { instance: name.into(), ..team.request(&[object]).0 })
     };
-    case.of(&[&a]).run(Succeeded).await;
+    team.request(&[&a]).run(Succeeded).await;
     let id = instance("two", &b)
         .prune()
         .expect(Succeeded, &[])
@@ -106,25 +81,30 @@ async fn instances_have_labels_managers_and_leases_of_their_own() {
         .clone()
         .unwrap()
         .id;
-    let metadata = &case.api.get(&b).await.unwrap()["metadata"];
+    let metadata = &team.api.get(&b).await.unwrap()["metadata"];
     assert_eq!(
         (&metadata["labels"][LABEL], &metadata["managedFields"][0]["manager"]),
         (&json!(id), &json!(format!("switchyard/{id}")))
     );
-    assert!(id != case.id && case.api.has(&lease(&id)).await);
+    assert!(id != team.id && team.api.has(&lease(&id)).await);
     instance("three", &a).undeploy().expect(Failed, &[(&a, "NOT_OURS")]).await;
-    let refused =
-        World::shared().await.client().await.plan(instance("Not valid", &a).0).await.unwrap_err();
+    let refused = Services::with_controllers()
+        .await
+        .client()
+        .await
+        .plan(instance("Not valid", &a).0)
+        .await
+        .unwrap_err();
     assert!(refused.message().contains("instance"), "{refused:?}");
 }
 
 #[tokio::test]
 async fn designs_with_one_name_and_no_id_never_prune_each_other() {
-    let case = Case::without_namespace("untitled").await;
-    let space = case.cluster_scoped("Namespace");
-    let [a, b, c] = ["a", "b", "c"].map(|name| case.object("ConfigMap", name));
+    let team = without_namespace("untitled").await;
+    let space = team.cluster_scoped("Namespace");
+    let [a, b, c] = ["a", "b", "c"].map(|name| team.object("ConfigMap", name));
     let untitled = |objects: &[&Value]| {
-        Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*case.id))
+        Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*team.id))
     };
     untitled(&[&space, &a]).run(Succeeded).await;
     untitled(&[&space, &b, &c]).prune().expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN")]).await;
@@ -146,39 +126,44 @@ async fn designs_with_one_name_and_no_id_never_prune_each_other() {
 
 #[tokio::test]
 async fn responses_with_different_outer_ids_are_different_designs() {
-    let case = Case::new("outer").await;
-    for id in [case.id.clone(), case.second()] {
-        let map = case.object("ConfigMap", &id);
-        let inner = with(&design("", &[&map]), "name", &*case.id);
+    let team = Team::new("outer").await;
+    for id in [team.id.clone(), second_id(&team)] {
+        let map = team.object("ConfigMap", &id);
+        let inner = with(&design("", &[&map]), "name", &*team.id);
         Request::of(&json!({"id": id, "patternFile": inner.to_string()}))
             .prune()
             .expect(Succeeded, &[])
             .await;
-        assert_eq!(case.api.get(&map).await.unwrap()["metadata"]["labels"][LABEL], id);
+        assert_eq!(team.api.get(&map).await.unwrap()["metadata"]["labels"][LABEL], id);
     }
 }
 
 #[tokio::test]
 async fn plan_without_steps_prunes_nothing() {
-    let case = Case::new("empty").await;
-    let data = case.object(PVC, "data");
-    case.of(&[&data]).run(Succeeded).await;
+    let team = Team::new("empty").await;
+    let data = team.object(PVC, "data");
+    team.request(&[&data]).run(Succeeded).await;
     let typo = serde_json::from_str(
-        &design(&case.id, &[&data]).to_string().replace("components", "Components"),
+        &design(&team.id, &[&data]).to_string().replace("components", "Components"),
     )
     .unwrap();
     let drawing = with(
-        &design(&case.id, &[]),
+        &design(&team.id, &[]),
         "components",
         json!([{"displayName": "note", "metadata": {"isAnnotation": true}}]),
     );
-    let refused =
-        World::shared().await.client().await.plan(Request::of(&typo).prune().0).await.unwrap_err();
+    let refused = Services::with_controllers()
+        .await
+        .client()
+        .await
+        .plan(Request::of(&typo).prune().0)
+        .await
+        .unwrap_err();
     assert!(refused.message().contains("did you mean `components`"), "{refused}");
-    for request in [case.of(&[]), case.of(&[]).undeploy(), Request::of(&drawing)] {
+    for request in [team.request(&[]), team.request(&[]).undeploy(), Request::of(&drawing)] {
         request.prune().expect(Partial, &[(&data, "IMPLAUSIBLE_PLAN")]).await;
     }
-    case.of(&[])
+    team.request(&[])
         .prune()
         .options(|options| options.allow_prune_all = true)
         .expect(Succeeded, &[(&data, "REMOVED")])
@@ -187,43 +172,43 @@ async fn plan_without_steps_prunes_nothing() {
 
 #[tokio::test]
 async fn working_deployment_stays_while_its_successor_is_stalled() {
-    let case = Case::new("stalled").await;
-    let blue = case.object("Deployment", "blue");
-    let green = with(&case.object("Deployment", "green"), "spec replicas", 1);
+    let team = Team::new("stalled").await;
+    let blue = team.object("Deployment", "blue");
+    let green = with(&team.object("Deployment", "green"), "spec replicas", 1);
     let green = with(
         &with(&green, "spec progressDeadlineSeconds", 1),
         "spec template spec nodeSelector no",
         "node",
     );
-    case.of(&[&blue]).run(Succeeded).await;
-    let next = case.of(&[&green]).prune().options(|options| options.require_ready = true);
+    team.request(&[&blue]).run(Succeeded).await;
+    let next = team.request(&[&green]).prune().options(|options| options.require_ready = true);
     assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
     // A pod that is created after the deadline counts as progress, and the Deployment is then not
     // stalled for a moment.
     eventually("the Deployment to stall", async || {
-        let status = case.api.get(&green).await.unwrap()["status"].take();
+        let status = team.api.get(&green).await.unwrap()["status"].take();
         let is_stalled = |condition: &Value| condition["reason"] == "ProgressDeadlineExceeded";
         status["updatedReplicas"] == 1
             && status["conditions"].as_array().is_some_and(|all| all.iter().any(is_stalled))
     })
     .await;
     next.expect(Partial, &[(&blue, "RUN_INCOMPLETE")]).await;
-    assert!(case.api.has(&blue).await);
+    assert!(team.api.has(&blue).await);
 }
 
 #[tokio::test]
 async fn copies_and_objects_that_inherited_the_label_are_foreign() {
-    let case = Case::without_namespace("restored").await;
-    let space = case.cluster_scoped("Namespace");
-    let data = case.object(PVC, "data");
-    let request = case.of(&[&space, &data]).prune();
+    let team = without_namespace("restored").await;
+    let space = team.cluster_scoped("Namespace");
+    let data = team.object(PVC, "data");
+    let request = team.request(&[&space, &data]).prune();
     request.run(Succeeded).await;
-    let backup = Case::new("backup").await;
-    let copy = with(&case.api.get(&data).await.unwrap(), "metadata namespace", backup.id);
+    let backup = Team::new("backup").await;
+    let copy = with(&team.api.get(&data).await.unwrap(), "metadata namespace", backup.id);
     let inherited =
-        with(&case.object(PVC, "of-operator"), "metadata labels", json!({LABEL: case.id}));
+        with(&team.object(PVC, "of-operator"), "metadata labels", json!({LABEL: team.id}));
     for object in [&copy, &inherited] {
-        case.api.restore(object).await.unwrap();
+        team.api.restore(object).await.unwrap();
     }
     request.expect(Succeeded, &[(&copy, "COPY"), (&inherited, "NOT_OURS")]).await;
     request
@@ -231,23 +216,23 @@ async fn copies_and_objects_that_inherited_the_label_are_foreign() {
         .expect(Partial, &[(&copy, "COPY"), (&inherited, "NOT_OURS"), (&space, "FOREIGN_CONTENTS")])
         .await;
     assert!(
-        case.api.has(&copy).await && case.api.has(&inherited).await && !case.api.has(&data).await
+        team.api.has(&copy).await && team.api.has(&inherited).await && !team.api.has(&data).await
     );
 }
 
 #[tokio::test]
 async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
-    let case = Case::without_namespace("keep").await;
-    let space = case.cluster_scoped("Namespace");
-    let crd = case.cluster_scoped(CRD);
-    let other = object("ClusterRole", &case.second(), "");
-    let operator = case.object("Deployment", "operator");
-    let widget = with(&case.object("Widget", "w"), "dependsOn", ["operator"]);
+    let team = without_namespace("keep").await;
+    let space = team.cluster_scoped("Namespace");
+    let crd = team.cluster_scoped(CRD);
+    let other = object("ClusterRole", &second_id(&team), "");
+    let operator = team.object("Deployment", "operator");
+    let widget = with(&team.object("Widget", "w"), "dependsOn", ["operator"]);
     let data =
-        with(&case.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
-    let all = case.of(&[&space, &crd, &operator, &widget, &data, &other]);
+        with(&team.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
+    let all = team.request(&[&space, &crd, &operator, &widget, &data, &other]);
     all.run(Succeeded).await;
-    case.api.edit(&widget, json!({"annotations": {"switchyard.dev/keep": "true"}})).await;
+    team.api.edit(&widget, json!({"annotations": {"switchyard.dev/keep": "true"}})).await;
     let kept = [
         (&data, "KEEP_ANNOTATION"),
         (&widget, "KEEP_ANNOTATION"),
@@ -255,31 +240,31 @@ async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
         (&crd, "STILL_NEEDED"),
         (&space, "STILL_NEEDED"),
     ];
-    case.of(&[&other]).prune().expect(Succeeded, &kept).await;
+    team.request(&[&other]).prune().expect(Succeeded, &kept).await;
     all.undeploy()
         .options(|options| options.delete_foreign = true)
         .expect(Succeeded, &[&kept[..], &[(&other, "REMOVED")]].concat())
         .await;
     for (object, _) in kept {
-        assert!(case.api.has(object).await, "{object}");
+        assert!(team.api.has(object).await, "{object}");
     }
-    assert!(case.api.has(&lease(&case.id)).await, "the Lease still names their kinds");
+    assert!(team.api.has(&lease(&team.id)).await, "the Lease still names their kinds");
 }
 
 #[tokio::test]
 async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
-    let case = Case::new("keep-declared").await;
+    let team = Team::new("keep-declared").await;
     let keep =
-        |name| with(&case.object(PVC, name), "metadata annotations switchyard.dev/keep", "true");
-    case.of(&[&case.object(PVC, "old")]).run(Succeeded).await;
-    case.of(&[&keep("old")])
+        |name| with(&team.object(PVC, name), "metadata annotations switchyard.dev/keep", "true");
+    team.request(&[&team.object(PVC, "old")]).run(Succeeded).await;
+    team.request(&[&keep("old")])
         .undeploy()
         .expect(Succeeded, &[(&keep("old"), "KEEP_ANNOTATION")])
         .await;
     let broken =
-        with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
-    let outcome = case
-        .of(&[&keep("new"), &broken])
+        with(&with(&team.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
+    let outcome = team
+        .request(&[&keep("new"), &broken])
         .options(|options| options.set_on_failure(OnFailure::RollBack))
         .run(Partial)
         .await;
@@ -288,27 +273,30 @@ async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
         (result.outcome(), &*result.rolled_back[0].kept.as_ref().unwrap().reason),
         (Outcome::Succeeded, "KEEP_ANNOTATION")
     );
-    assert!(case.api.has(&keep("new")).await);
+    assert!(team.api.has(&keep("new")).await);
 }
 
 #[tokio::test]
 async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
-    let case = Case::without_namespace("shared").await;
-    let space = case.cluster_scoped("Namespace");
-    let data = with(&case.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"}));
-    let own = case.object("ConfigMap", "own");
-    let role = object("ClusterRole", &case.second(), "");
+    let team = without_namespace("shared").await;
+    let space = team.cluster_scoped("Namespace");
+    let data = with(&team.object(PVC, "data"), "metadata labels", json!({"a": "1", "b": "1"}));
+    let own = team.object("ConfigMap", "own");
+    let role = object("ClusterRole", &second_id(&team), "");
     let second = |data: &Value| {
-        Request::of(&design(&case.second(), &[&space, data, &own]))
+        Request::of(&design(&second_id(&team), &[&space, data, &own]))
             .options(|options| options.set_existing(Existing::Share))
     };
-    case.of(&[&space, &data, &role]).run(Succeeded).await;
+    team.request(&[&space, &data, &role]).run(Succeeded).await;
     second(&data).run(Succeeded).await;
-    case.of(&[&role]).prune().expect(Succeeded, &[(&data, "SHARED"), (&space, "SHARED")]).await;
+    team.request(&[&role])
+        .prune()
+        .expect(Succeeded, &[(&data, "SHARED"), (&space, "SHARED")])
+        .await;
     second(&with(&data, "metadata labels", json!({"a": "2"}))).run(Succeeded).await;
     assert_eq!(
-        case.api.get(&data).await.unwrap()["metadata"]["labels"],
-        json!({"a": "2", LABEL: case.second()})
+        team.api.get(&data).await.unwrap()["metadata"]["labels"],
+        json!({"a": "2", LABEL: second_id(&team)})
     );
     second(&data)
         .undeploy()
@@ -319,32 +307,32 @@ async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn operator_stays_as_long_as_its_resource_is_terminating() {
-    let case = Case::new("finalizer").await;
-    let crd = case.cluster_scoped(CRD);
-    let operator = case.object("Deployment", "operator");
-    let widget = with(&case.object("Widget", "w"), "metadata finalizers", ["example.com/cleanup"]);
-    case.of(&[&crd, &operator, &widget]).run(Succeeded).await;
-    let next = case.of(&[&crd]).prune();
+    let team = Team::new("finalizer").await;
+    let crd = team.cluster_scoped(CRD);
+    let operator = team.object("Deployment", "operator");
+    let widget = with(&team.object("Widget", "w"), "metadata finalizers", ["example.com/cleanup"]);
+    team.request(&[&crd, &operator, &widget]).run(Succeeded).await;
+    let next = team.request(&[&crd]).prune();
     next.clone().timeout(RUNS_OUT).run(Partial).await;
     next.clone()
         .timeout(RUNS_OUT)
         .expect(Partial, &[(&widget, "FINALIZERS_PENDING"), (&operator, "RUN_INCOMPLETE")])
         .await;
-    case.api.edit(&widget, json!({"finalizers": null})).await;
+    team.api.edit(&widget, json!({"finalizers": null})).await;
     next.expect(Succeeded, &[(&operator, "REMOVED")]).await;
 }
 
 #[tokio::test]
 async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_its_contents() {
-    let case = Case::without_namespace("mounted").await;
-    let space = case.cluster_scoped("Namespace");
-    let data = case.object(PVC, "data");
-    let role = object("ClusterRole", &case.second(), "");
+    let team = without_namespace("mounted").await;
+    let space = team.cluster_scoped("Namespace");
+    let data = team.object(PVC, "data");
+    let role = object("ClusterRole", &second_id(&team), "");
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
-    let web = with(&case.object("Deployment", "web"), "spec template spec volumes", volumes);
-    case.of(&[&space, &data, &web]).run(Succeeded).await;
-    case.of(&[&space, &web]).prune().expect(Succeeded, &[(&data, "STILL_NEEDED")]).await;
-    case.of(&[&role])
+    let web = with(&team.object("Deployment", "web"), "spec template spec volumes", volumes);
+    team.request(&[&space, &data, &web]).run(Succeeded).await;
+    team.request(&[&space, &web]).prune().expect(Succeeded, &[(&data, "STILL_NEEDED")]).await;
+    team.request(&[&role])
         .prune()
         .expect(Succeeded, &[(&data, "REMOVED"), (&web, "REMOVED"), (&space, "REMOVED")])
         .await;
@@ -352,15 +340,17 @@ async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_
 
 #[tokio::test]
 async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
-    let world = World::shared().await;
-    let case = Case::new("search").await;
-    let map = case.object("ConfigMap", "map");
-    let secret = case.object("Secret", "secret");
-    let both = case.of(&[&map, &secret]);
-    let next = case.of(&[&map]);
-    let proxy = Proxy::before(world.cluster()).await.unwrap();
+    let services = Services::with_controllers().await;
+    let team = Team::new("search").await;
+    let map = team.object("ConfigMap", "map");
+    let secret = team.object("Secret", "secret");
+    let both = team.request(&[&map, &secret]);
+    let next = team.request(&[&map]);
+    let proxy = Proxy::before(services.cluster()).await.unwrap();
     let pruned = async |kubeconfig: String| {
-        world.run_with(next.clone().prune().0, vec![client::kubeconfig("main", kubeconfig)]).await
+        services
+            .run_with(next.clone().prune().0, vec![client::kubeconfig("main", kubeconfig)])
+            .await
     };
     let throttle = || Rule::get("/secrets", Fault::Respond(Canned::status(429).retry_after(0)));
 
@@ -373,18 +363,19 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
     assert_eq!(fates(&pruned(proxy.kubeconfig().to_string()).await)["secret"], "REMOVED");
 
     both.run(Succeeded).await;
-    case.api.delete(&lease(&case.id)).await;
+    team.api.delete(&lease(&team.id)).await;
     for _ in 0..2 {
         next.expect(Succeeded, &[(&secret, "LEFT")]).await;
     }
 
     let verbs = ["get", "list", "create", "patch", "delete"];
-    world
+    services
         .cluster()
-        .grant_in(&case.id, &case.id, &verbs, "", &["configmaps", "secrets"])
+        .grant_in(&team.id, &team.id, &verbs, "", &["configmaps", "secrets"])
         .await
         .unwrap();
-    let outcome = pruned(world.cluster().kubeconfig_for(&case.id, &[]).unwrap().to_string()).await;
+    let outcome =
+        pruned(services.cluster().kubeconfig_for(&team.id, &[]).unwrap().to_string()).await;
     assert_eq!(fates(&outcome)["secret"], "REMOVED");
     assert!(
         outcome.summary.warnings.concat().contains("ConfigMap, Secret (only the plan's namespaces"),
@@ -395,12 +386,12 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
 
 #[tokio::test]
 async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
-    let case = Case::new("default").await;
+    let team = Team::new("default").await;
     let space = object("Namespace", "default", "");
     let of =
         |id: &str| Request::of(&design(id, &[&with(&space, "metadata labels", json!({id: "x"}))]));
-    let first = &case.second();
-    let second = &format!("{}-3", case.id);
+    let first = &second_id(&team);
+    let second = &format!("{}-3", team.id);
     for id in [first, second] {
         assert!(of(id).run(Succeeded).await.targets().all(|target| target.warnings.is_empty()));
     }
@@ -412,28 +403,28 @@ async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
             .all(|target| (target.change(), target.attempts) == (Change::Unchanged, 0))
     );
     of(first).undeploy().expect(Succeeded, &[(&space, "PROTECTED")]).await;
-    let live = case.api.get(&space).await.unwrap();
+    let live = team.api.get(&space).await.unwrap();
     assert!(
         !live.to_string().contains(first) && live["metadata"]["labels"][LABEL].is_null(),
         "{live}"
     );
     assert_eq!(live["metadata"]["labels"][second], "x");
-    Request::of(&design(second, &[&case.object("ConfigMap", "a")]))
+    Request::of(&design(second, &[&team.object("ConfigMap", "a")]))
         .prune()
         .expect(Succeeded, &[(&space, "PROTECTED")])
         .await;
-    assert!(!case.api.get(&space).await.unwrap().to_string().contains(second));
+    assert!(!team.api.get(&space).await.unwrap().to_string().contains(second));
 }
 
 #[tokio::test]
 async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
-    let case = Case::without_namespace("openshift").await;
-    let space = case.cluster_scoped("Namespace");
-    case.of(&[&space]).run(Succeeded).await;
+    let team = without_namespace("openshift").await;
+    let space = team.cluster_scoped("Namespace");
+    team.request(&[&space]).run(Succeeded).await;
     let bindings =
         ["system:deployers", "system:image-builders", "system:image-pullers"].map(|name| {
             let binding = with(
-                &case.object("RoleBinding", name),
+                &team.object("RoleBinding", name),
                 "apiVersion",
                 "rbac.authorization.k8s.io/v1",
             );
@@ -444,35 +435,35 @@ async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
         ("ServiceAccount", "deployer"),
         ("ConfigMap", "openshift-service-ca.crt"),
     ];
-    for object in others.map(|(kind, name)| case.object(kind, name)).iter().chain(&bindings) {
-        case.api.restore(object).await.unwrap();
+    for object in others.map(|(kind, name)| team.object(kind, name)).iter().chain(&bindings) {
+        team.api.restore(object).await.unwrap();
     }
-    case.of(&[&space]).undeploy().expect(Succeeded, &[(&space, "REMOVED")]).await;
+    team.request(&[&space]).undeploy().expect(Succeeded, &[(&space, "REMOVED")]).await;
 }
 
 #[tokio::test]
 async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
-    let world = World::shared().await;
-    let case = Case::new("lost-use").await;
-    let data = case.object(PVC, "data");
-    case.of(&[&data]).run(Succeeded).await;
+    let services = Services::with_controllers().await;
+    let team = Team::new("lost-use").await;
+    let data = team.object(PVC, "data");
+    team.request(&[&data]).run(Succeeded).await;
     let broken =
-        with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
-    let request = Request::of(&design(&case.second(), &[&data, &broken])).options(|options| {
+        with(&with(&team.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
+    let request = Request::of(&design(&second_id(&team), &[&data, &broken])).options(|options| {
         options.set_existing(Existing::Share);
         options.set_on_failure(OnFailure::RollBack);
     });
     // Each of the requests in turn, so that the one with the record is among them.
     for responded in 0..3 {
-        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        let proxy = Proxy::before(services.cluster()).await.unwrap();
         proxy.add(Rule::patch("/data", Fault::Lose(Loss::Reset)).after(responded).times(1));
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-        let outcome = world.run_with(request.0.clone(), access).await;
+        let outcome = services.run_with(request.0.clone(), access).await;
         assert_eq!(outcome.outcomes()["broken"], Outcome::Failed, "{:#?}", outcome.summary);
-        let live = case.api.get(&data).await.unwrap();
+        let live = team.api.get(&data).await.unwrap();
         assert!(!live.to_string().contains("users.switchyard.dev"), "{responded}: {live}");
     }
-    case.of(&[&data]).undeploy().expect(Succeeded, &[(&data, "REMOVED")]).await;
+    team.request(&[&data]).undeploy().expect(Succeeded, &[(&data, "REMOVED")]).await;
 }
 
 /// An aggregated API and a webhook whose backends never run. Both affect the whole cluster, so the
@@ -486,7 +477,7 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
         .start()
         .await
         .unwrap();
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let cluster = control_plane.first();
     let access = || vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     let backend = json!({"namespace": "shop", "name": "backend"});
@@ -527,7 +518,7 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
     let all = [&anchor, &namespace, &settings, &service, &webhook];
     let whole = Request::of(&design("backends", &all));
     let run = async |request: Request| {
-        let outcome = world.run_with(request.0, access()).await;
+        let outcome = services.run_with(request.0, access()).await;
         assert_eq!(outcome.verdict(), Succeeded, "{:#?}", outcome.events);
         outcome
     };
@@ -539,12 +530,12 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
             .targets()
             .all(|target| target.change() == Change::Unchanged)
     );
-    let client = world.client().await;
+    let client = services.client().await;
     let compared = client.compare(client.plan(whole.0).await.unwrap(), access()).await.unwrap();
     assert_eq!(compared.verdict(), Succeeded, "{:#?}", compared.events);
     run(Request::of(&design("backends", &[&anchor])).undeploy().prune()).await;
 
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     for object in all {
         assert_eq!(api.get(object).await, None);
     }

@@ -1,6 +1,6 @@
 //! The order of deletions, and deletions that must not happen.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::{Change, Design, Files, OnFailure, Verdict, design::Source};
 use switchyard_tests::{
     client::Outcome,
@@ -10,55 +10,55 @@ use switchyard_tests::{
         outcomes::{changed, left_overs},
         request::manifests,
         stage::controlled_stage,
+        team::Team,
         wait::eventually,
-        workspace::Case,
     },
     sandbox::Cluster,
 };
 
 #[tokio::test]
 async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
-    let case = Case::new("hashed").await;
-    let proxy = Proxy::before(case.cluster).await.unwrap();
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
-    let web = case.object("Deployment", "web");
-    let [old, new] = ["h1", "h2"].map(|name| case.object("ConfigMap", name));
+    let team = Team::new("hashed").await;
+    let proxy = Proxy::before(team.cluster()).await.unwrap();
+    team.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    let web = team.object("Deployment", "web");
+    let [old, new] = ["h1", "h2"].map(|name| team.object("ConfigMap", name));
     let first = [&old, &workload(&web, "v1", &[&old])];
     for _ in 0..2 {
-        case.run("deploy --wait --prune", &first).await.ends(0, &[]);
+        team.run_with("deploy --wait --prune", &first).await.ends(0, &[]);
         proxy.forget();
     }
-    case.run("deploy --prune", &first).await.ends(0, &["2 unchanged"]);
+    team.run_with("deploy --prune", &first).await.ends(0, &["2 unchanged"]);
     assert_eq!(
         proxy.count(|seen| seen.path.ends_with("/pods") && !seen.query.contains("labelSelector")),
         0
     );
 
-    case.run("deploy --prune", &[&new, &workload(&web, "never", &[&new])])
+    team.run_with("deploy --prune", &[&new, &workload(&web, "never", &[&new])])
         .await
         .ends(0, &["h1", "web-"]);
-    assert!(case.api.has(&old).await);
-    case.run("deploy --prune --wait", &[&new, &workload(&web, "v2", &[&new])])
+    assert!(team.api.has(&old).await);
+    team.run_with("deploy --prune --wait", &[&new, &workload(&web, "v2", &[&new])])
         .await
         .ends(0, &["1 deleted"]);
-    assert!(!case.api.has(&old).await);
+    assert!(!team.api.has(&old).await);
 }
 
 #[tokio::test]
 async fn volume_of_a_kept_claim_stays() {
-    let case = Case::new("kept-volume").await;
+    let team = Team::new("kept-volume").await;
     let spec = json!({
         "accessModes": ["ReadWriteOnce"],
         "capacity": {"storage": "1Gi"},
         "hostPath": {"path": "/data"},
     });
-    let volume = with(&case.cluster_scoped("PersistentVolume"), "spec", spec);
-    let claim = with(&case.object(PVC, "data"), "spec volumeName", &*case.id);
+    let volume = with(&team.cluster_scoped("PersistentVolume"), "spec", spec);
+    let claim = with(&team.object(PVC, "data"), "spec volumeName", &*team.id);
     let claim = with(&claim, "metadata annotations switchyard.dev/keep", "true");
-    case.run("deploy", &[&volume, &claim]).await.ends(0, &[]);
+    team.run_with("deploy", &[&volume, &claim]).await.ends(0, &[]);
     for files in [&[&volume, &claim][..], &[]] {
-        case.run("undeploy", files).await.ends(0, &["2 kept"]);
-        assert!(case.api.has(&volume).await);
+        team.run_with("undeploy", files).await.ends(0, &["2 kept"]);
+        assert!(team.api.has(&volume).await);
     }
 }
 
@@ -100,34 +100,36 @@ fn assert_finalizers_pending(outcome: &Outcome) {
 
 #[tokio::test]
 async fn left_over_resource_keeps_workloads_only_in_the_design_that_has_its_crd() {
-    let case = Case::new("left-resource").await;
-    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
-    let crd = case.crd(json!({}));
-    let operator = case.object("Deployment", "operator");
-    case.run("deploy", &[&crd, &widget, &operator]).await.ends(0, &[]);
-    case.run("undeploy", &[&crd, &operator]).await.ends(4, &["STILL_NEEDED", "failed, untouched"]);
-    case.run("undeploy", &[&operator]).await.ends(0, &["1 deleted"]);
-    assert!(case.api.has(&widget).await);
+    let team = Team::new("left-resource").await;
+    let widget = with(&team.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let crd = team.crd(json!({}));
+    let operator = team.object("Deployment", "operator");
+    team.run_with("deploy", &[&crd, &widget, &operator]).await.ends(0, &[]);
+    team.run_with("undeploy", &[&crd, &operator])
+        .await
+        .ends(4, &["STILL_NEEDED", "failed, untouched"]);
+    team.run_with("undeploy", &[&operator]).await.ends(0, &["1 deleted"]);
+    assert!(team.api.has(&widget).await);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_deletes_a_resource_before_its_operator() {
-    let case = Case::new("operator-back").await;
-    let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
-    let operator = workload(&case.object("Deployment", "operator"), "never", &[]);
-    let all = [&case.crd(json!({})), &widget, &operator];
-    let going = case.start("deploy --atomic --timeout 10m", &all).await;
+    let team = Team::new("operator-back").await;
+    let widget = with(&team.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
+    let operator = workload(&team.object("Deployment", "operator"), "never", &[]);
+    let all = [&team.crd(json!({})), &widget, &operator];
+    let going = team.start_with("deploy --atomic --timeout 10m", &all).await;
     eventually("the Widget and its operator", async || {
-        case.api.has(&widget).await && case.api.has(&operator).await
+        team.api.has(&widget).await && team.api.has(&operator).await
     })
     .await;
     going.interrupt();
-    eventually("the deletion of the Widget", async || !case.api.has(&widget).await).await;
-    assert!(case.api.has(&operator).await);
-    case.api.edit(&widget, json!({"finalizers": null})).await;
+    eventually("the deletion of the Widget", async || !team.api.has(&widget).await).await;
+    assert!(team.api.has(&operator).await);
+    team.api.edit(&widget, json!({"finalizers": null})).await;
     going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
-    assert!(!case.api.has(&operator).await);
+    assert!(!team.api.has(&operator).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,45 +148,45 @@ async fn rollback_keeps_an_operator_whose_resource_does_not_go() {
 
 #[tokio::test]
 async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
-    let mut case = Case::new("leader").await;
+    let mut team = Team::new("leader").await;
     // Only a Namespace that the deployment creates is its own.
-    case.id += "-own";
-    let space = case.cluster_scoped("Namespace");
+    team.id += "-own";
+    let space = team.cluster_scoped("Namespace");
     let all = [
         &space,
-        &case.crd(json!({})),
-        &case.object("Widget", "one"),
-        &case.object("Deployment", "operator"),
+        &team.crd(json!({})),
+        &team.object("Widget", "one"),
+        &team.object("Deployment", "operator"),
     ];
-    case.run("deploy", &all).await.ends(0, &[]);
-    let lease = with(&case.object("Lease", "leader"), "apiVersion", "coordination.k8s.io/v1");
-    case.api.restore(&with(&lease, "spec holderIdentity", "operator-1")).await.unwrap();
-    case.run("undeploy --timeout 5m", &[]).await.ends(0, &["4 deleted"]);
-    assert!(!case.api.has(&space).await);
+    team.run_with("deploy", &all).await.ends(0, &[]);
+    let lease = with(&team.object("Lease", "leader"), "apiVersion", "coordination.k8s.io/v1");
+    team.api.restore(&with(&lease, "spec holderIdentity", "operator-1")).await.unwrap();
+    team.run_with("undeploy --timeout 5m", &[]).await.ends(0, &["4 deleted"]);
+    assert!(!team.api.has(&space).await);
 }
 
 #[tokio::test]
 async fn aggregated_role_goes_before_its_parts() {
-    let case = Case::new("aggregated").await;
-    let role = |name: &str| object("ClusterRole", &format!("{}-{name}", case.id), "");
+    let team = Team::new("aggregated").await;
+    let role = |name: &str| object("ClusterRole", &format!("{}-{name}", team.id), "");
     let part = with(
         &role("part"),
         "rules",
         json!([{"apiGroups": ["a.test"], "resources": ["r"], "verbs": ["get"]}]),
     );
-    let part = with(&part, "metadata labels of", &*case.id);
-    let selectors = json!([{"matchLabels": {"of": case.id}}]);
+    let part = with(&part, "metadata labels of", &*team.id);
+    let selectors = json!([{"matchLabels": {"of": team.id}}]);
     let whole = with(&role("whole"), "aggregationRule clusterRoleSelectors", selectors);
-    let proxy = Proxy::before(case.cluster).await.unwrap();
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    let proxy = Proxy::before(team.cluster()).await.unwrap();
+    team.user.write(".kube/config", &proxy.kubeconfig().to_string());
     let delay = std::time::Duration::from_secs(1);
     proxy.add(Rule::delete("-whole", Fault::Delay(delay)));
     for files in [&[&whole, &part][..], &[]] {
-        case.run("deploy", &[&whole, &part]).await.ends(0, &["2 created"]);
-        eventually("the aggregated rules", async || case.live(&whole).await["rules"].is_array())
+        team.run_with("deploy", &[&whole, &part]).await.ends(0, &["2 created"]);
+        eventually("the aggregated rules", async || team.live(&whole).await["rules"].is_array())
             .await;
         proxy.forget();
-        case.run("undeploy", files).await.ends(0, &["2 deleted"]);
+        team.run_with("undeploy", files).await.ends(0, &["2 deleted"]);
         let sent = |name| {
             proxy
                 .seen()
@@ -201,48 +203,45 @@ async fn aggregated_role_goes_before_its_parts() {
 }
 
 async fn token(cluster: &Cluster, namespace: &str, account: &str) -> String {
-    let request = http::Request::post(format!(
-        "/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-    ));
-    let request = request.header("content-type", "application/json").body(b"{}".to_vec()).unwrap();
-    let response: Value = cluster.client().await.unwrap().request(request).await.unwrap();
+    let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
+    let response = cluster.api().await.create(&path, &json!({})).await;
     response["status"]["token"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
 async fn undeploy_removes_its_own_rights_last() {
-    let case = Case::new("own-rights").await;
-    let binding = with(&case.object("RoleBinding", "ci"), "apiVersion", format!("{RBAC}/v1"));
+    let team = Team::new("own-rights").await;
+    let binding = with(&team.object("RoleBinding", "ci"), "apiVersion", format!("{RBAC}/v1"));
     let binding = with(&binding, "subjects", json!([{"kind": "ServiceAccount", "name": "ci"}]));
     let binding = with(
         &binding,
         "roleRef",
         json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}),
     );
-    let account = case.object("ServiceAccount", "ci");
+    let account = team.object("ServiceAccount", "ci");
     let maps = (0..60).map(|number| format!("c{number}"));
-    let maps: Vec<_> = maps.map(|name| case.object("ConfigMap", &name)).collect();
+    let maps: Vec<_> = maps.map(|name| team.object("ConfigMap", &name)).collect();
     let all: Vec<_> = [&account, &binding].into_iter().chain(&maps).collect();
-    case.run("deploy", &all).await.ends(0, &[]);
+    team.run_with("deploy", &all).await.ends(0, &[]);
 
-    let proxy = Proxy::with_callers_token(case.cluster).await.unwrap();
-    case.user.write(
+    let proxy = Proxy::with_callers_token(team.cluster()).await.unwrap();
+    team.user.write(
         "ci",
-        &proxy.kubeconfig_with_token(&token(case.cluster, &case.id, "ci").await).to_string(),
+        &proxy.kubeconfig_with_token(&token(team.cluster(), &team.id, "ci").await).to_string(),
     );
-    let undeployed = case.run(&format!("undeploy --kubeconfig ci -n {}", case.id), &all).await;
+    let undeployed = team.run_with(&format!("undeploy --kubeconfig ci -n {}", team.id), &all).await;
     for map in &maps {
-        assert!(!case.api.has(map).await, "{undeployed:?}");
+        assert!(!team.api.has(map).await, "{undeployed:?}");
     }
-    assert!(!case.api.has(&binding).await || !case.api.has(&account).await, "{undeployed:?}");
+    assert!(!team.api.has(&binding).await || !team.api.has(&account).await, "{undeployed:?}");
 }
 
 #[tokio::test]
 async fn colleague_with_another_default_namespace_prunes() {
-    let case = Case::new("colleague").await;
-    let [a, b] = ["a", "b"].map(|name| case.object("ConfigMap", name));
-    case.run("deploy", &[&a, &b]).await.ends(0, &[]);
-    case.user.write(".kube/config", &case.cluster.kubeconfig_admin().to_string());
-    case.run("deploy --prune", &[&a]).await.ends(0, &["1 deleted"]);
-    assert!(!case.api.has(&b).await);
+    let team = Team::new("colleague").await;
+    let [a, b] = ["a", "b"].map(|name| team.object("ConfigMap", name));
+    team.run_with("deploy", &[&a, &b]).await.ends(0, &[]);
+    team.user.write(".kube/config", &team.cluster().kubeconfig_admin().to_string());
+    team.run_with("deploy --prune", &[&a]).await.ends(0, &["1 deleted"]);
+    assert!(!team.api.has(&b).await);
 }

@@ -100,11 +100,9 @@ async fn what_the_plan_no_longer_has_is_reported_and_stays() {
     });
     design
         .stage
-        .create(
-            &design.stage.east,
-            &design.stage.path("v1/configmaps", "x").replace("/x", ""),
-            &other,
-        )
+        .east
+        .api()
+        .create(&design.stage.path("v1/configmaps", "x").replace("/x", ""), &other)
         .await;
     let outcome = design.run(design.chain(&["a"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -155,7 +153,7 @@ async fn namespace_with_components_of_the_plan_is_not_pruned() {
         let error = left_overs(&outcome)[0].error.clone().unwrap();
         assert!(error.message.contains(&format!("configmaps {space}/map")), "{error:?}");
         let path = format!("/api/v1/namespaces/{space}/configmaps/map");
-        assert!(design.stage.read(&design.stage.east, &path).await.is_some());
+        assert!(design.stage.east.api().read(&path).await.is_some());
     }
 }
 
@@ -304,7 +302,7 @@ async fn undeploy_reports_what_earlier_versions_left_and_removes_it_when_asked()
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Succeeded, Change::Removed)]);
     assert!(!design.has("b").await);
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-    let leases = design.stage.read(&design.stage.east, leases).await.unwrap();
+    let leases = design.stage.east.api().read(leases).await.unwrap();
     let is_its = |lease: &Value| {
         let purpose = lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"]
             .as_str()

@@ -73,7 +73,7 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
     assert!(matches!(target.outcome(), Outcome::Failed | Outcome::Indeterminate), "{target:?}");
     assert_eq!(outcome.outcomes()["a"], Outcome::Withheld);
     for cluster in [&stage.east, &stage.west] {
-        assert!(stage.read(cluster, &stage.path("v1/configmaps", "a")).await.is_some());
+        assert!(cluster.api().read(&stage.path("v1/configmaps", "a")).await.is_some());
     }
 }
 
@@ -317,7 +317,7 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     assert_eq!(outcome.outcomes()["a"], Outcome::Withheld);
     assert_eq!(outcome.result("a").unwrap().withheld.as_ref().unwrap().component, "b");
     for cluster in [&stage.east, &stage.west] {
-        assert!(stage.read(cluster, &stage.path("v1/configmaps", "a")).await.is_some());
+        assert!(cluster.api().read(&stage.path("v1/configmaps", "a")).await.is_some());
     }
 }
 
@@ -326,10 +326,10 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
 async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Value) {
     let group = format!("{}.example.com", stage.namespace);
     let east = &stage.east;
-    stage.create(east, CRDS, &crd(&group, versions)).await;
+    east.api().create(CRDS, &crd(&group, versions)).await;
     let (version, _) = versions.iter().find(|(_, served)| *served).unwrap();
     let kind = format!("/apis/{group}/{version}/namespaces/{}/widgets", stage.namespace);
-    eventually("the kind to be served", async || stage.read(east, &kind).await.is_some()).await;
+    eventually("the kind to be served", async || east.api().read(&kind).await.is_some()).await;
     let object = json!({
         "apiVersion": format!("{group}/{version}"),
         "kind": "Widget",
@@ -378,8 +378,9 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
         .scripted()
         .edit(&path, |live| live["metadata"]["finalizers"] = json!(["example.com/cleanup"]));
     stage
+        .east
+        .api()
         .create(
-            &stage.east,
             stage.path("v1/configmaps", "").trim_end_matches('/'),
             &owned_config_map(&stage, "map"),
         )
@@ -407,7 +408,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     assert_eq!(outcome.outcomes()["cr"], Outcome::Indeterminate, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["map"], Outcome::Withheld);
     assert!(stage.object("v1/configmaps", "map").await.is_some());
-    assert!(stage.read(&stage.east, &path).await.is_some());
+    assert!(stage.east.api().read(&path).await.is_some());
 }
 
 /// Somebody has just deleted the group's last CRD.
@@ -445,9 +446,9 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
     let east = &stage.east;
     let path =
         |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
-    eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none())
+    eventually("v1 to be served no longer", async || east.api().read(&path("v1")).await.is_none())
         .await;
-    assert!(stage.read(east, &path("v2")).await.is_some());
+    assert!(east.api().read(&path("v2")).await.is_some());
     let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("cr", &[], &object);
     let outcome = stage.run(&down).await;
     assert_eq!(
@@ -456,7 +457,7 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
         "{:?}",
         outcome.results
     );
-    assert!(stage.read(east, &path("v2")).await.is_none());
+    assert!(east.api().read(&path("v2")).await.is_none());
 }
 
 /// An object that is created again during its removal is a new one and stays, whatever its
@@ -468,11 +469,12 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     let path = |name: &str| stage.path("v1/configmaps", name);
     let anew = async |name: &str, is_there: bool| {
         if is_there {
-            stage.delete(&stage.east, &path(name)).await;
+            stage.east.api().remove(&path(name)).await;
         }
         stage
+            .east
+            .api()
             .create(
-                &stage.east,
                 stage.path("v1/configmaps", "").trim_end_matches('/'),
                 &owned_config_map(&stage, name),
             )

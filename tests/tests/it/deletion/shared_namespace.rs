@@ -3,12 +3,12 @@
 use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::{
     client,
-    harness::{design::Design, wait::LIMIT, world::World},
+    harness::{design::Design, services::Services, wait::LIMIT},
 };
 
 #[tokio::test]
 async fn designs_that_share_a_namespace_keep_what_is_theirs() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let namespace = format!("two-designs-{}", uuid::Uuid::new_v4().simple());
     let design = || Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}");
     let first = design().config_map("settings", &namespace, &[]);
@@ -18,11 +18,11 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
     let deploy_second =
         client::deploy(second.text().replace("colour: blue", "colour: green"), &["main"]);
 
-    let outcome = world.run(deploy_first.clone()).await;
+    let outcome = services.run(deploy_first.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 
     // The second design shares the namespace, is refused the ConfigMap, and gets what is its own.
-    let outcome = world.run(deploy_second.clone()).await;
+    let outcome = services.run(deploy_second.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Partial, "{:#?}", outcome.summary);
     assert_eq!(outcome.target(&namespace, "main").unwrap().shared_with, first.id());
     let refused = outcome.target("settings", "main").unwrap().error.clone().unwrap();
@@ -32,7 +32,7 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
 
     // Nothing of the first one has changed, and nothing does when the second one goes.
     let is_whole = async || {
-        let outcome = world.run(deploy_first.clone()).await;
+        let outcome = services.run(deploy_first.clone()).await;
         for name in [&*namespace, "settings"] {
             let target = outcome.target(name, "main").unwrap();
             assert_eq!(
@@ -44,12 +44,12 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
     };
     is_whole().await;
     let outcome =
-        world.run(PlanRequest { operation: Operation::Undeploy.into(), ..deploy_second }).await;
+        services.run(PlanRequest { operation: Operation::Undeploy.into(), ..deploy_second }).await;
     assert_eq!(outcome.target("own", "main").unwrap().change(), Change::Removed);
     is_whole().await;
 
     let options = Some(RunOptions { step_timeout: LIMIT.try_into().ok(), ..RunOptions::default() });
     let undeploy = PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy_first };
-    let outcome = world.run(undeploy).await;
+    let outcome = services.run(undeploy).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 }

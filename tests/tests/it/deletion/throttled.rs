@@ -8,7 +8,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Proxy, Rule},
     harness::{
         control_planes::heavy, design::design, objects::object, outcomes::fates, request::Request,
-        seeds::seeds, world::World,
+        seeds::seeds, services::Services,
     },
     sandbox::{Cluster, ControlPlane},
 };
@@ -47,7 +47,7 @@ async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<
             );
         }
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-        all.push(results(&World::shared().await.run_with(request.0, access).await));
+        all.push(results(&Services::with_controllers().await.run_with(request.0, access).await));
         most = most.max(proxy.seen().len());
     }
     (all, most)

@@ -13,15 +13,11 @@ use switchyard_tests::{
     client,
     harness::{
         design::Design,
+        services::Services,
         stage::Stage,
         wait::{LIMIT, RUNS_OUT, eventually, within},
-        world::World,
     },
 };
-
-pub(crate) async fn config_maps(world: &World, namespace: &str) -> Api<ConfigMap> {
-    Api::namespaced(world.cluster().client().await.unwrap(), namespace)
-}
 
 pub(crate) fn deploy(design: &Design) -> PlanRequest {
     client::deploy(design.text(), &["main"])
@@ -47,21 +43,21 @@ fn set_finalizers(stage: &Stage, name: &str, finalizers: &[&str]) {
 /// works.
 #[tokio::test]
 async fn what_was_deployed_goes_dependents_first_and_comes_again() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let namespace = format!("down-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let design = Design::new()
         .component(&namespace, ("v1", "Namespace"), &[], "{}")
         .config_map("db", &namespace, &[])
         .config_map("api", &namespace, &["db"])
         .config_map("web", &namespace, &["api"]);
-    assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
 
-    let down = world.run(undeploy(&design)).await;
+    let down = services.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     assert!(down.targets().all(|target| target.change() == Change::Removed), "{:#?}", down.results);
-    let client = world.cluster().client().await.unwrap();
+    let client = services.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
-    let deleted: Vec<_> = world
+    let deleted: Vec<_> = services
         .cluster()
         .audit()
         .unwrap()
@@ -73,7 +69,7 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
         .collect();
     assert_eq!(deleted, ["web", "api", "db", namespace.as_str(), "the Lease"]);
 
-    let again = world.run(undeploy(&design)).await;
+    let again = services.run(undeploy(&design)).await;
     assert_eq!(again.verdict(), Verdict::Succeeded);
     assert!(
         again.targets().all(|target| target.change() == Change::Absent),
@@ -81,7 +77,7 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
         again.results
     );
 
-    let up = world.run(deploy(&design)).await;
+    let up = services.run(deploy(&design)).await;
     assert!(up.targets().all(|target| target.change() == Change::Created), "{:#?}", up.results);
 }
 
@@ -153,20 +149,20 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
 
 #[tokio::test]
 async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("marked").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("marked").await.unwrap();
     let design =
         Design::new().config_map("mine", &namespace, &[]).config_map("bare", &namespace, &[]);
     let other = Design::new().config_map("mine", &namespace, &[]);
-    let api = config_maps(world, &namespace).await;
+    let api = services.cluster().config_maps(&namespace).await;
     let bare = ConfigMap {
         metadata: kube::api::ObjectMeta { name: Some("bare".into()), ..Default::default() },
         ..Default::default()
     };
     api.create(&PostParams::default(), &bare).await.unwrap();
-    world.run(deploy(&other)).await;
+    services.run(deploy(&other)).await;
 
-    let down = world.run(undeploy(&design)).await;
+    let down = services.run(undeploy(&design)).await;
     for (name, wanted) in [("bare", "no deployment's mark"), ("mine", other.id().as_str())] {
         let failure = down.target(name, "main").unwrap().error.clone().unwrap();
         assert_eq!(failure.reason, "NOT_OURS");
@@ -178,7 +174,7 @@ async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
 /// CRDs and namespaces with objects of others are kept and named, unless `delete_foreign` is set.
 #[tokio::test]
 async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("g{tag}.example");
     let namespace = format!("kept-{tag}");
@@ -201,10 +197,10 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
         &[],
         "{}",
     );
-    world.run(deploy(&design)).await;
-    assert_eq!(world.run(deploy(&foreign)).await.verdict(), Verdict::Succeeded);
+    services.run(deploy(&design)).await;
+    assert_eq!(services.run(deploy(&foreign)).await.verdict(), Verdict::Succeeded);
 
-    let kept = world.run(undeploy(&design)).await;
+    let kept = services.run(undeploy(&design)).await;
     for (name, wanted) in
         [(namespace.as_str(), "configmaps"), (crd_name.as_str(), "gadgets theirs-too")]
     {
@@ -212,17 +208,17 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
         assert_eq!(failure.reason, "FOREIGN_CONTENTS", "{}", failure.message);
         assert!(failure.message.contains(wanted), "{}", failure.message);
     }
-    let api = config_maps(world, &namespace).await;
+    let api = services.cluster().config_maps(&namespace).await;
     assert!(api.get_opt("theirs").await.unwrap().is_some());
 
     let mut request = undeploy(&design);
     request.options.as_mut().unwrap().delete_foreign = true;
-    let gone = world.run(request).await;
+    let gone = services.run(request).await;
     assert_eq!(gone.verdict(), Verdict::Succeeded, "{:#?}", gone.summary);
     assert!(api.get_opt("theirs").await.unwrap().is_none());
 
     // The kind is gone, and so are its objects.
-    let down = world.run(undeploy(&foreign)).await;
+    let down = services.run(undeploy(&foreign)).await;
     assert!(down.targets().all(|target| target.change() == Change::Absent), "{:#?}", down.results);
 }
 
@@ -230,7 +226,7 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
 /// created in every namespace or for an object of the design that is gone.
 #[tokio::test]
 async fn namespace_goes_with_what_controllers_put_into_it() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let namespace = format!("crowded-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let template =
         "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
@@ -254,8 +250,8 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
         );
     let mut request = deploy(&design);
     request.options = Some(RunOptions { wait_until_ready: true, ..RunOptions::default() });
-    assert_eq!(world.run(request).await.verdict(), Verdict::Succeeded);
-    let api = config_maps(world, &namespace).await;
+    assert_eq!(services.run(request).await.verdict(), Verdict::Succeeded);
+    let api = services.cluster().config_maps(&namespace).await;
     let certificate = ConfigMap {
         metadata: kube::api::ObjectMeta {
             name: Some("istio-ca-root-cert".into()),
@@ -265,29 +261,29 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     };
     api.create(&PostParams::default(), &certificate).await.unwrap();
 
-    let down = world.run(undeploy(&design)).await;
+    let down = services.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
-    let client = world.cluster().client().await.unwrap();
+    let client = services.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
 }
 
 /// Namespaces that every cluster needs are never deleted, whatever their ownership label.
 #[tokio::test]
 async fn namespaces_that_every_cluster_needs_are_never_deleted() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let design = Design::new().component("default", ("v1", "Namespace"), &[], "{}");
-    world.run(deploy(&design)).await;
+    services.run(deploy(&design)).await;
     let mut request = undeploy(&design);
     request.options.as_mut().unwrap().delete_foreign = true;
-    let down = world.run(request).await;
+    let down = services.run(request).await;
     assert_eq!(down.target("default", "main").unwrap().kept.clone().unwrap().reason, "PROTECTED");
     assert_eq!(down.verdict(), Verdict::Succeeded);
 }
 
 #[tokio::test]
 async fn what_an_object_owns_goes_with_it() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("owned").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("owned").await.unwrap();
     let template =
         "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
     let design = Design::new().component(
@@ -299,14 +295,14 @@ async fn what_an_object_owns_goes_with_it() {
              {{matchLabels: {{a: b}}}}, {template}}}}}"
         ),
     );
-    assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
-    let client = world.cluster().client().await.unwrap();
+    assert_eq!(services.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
+    let client = services.cluster().client().await.unwrap();
     let sets: Api<k8s_openapi::api::apps::v1::ReplicaSet> = Api::namespaced(client, &namespace);
     eventually("the ReplicaSet", async || {
         !sets.list(&Default::default()).await.unwrap().items.is_empty()
     })
     .await;
-    assert_eq!(world.run(undeploy(&design)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(undeploy(&design)).await.verdict(), Verdict::Succeeded);
     eventually("the deletion of the ReplicaSet", async || {
         sets.list(&Default::default()).await.unwrap().items.is_empty()
     })
@@ -317,8 +313,8 @@ async fn what_an_object_owns_goes_with_it() {
 /// gone when it counts as removed.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("gone-kinds").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("gone-kinds").await.unwrap();
     let containers = "containers: [{name: c, image: i}]";
     let pods = format!(
         "selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: \
@@ -379,8 +375,8 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
             )
         };
     let design = objects.iter().fold(Design::new(), add);
-    assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
-    let client = world.cluster().client().await.unwrap();
+    assert_eq!(services.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
+    let client = services.cluster().client().await.unwrap();
     let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
     // A pod without a node is deleted at once.
     eventually("the pod to be scheduled", async || {
@@ -388,18 +384,12 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     })
     .await;
 
-    let down = world.run(undeploy(&design)).await;
+    let down = services.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     for (name, version, _, plural, _, proven_by_response) in &objects {
         let root = if version.contains('/') { "apis" } else { "api" };
         let path = format!("/{root}/{version}/namespaces/{namespace}/{plural}/{name}");
-        let read = client
-            .request::<serde_json::Value>(http::Request::get(path).body(Vec::new()).unwrap())
-            .await;
-        assert!(
-            matches!(&read, Err(kube::Error::Api(status)) if status.code == 404),
-            "{name}: {read:?}"
-        );
+        assert_eq!(services.cluster().api().await.read(&path).await, None, "{name}");
         let target = down.target(name, "main").unwrap();
         let evidence = if *proven_by_response { Evidence::Written } else { Evidence::Read };
         assert_eq!(
@@ -413,7 +403,7 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
 /// An object of an earlier version that goes with its namespace is not left over.
 #[tokio::test]
 async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_in_it() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let namespace = format!("earlier-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let with_namespace =
         |design: Design| design.component(&namespace, ("v1", "Namespace"), &[], "{}");
@@ -422,16 +412,16 @@ async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_i
         &namespace,
         &[],
     );
-    assert_eq!(world.run(deploy(&first)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(services.run(deploy(&first)).await.verdict(), Verdict::Succeeded);
     let next = with_namespace(first.next_version()).config_map("kept", &namespace, &[]);
 
-    let down = world.run(undeploy(&next)).await;
+    let down = services.run(undeploy(&next)).await;
     assert_eq!(
         (down.verdict(), down.summary.left_overs),
         (Verdict::Succeeded, 0),
         "{:#?}",
         down.summary
     );
-    let client = world.cluster().client().await.unwrap();
+    let client = services.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
 }

@@ -7,24 +7,21 @@ use std::{collections::BTreeMap, process::Command};
 
 use anyhow::bail;
 use futures::{StreamExt as _, stream};
-use kube::Client;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
 use switchyard_tests::{
     client::{self, Outcome},
     harness::{
+        api::ClusterApi,
         control_planes::heavy,
-        pair::Pair,
+        objects::text,
+        services::Services,
         wait::{LIMIT, wait_for},
     },
     sandbox::{Cluster, ControlPlane, Folder, Tool, Toolbox},
 };
 
 use self::objects::Names;
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
 
 /// Returns the design of these objects, as JSON.
 fn design(objects: &[Value]) -> String {
@@ -57,15 +54,14 @@ fn design(objects: &[Value]) -> String {
 
 /// Returns the path of an object, by the API server's discovery of its kind.
 async fn path(
-    client: &Client,
+    api: &ClusterApi,
     object: &Value,
     known: &mut BTreeMap<(String, String), (String, bool)>,
 ) -> String {
     let key = (text(&object["apiVersion"]).to_owned(), text(&object["kind"]).to_owned());
     if !known.contains_key(&key) {
         let root = if key.0.contains('/') { "apis" } else { "api" };
-        let request = http::Request::get(format!("/{root}/{}", key.0)).body(Vec::new()).unwrap();
-        let list = client.request::<Value>(request).await.unwrap();
+        let list = api.read(&format!("/{root}/{}", key.0)).await.unwrap();
         for resource in list["resources"].as_array().unwrap() {
             let plural = text(&resource["name"]);
             if !plural.contains('/') {
@@ -88,18 +84,9 @@ async fn path(
 
 /// Reads all objects; missing ones are null.
 async fn read(cluster: &Cluster, paths: &[String]) -> BTreeMap<String, Value> {
-    let client = cluster.client().await.unwrap();
-    let reading = stream::iter(paths.to_vec()).map(|path| {
-        let client = client.clone();
-        async move {
-            let request = http::Request::get(&path).body(Vec::new()).unwrap();
-            match client.request::<Value>(request).await {
-                Ok(object) => (path, object),
-                Err(kube::Error::Api(status)) if status.code == 404 => (path, Value::Null),
-                Err(error) => panic!("{path}: {error}"),
-            }
-        }
-    });
+    let api = cluster.api().await;
+    let reading = stream::iter(paths)
+        .map(async |path| (path.clone(), api.read(path).await.unwrap_or_default()));
     reading.buffer_unordered(16).collect().await
 }
 
@@ -178,17 +165,12 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let control_plane =
         control_plane.flag("--disable-admission-plugins=StorageObjectInUseProtection");
     let control_plane = control_plane.start().await.unwrap();
-    let [pair, peer] = control_plane.clusters() else { panic!("two were asked for") };
+    let [services, peer] = control_plane.clusters() else { panic!("two were asked for") };
     let tag = format!("t{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let names = Names { namespace: format!("large-{tag}"), limited: format!("limited-{tag}"), tag };
-    for cluster in [pair, peer] {
+    for cluster in [services, peer] {
         for name in [&names.namespace, &names.limited] {
-            let object =
-                json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-            let request = http::Request::post("/api/v1/namespaces")
-                .header("content-type", "application/json");
-            let request = request.body(object.to_string().into_bytes()).unwrap();
-            cluster.client().await.unwrap().request::<Value>(request).await.unwrap();
+            cluster.api().await.create_namespace(name).await;
         }
     }
     let crds = objects::crds(&names);
@@ -196,9 +178,9 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     all.extend(objects::objects(&names));
     assert!(all.len() > 250, "{} objects are no large design", all.len());
 
-    let client = Pair::shared().await.client().await;
+    let client = Services::shared().await.client().await;
     let run = async |request: PlanRequest| {
-        let access = vec![client::kubeconfig("pair", pair.kubeconfig_admin().to_string())];
+        let access = vec![client::kubeconfig("pair", services.kubeconfig_admin().to_string())];
         tokio::time::timeout(LIMIT, client.run(request, access))
             .await
             .expect("the run ends")
@@ -229,13 +211,13 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
 
     let mut known = BTreeMap::new();
     let mut paths = Vec::new();
-    let looker = pair.client().await.unwrap();
+    let looker = services.api().await;
     for object in &all {
         paths.push(path(&looker, object, &mut known).await);
     }
     // API servers update the status of some kinds with a delay.
     wait_for(async || {
-        let mut ours = read(pair, &paths).await;
+        let mut ours = read(services, &paths).await;
         let mut theirs = read(peer, &paths).await;
         ours.values_mut().chain(theirs.values_mut()).for_each(comparable);
         let differs = |path: &&String| ours[*path] != theirs[*path] || ours[*path].is_null();
@@ -249,6 +231,6 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up };
     assert_all(&run(down).await, all.len(), Change::Removed);
     let left: Vec<_> =
-        read(pair, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
+        read(services, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
     assert!(left.is_empty(), "{left:#?}");
 }

@@ -292,7 +292,7 @@ async fn a_missing_namespace_is_named_and_not_created() {
 
     assert_failed(&outcome, "map", "NAMESPACE_NOT_FOUND", &[&typo, "not found on cluster east"]);
     assert_eq!(stage.east.count(Seen::is_write), 1);
-    assert_eq!(stage.read(&stage.east, &format!("/api/v1/namespaces/{typo}")).await, None);
+    assert_eq!(stage.east.api().read(&format!("/api/v1/namespaces/{typo}")).await, None);
 }
 
 /// Twenty components in one new namespace create it once on each cluster.
@@ -318,7 +318,9 @@ async fn a_missing_namespace_is_created_exactly_once_when_that_is_wanted() {
     }
     assert!(
         stage
-            .read(&stage.west, &format!("/api/v1/namespaces/{new}/configmaps/map-19"))
+            .west
+            .api()
+            .read(&format!("/api/v1/namespaces/{new}/configmaps/map-19"))
             .await
             .is_some()
     );
@@ -431,7 +433,7 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
         assert_eq!(outcome.target(name, "east").unwrap().attempts, 1);
     }
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
-    let stored = stage.read(&stage.east, &path).await.unwrap();
+    let stored = stage.east.api().read(&path).await.unwrap();
     assert_eq!(annotations(&stored), ["switchyard.dev/applied"]);
 }
 
@@ -482,8 +484,8 @@ async fn an_object_that_is_on_its_way_out_is_no_success() {
     let stage = Stage::set("on-its-way-out").await;
     let mut kept = stage.config_map("kept");
     kept["metadata"]["finalizers"] = json!(["example.com/kept"]);
-    stage.create(&stage.east, &stage.path("v1/configmaps", ""), &kept).await;
-    stage.delete(&stage.east, &stage.path("v1/configmaps", "kept")).await;
+    stage.east.api().create(&stage.path("v1/configmaps", ""), &kept).await;
+    stage.east.api().remove(&stage.path("v1/configmaps", "kept")).await;
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "kept",
         &[],
@@ -505,7 +507,7 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
         "{}?fieldManager=kubectl-client-side-apply",
         stage.path("v1/configmaps", "").trim_end_matches('/')
     );
-    stage.create(&stage.east, &path, &before).await;
+    stage.east.api().create(&path, &before).await;
     let adopting = Draft::on(&["east"]).options(|options| options.set_existing(Existing::Adopt));
     let outcome = stage.run(&adopting.apply("map", &[], &stage.config_map("map"))).await;
     assert_applied(&outcome, "map", Change::Configured);
@@ -528,7 +530,7 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let path = |manager: &str| {
         format!("{}?fieldManager={manager}", stage.path("v1/configmaps", "").trim_end_matches('/'))
     };
-    stage.create(&stage.east, &path("kubectl-client-side-apply"), &before).await;
+    stage.east.api().create(&path("kubectl-client-side-apply"), &before).await;
     let mut of_another = stage.config_map("map");
     of_another["data"] = json!({"another": "y"});
     stage.apply_as("another", &stage.path("v1/configmaps", "map"), &of_another).await;

@@ -15,7 +15,7 @@ use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Fault, Gate, Proxy, Rule},
     harness::{
-        api::{Api, set_image},
+        api::ClusterApi,
         control_planes::heavy,
         objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
         random::Dice,
@@ -43,7 +43,7 @@ enum Trouble {
 
 struct History<'a> {
     clusters: &'a [Cluster],
-    apis: &'a [Api],
+    apis: &'a [ClusterApi],
     client: &'a Client,
     dice: Dice,
     /// Draws the design of west, if that differs.
@@ -71,7 +71,7 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         .unwrap();
     let clusters = control_plane.clusters();
     let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
-    let apis = &join_all(clusters.iter().map(Api::of)).await;
+    let apis = &join_all(clusters.iter().map(Cluster::api)).await;
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"},
         "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
@@ -132,7 +132,7 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 
 /// Plays the operator: clears the widget's finalizer, as long as the operator's Deployment is
 /// there.
-async fn operate(apis: &[Api], namespace: &str) {
+async fn operate(apis: &[ClusterApi], namespace: &str) {
     let widget = placed(namespace, "Widget", "widget");
     let operator = placed(namespace, "Deployment", "operator");
     loop {
@@ -346,8 +346,7 @@ impl History<'_> {
                     gate.open();
                 }
                 Trouble::EditedByHand => {
-                    set_image(&self.apis[at], &placed(&self.id, "Deployment", "web"), "hotfix")
-                        .await;
+                    self.apis[at].set_image(&placed(&self.id, "Deployment", "web"), "hotfix").await;
                     gate.open();
                 }
             }
@@ -367,7 +366,7 @@ impl History<'_> {
     }
 
     async fn snapshots(&self) -> Vec<Snapshot> {
-        let snapshot = async |api: &Api| {
+        let snapshot = async |api: &ClusterApi| {
             let list = async |kind: &str| {
                 let list = api
                     .send("GET", &path(&placed(&self.id, kind, "")), &Value::Null)

@@ -3,13 +3,13 @@
 use serde_json::json;
 use switchyard_tests::{
     fault::{Canned, Fault, Rule},
-    harness::{objects::with, workspace::ScriptedCase},
+    harness::{objects::with, team::Team},
 };
 
 #[tokio::test]
 async fn misspelled_annotation_is_refused() {
-    let case = ScriptedCase::on_loopback().await;
-    let config = case.object("ConfigMap", "app");
+    let team = Team::scripted_with_controllers().await;
+    let config = team.object("ConfigMap", "app");
 
     for (key, value, advice) in [
         ("switchyard.dev/kepp", "true", "did you mean `switchyard.dev/keep`?"),
@@ -23,49 +23,49 @@ async fn misspelled_annotation_is_refused() {
         ("argocd.argoproj.io/sync-wave", "2 ", "not a whole number"),
     ] {
         let other =
-            with(&case.object("Secret", "login"), "metadata annotations", json!({key: value}));
-        case.run("deploy", &[&config, &other]).await.ends(2, &[]).notes(&[advice]);
+            with(&team.object("Secret", "login"), "metadata annotations", json!({key: value}));
+        team.run_with("deploy", &[&config, &other]).await.ends(2, &[]).notes(&[advice]);
     }
-    assert!(!case.has(&config));
+    assert!(!team.is_stored(&config));
 }
 
 #[tokio::test]
 async fn object_is_written_only_if_the_cluster_has_its_owner() {
-    let case = ScriptedCase::on_loopback().await;
-    let owner = case.object("ConfigMap", "owner");
-    let secret = case.object("Secret", "login");
-    case.run("deploy", &[&owner, &secret]).await.ends(0, &[]);
+    let team = Team::scripted_with_controllers().await;
+    let owner = team.object("ConfigMap", "owner");
+    let secret = team.object("Secret", "login");
+    team.run_with("deploy", &[&owner, &secret]).await.ends(0, &[]);
     let owned_by = |name: &str, uid: &str| {
         let reference = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid});
         with(&secret, "metadata ownerReferences", json!([reference]))
     };
 
-    let live = case.get(&owner).unwrap();
+    let live = team.stored(&owner).unwrap();
     let uid = live["metadata"]["uid"].as_str().unwrap();
     for exported in [owned_by("owner", "of-another-cluster"), owned_by("absent", uid)] {
         for command in ["diff", "deploy --dry-run", "deploy"] {
-            let line = case.line(command, &[&owner, &exported]);
+            let line = team.line(command, &[&owner, &exported]);
             let line = if command == "diff" { line.trim_end_matches(" -y") } else { &line };
-            case.user.run(line).await.ends(3, &[]).notes(&["metadata.ownerReferences"]);
+            team.user.run(line).await.ends(3, &[]).notes(&["metadata.ownerReferences"]);
         }
     }
-    assert!(case.get(&secret).unwrap()["metadata"]["ownerReferences"].is_null());
+    assert!(team.stored(&secret).unwrap()["metadata"]["ownerReferences"].is_null());
 
-    case.run("deploy", &[&owner, &owned_by("owner", uid)]).await.ends(0, &["1 configured"]);
+    team.run_with("deploy", &[&owner, &owned_by("owner", uid)]).await.ends(0, &["1 configured"]);
 }
 
 #[tokio::test]
 async fn revision_that_would_reveal_a_secret_of_another_namespace_is_refused() {
-    let case = ScriptedCase::on_loopback().await;
-    case.cluster.add_namespace("bank");
-    let config = case.object("ConfigMap", "app");
-    let secret = with(&case.object("Secret", "login"), "metadata namespace", "bank");
+    let team = Team::scripted_with_controllers().await;
+    team.scripted_cluster().add_namespace("bank");
+    let config = team.object("ConfigMap", "app");
+    let secret = with(&team.object("Secret", "login"), "metadata namespace", "bank");
     let denied = Fault::Respond(Canned::status(201).json(&json!({"status": {"allowed": false}})));
-    case.api.add(Rule::any("/selfsubjectaccessreviews", denied));
+    team.proxy().add(Rule::any("/selfsubjectaccessreviews", denied));
 
-    let refused = case.run("deploy", &[&config, &secret]).await;
+    let refused = team.run_with("deploy", &[&config, &secret]).await;
     refused.ends(3, &[]).notes(&["Secret bank/login", "--lock-namespace", "--history-max 0"]);
-    assert!(!case.has(&config));
+    assert!(!team.is_stored(&config));
 
-    case.run("deploy --history-max 0", &[&config, &secret]).await.ends(0, &["2 created"]);
+    team.run_with("deploy --history-max 0", &[&config, &secret]).await.ends(0, &["2 created"]);
 }

@@ -14,8 +14,8 @@ use switchyard_tests::{
         outcomes::{changed, left_overs},
         request::manifests,
         stage::{Stage, controlled_stage},
+        team::Team,
         wait::eventually,
-        workspace::{Case, ScriptedCase},
     },
 };
 use tokio::time::sleep;
@@ -46,21 +46,21 @@ async fn token_secret_is_written_after_its_account() {
 
 #[tokio::test]
 async fn workload_is_withheld_if_its_config_map_is_refused_unless_that_is_optional() {
-    let case = ScriptedCase::on_loopback().await;
-    let config = case.object("ConfigMap", "settings");
-    let web = case.object("Deployment", "web");
-    case.run("deploy", &[&config, &workload(&web, "v1", &[&config])]).await.ends(0, &[]);
-    case.api.add(invalid_settings());
+    let team = Team::scripted_with_controllers().await;
+    let config = team.object("ConfigMap", "settings");
+    let web = team.object("Deployment", "web");
+    team.run_with("deploy", &[&config, &workload(&web, "v1", &[&config])]).await.ends(0, &[]);
+    team.proxy().add(invalid_settings());
     let broken = with(&config, "data", json!({"no such key!": ""}));
     let mut next = workload(&web, "v2", &[&config]);
-    case.run("deploy", &[&next, &broken])
+    team.run_with("deploy", &[&next, &broken])
         .await
         .ends(4, &["withheld because of ConfigMap", "failed, untouched"]);
-    assert_eq!(image(&case.get(&web).unwrap()), "v1");
+    assert_eq!(image(&team.stored(&web).unwrap()), "v1");
 
     next["spec"]["template"]["spec"]["volumes"][0]["configMap"]["optional"] = true.into();
-    case.run("deploy", &[&next, &broken]).await.ends(4, &["failed, partly changed"]);
-    assert_eq!(image(&case.get(&web).unwrap()), "v2");
+    team.run_with("deploy", &[&next, &broken]).await.ends(4, &["failed, partly changed"]);
+    assert_eq!(image(&team.stored(&web).unwrap()), "v2");
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,115 +118,115 @@ async fn webhook_configuration_does_not_wait_until_its_operator_is_ready() {
 
 #[tokio::test]
 async fn create_only_counts_on_the_live_object() {
-    let case = ScriptedCase::on_loopback().await;
-    let secret = |password: &str| with(&case.object("Secret", "db"), "data password", password);
-    case.run("deploy", &[&secret("b2xk")]).await.ends(0, &[]);
-    case.edit(&secret(""), |secret| {
+    let team = Team::scripted_with_controllers().await;
+    let secret = |password: &str| with(&team.object("Secret", "db"), "data password", password);
+    team.run_with("deploy", &[&secret("b2xk")]).await.ends(0, &[]);
+    team.edit_stored(&secret(""), |secret| {
         secret["metadata"]["annotations"]["switchyard.dev/apply"] = "create-only".into();
     });
-    case.run("deploy", &[&secret("bmV3")]).await.ends(0, &["1 unchanged"]);
-    assert_eq!(case.get(&secret("")).unwrap()["data"]["password"], "b2xk");
+    team.run_with("deploy", &[&secret("bmV3")]).await.ends(0, &["1 unchanged"]);
+    assert_eq!(team.stored(&secret("")).unwrap()["data"]["password"], "b2xk");
 }
 
 #[tokio::test]
 async fn owner_of_a_bound_claim_is_recreated_only_if_its_data_may_be_deleted() {
-    let case = Case::new("recreate-owner").await;
+    let team = Team::new("recreate-owner").await;
     let rule = json!([{"rule": "self == oldSelf", "message": "size is immutable"}]);
-    let crd = case.crd(json!({"size": {"type": "integer", "x-kubernetes-validations": rule}}));
-    let database = |size: u32| with(&case.object("Widget", "db"), "spec size", size);
-    case.run("deploy", &[&crd, &database(1)]).await.ends(0, &[]);
-    let uid = case.live(&database(1)).await["metadata"]["uid"].clone();
+    let crd = team.crd(json!({"size": {"type": "integer", "x-kubernetes-validations": rule}}));
+    let database = |size: u32| with(&team.object("Widget", "db"), "spec size", size);
+    team.run_with("deploy", &[&crd, &database(1)]).await.ends(0, &[]);
+    let uid = team.live(&database(1)).await["metadata"]["uid"].clone();
     let owner = json!([{
         "apiVersion": database(1)["apiVersion"],
         "kind": "Widget",
         "name": "db",
         "uid": uid,
     }]);
-    let claim = with(&case.object(PVC, "data"), "spec volumeName", &*case.id);
-    let between = case.object("ConfigMap", "between");
+    let claim = with(&team.object(PVC, "data"), "spec volumeName", &*team.id);
+    let between = team.object("ConfigMap", "between");
     let between =
-        case.api.restore(&with(&between, "metadata ownerReferences", owner.clone())).await.unwrap();
+        team.api.restore(&with(&between, "metadata ownerReferences", owner.clone())).await.unwrap();
     let via = json!([{
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "name": "between",
         "uid": between["metadata"]["uid"],
     }]);
-    case.api.restore(&with(&claim, "metadata ownerReferences", via)).await.unwrap();
+    team.api.restore(&with(&claim, "metadata ownerReferences", via)).await.unwrap();
 
-    let proxy = Proxy::before(case.cluster).await.unwrap();
+    let proxy = Proxy::before(team.cluster()).await.unwrap();
     proxy.add(Rule::get(
         "/configmaps",
         Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null))),
     ));
-    case.user.write("narrow", &proxy.kubeconfig().to_string());
-    let narrow = format!("deploy --recreate-immutable --kubeconfig narrow -n {}", case.id);
-    case.run(&narrow, &[&crd, &database(2)])
+    team.user.write("narrow", &proxy.kubeconfig().to_string());
+    let narrow = format!("deploy --recreate-immutable --kubeconfig narrow -n {}", team.id);
+    team.run_with(&narrow, &[&crd, &database(2)])
         .await
         .ends(4, &["whose owners could not be checked", "between"]);
-    case.run("deploy --recreate-immutable", &[&crd, &database(2)])
+    team.run_with("deploy --recreate-immutable", &[&crd, &database(2)])
         .await
         .ends(4, &["it owns volumes with data", "data"]);
 
-    case.api.edit(&claim, json!({"ownerReferences": owner})).await;
+    team.api.edit(&claim, json!({"ownerReferences": owner})).await;
     for arguments in ["deploy --recreate-immutable --dry-run", "deploy --recreate-immutable"] {
-        case.run(arguments, &[&crd, &database(2)])
+        team.run_with(arguments, &[&crd, &database(2)])
             .await
             .ends(4, &["it owns volumes with data", "data"]);
     }
-    assert_eq!(case.live(&database(1)).await["metadata"]["uid"], uid);
+    assert_eq!(team.live(&database(1)).await["metadata"]["uid"], uid);
     let asked = with(&database(2), "metadata annotations switchyard.dev/on-immutable", "recreate");
-    case.run("deploy", &[&crd, &asked]).await.ends(4, &["only with --delete-data"]);
-    case.run("deploy --delete-data", &[&crd, &asked]).await.ends(0, &["Data was deleted"]);
-    assert_eq!(case.live(&asked).await["spec"]["size"], 2);
+    team.run_with("deploy", &[&crd, &asked]).await.ends(4, &["only with --delete-data"]);
+    team.run_with("deploy --delete-data", &[&crd, &asked]).await.ends(0, &["Data was deleted"]);
+    assert_eq!(team.live(&asked).await["spec"]["size"], 2);
 }
 
 #[tokio::test]
 async fn renamed_service_gets_its_node_port_in_a_prune() {
-    let case = Case::new("node-port").await;
+    let team = Team::new("node-port").await;
     let service = |name, port| {
-        with(&case.object("Service", name), "spec", json!({"type": "NodePort", "ports": [port]}))
+        with(&team.object("Service", name), "spec", json!({"type": "NodePort", "ports": [port]}))
     };
-    let config = case.object("ConfigMap", "c");
+    let config = team.object("ConfigMap", "c");
     let old = service("old", json!({"port": 80}));
-    case.run("deploy", &[&config, &old]).await.ends(0, &[]);
-    let port = case.live(&old).await["spec"]["ports"][0]["nodePort"].clone();
+    team.run_with("deploy", &[&config, &old]).await.ends(0, &[]);
+    let port = team.live(&old).await["spec"]["ports"][0]["nodePort"].clone();
     let new = service("new", json!({"port": 80, "nodePort": port}));
     for arguments in ["deploy", "deploy --prune --atomic"] {
-        case.run(arguments, &[&config, &new])
+        team.run_with(arguments, &[&config, &new])
             .await
-            .ends(4, &[&format!("Service {}/old", case.id), "with a prune"]);
+            .ends(4, &[&format!("Service {}/old", team.id), "with a prune"]);
     }
-    case.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": "keep"}})).await;
+    team.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": "keep"}})).await;
     for arguments in ["deploy --prune --dry-run", "deploy --prune"] {
-        case.run(arguments, &[&config, &new])
+        team.run_with(arguments, &[&config, &new])
             .await
             .ends(4, &["needs the node port", "helm.sh/resource-policy"]);
     }
-    case.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": null}})).await;
-    case.run("deploy --prune --dry-run", &[&config, &new])
+    team.api.edit(&old, json!({"annotations": {"helm.sh/resource-policy": null}})).await;
+    team.run_with("deploy --prune --dry-run", &[&config, &new])
         .await
         .ends(0, &["1 to create", "1 to DELETE"]);
-    assert!(case.api.has(&old).await);
-    case.run("deploy --prune", &[&config, &new]).await.ends(0, &["1 created", "1 deleted"]);
-    assert_eq!(case.live(&new).await["spec"]["ports"][0]["nodePort"], port);
+    assert!(team.api.has(&old).await);
+    team.run_with("deploy --prune", &[&config, &new]).await.ends(0, &["1 created", "1 deleted"]);
+    assert_eq!(team.live(&new).await["spec"]["ports"][0]["nodePort"], port);
 }
 
 /// The API server frees a node port some time after its Service is gone. The proxy makes that time
 /// last for one more write.
 #[tokio::test]
 async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed_late() {
-    let case = Case::new("late-port").await;
+    let team = Team::new("late-port").await;
     let service = |name, class, ports: &Value| {
         let spec = json!({"type": "LoadBalancer", "loadBalancerClass": class, "ports": ports});
-        with(&case.object("Service", name), "spec", spec)
+        with(&team.object("Service", name), "spec", spec)
     };
-    let config = case.object("ConfigMap", "c");
+    let config = team.object("ConfigMap", "c");
     let old = service("old", "example.com/a", &json!([{"port": 80}]));
-    case.run("deploy", &[&config, &old]).await.ends(0, &[]);
-    let ports = case.live(&old).await["spec"]["ports"].take();
-    let proxy = Proxy::before(case.cluster).await.unwrap();
-    case.user.write(".kube/config", &proxy.kubeconfig().to_string());
+    team.run_with("deploy", &[&config, &old]).await.ends(0, &[]);
+    let ports = team.live(&old).await["spec"]["ports"].take();
+    let proxy = Proxy::before(team.cluster()).await.unwrap();
+    team.user.write(".kube/config", &proxy.kubeconfig().to_string());
     let message = r#"Service "new" is invalid: spec.ports[0].nodePort: Invalid value: 1: provided port is already allocated"#;
 
     for (arguments, class) in
@@ -236,9 +236,9 @@ async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed
         proxy.add(Rule::patch("/services/new", taken).after(1).times(1));
         proxy.forget();
         let new = service("new", class, &ports);
-        case.run(arguments, &[&config, &new]).await.ends(0, &[]);
+        team.run_with(arguments, &[&config, &new]).await.ends(0, &[]);
         assert_eq!(proxy.applies("/services/new"), 3, "{arguments}");
-        let spec = case.live(&new).await["spec"].take();
+        let spec = team.live(&new).await["spec"].take();
         assert_eq!((&spec["ports"], &spec["loadBalancerClass"]), (&ports, &json!(class)));
     }
 }
@@ -279,28 +279,28 @@ async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
 
 #[tokio::test]
 async fn run_is_refused_if_a_quota_refuses_its_lease() {
-    let case = ScriptedCase::on_loopback().await;
+    let team = Team::scripted_with_controllers().await;
     let message = r#"leases.coordination.k8s.io "a" is forbidden: exceeded quota: few, requested: count/leases=1"#;
     let refusal = Fault::Respond(Canned::refusal(403, "Forbidden", message, json!(null)));
-    case.api.add(
+    team.proxy().add(
         Rule::any("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", refusal).whole(),
     );
-    let config = case.object("ConfigMap", "c");
-    case.run("deploy", &[&config]).await.ends(3, &[]).notes(&["ResourceQuota few"]);
-    assert!(!case.has(&config));
+    let config = team.object("ConfigMap", "c");
+    team.run_with("deploy", &[&config]).await.ends(3, &[]).notes(&["ResourceQuota few"]);
+    assert!(!team.is_stored(&config));
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn preview_and_run_agree_on_new_fields_nulls_and_emptied_values_of_a_custom_resource() {
-    let case = Case::new("empty-values").await;
+    let team = Team::new("empty-values").await;
     let mut fields = json!({
         "budget": {"type": "object", "properties": {"least": {"type": "integer"}}},
         "tags": {"type": "array", "items": {"type": "string"}},
         "free": {"type": "string", "nullable": true},
     });
-    let widget = |spec: Value| with(&case.object("Widget", "w"), "spec", spec);
-    let mut crd = case.crd(fields.clone());
+    let widget = |spec: Value| with(&team.object("Widget", "w"), "spec", spec);
+    let mut crd = team.crd(fields.clone());
     for (spec, stored) in [
         (json!({"tags": null, "free": null}), json!({"free": null})),
         (json!({"budget": {"least": 1}, "tags": ["a"]}), Value::Null),
@@ -309,16 +309,16 @@ async fn preview_and_run_agree_on_new_fields_nulls_and_emptied_values_of_a_custo
     ] {
         if spec["tier"].is_string() {
             fields["tier"] = json!({"type": "string"});
-            crd = case.crd(fields.clone());
+            crd = team.crd(fields.clone());
             let wrong = widget(json!({"tier": 1}));
-            case.run("deploy --dry-run", &[&crd, &wrong])
+            team.run_with("deploy --dry-run", &[&crd, &wrong])
                 .await
                 .ends(4, &["does not match the schema"]);
         }
         let wanted = widget(spec.clone());
-        case.run("deploy --dry-run", &[&crd, &wanted]).await.ends(0, &[" to c"]);
-        case.run("deploy", &[&crd, &wanted]).await.ends(0, &[]);
-        assert_eq!(case.live(&wanted).await["spec"], if stored.is_null() { spec } else { stored });
-        case.run("deploy", &[&crd, &wanted]).await.ends(0, &["2 unchanged"]);
+        team.run_with("deploy --dry-run", &[&crd, &wanted]).await.ends(0, &[" to c"]);
+        team.run_with("deploy", &[&crd, &wanted]).await.ends(0, &[]);
+        assert_eq!(team.live(&wanted).await["spec"], if stored.is_null() { spec } else { stored });
+        team.run_with("deploy", &[&crd, &wanted]).await.ends(0, &["2 unchanged"]);
     }
 }

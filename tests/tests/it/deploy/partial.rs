@@ -5,7 +5,7 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     client,
-    harness::{design::Design, pair::Pair},
+    harness::{design::Design, services::Services},
 };
 
 fn texts(names: &[&str]) -> Vec<String> {
@@ -14,13 +14,13 @@ fn texts(names: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn part_of_a_design_leaves_the_rest_as_it_is() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("partial").await.unwrap();
+    let services = Services::shared().await;
+    let namespace = services.sandbox().east().namespace_for("partial").await.unwrap();
     let design = Design::new()
         .config_map("db", &namespace, &[])
         .config_map("api", &namespace, &["db"])
         .config_map("web", &namespace, &["api"]);
-    let client = pair.client().await;
+    let client = services.client().await;
     let all = client::deploy(design.text(), &["east"]);
     client.run(all.clone(), vec![]).await.unwrap();
 
@@ -57,14 +57,14 @@ async fn part_of_a_design_leaves_the_rest_as_it_is() {
 
 #[tokio::test]
 async fn component_that_moves_to_another_cluster_is_left_over_on_the_first() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("placed").await.unwrap();
+    let services = Services::shared().await;
+    let namespace = services.sandbox().east().namespace_for("placed").await.unwrap();
     let here = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").config_map(
         "map",
         &namespace,
         &[],
     );
-    let client = pair.client().await;
+    let client = services.client().await;
     let placed = |cluster: &str| {
         let placements =
             vec![Placement { components: texts(&["map"]), clusters: texts(&[cluster]) }];

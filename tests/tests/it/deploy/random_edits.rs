@@ -12,7 +12,7 @@ use switchyard_proto::v1::{OnFailure, Outcome, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     harness::{
-        api::Api,
+        api::ClusterApi,
         control_planes::heavy,
         design::design,
         objects::{object, text, with},
@@ -30,7 +30,7 @@ const RUNS: usize = 6;
 const OF_OTHERS: &str = "example.com/note";
 
 struct Place {
-    api: Api,
+    api: ClusterApi,
     client: Client,
     kubeconfig: String,
 }
@@ -43,7 +43,7 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().start().await.unwrap();
     let place = &Place {
-        api: Api::of(control_plane.first()).await,
+        api: control_plane.first().api().await,
         client: Client::connect(&planner.url(), &executor.url()).await.unwrap(),
         kubeconfig: control_plane.first().kubeconfig_admin().to_string(),
     };

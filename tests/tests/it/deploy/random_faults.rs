@@ -7,16 +7,17 @@ mod model;
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::{self, Operation, PlanRequest, Verdict, execute_response::Event};
 use switchyard_tests::{
     client::{self, Client},
     embedded::Executor,
     fault::{Canned, Fault, Loss, Proxy, Rule},
     harness::{
-        control_planes::heavy, design::Design, pair::Pair, random::Dice, seeds::seeds, wait::LIMIT,
+        control_planes::heavy, design::Design, random::Dice, seeds::seeds, services::Services,
+        wait::LIMIT,
     },
-    sandbox::{Cluster, ControlPlane},
+    sandbox::ControlPlane,
 };
 
 use self::model::{Ending, Fate};
@@ -192,17 +193,15 @@ impl<'a> Trial<'a> {
     async fn new(clusters: &'a ControlPlane, seed: u64, dice: &mut Dice) -> Self {
         let namespace =
             format!("random-{seed}-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-        let object =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         let mut proxies = Vec::new();
         for cluster in clusters.clusters() {
-            ask(cluster, "POST", "/api/v1/namespaces", "application/json", &object).await.unwrap();
+            cluster.api().await.create_namespace(&namespace).await;
             proxies.push(Proxy::before(cluster).await.unwrap().with_locks_apart());
         }
         let lock = if has_leases(seed) { "lease" } else { "process" };
         let executor = Executor::start(&["--run-lock", lock]).await.unwrap();
         let client =
-            Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
+            Client::connect(&Services::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace, clusters_differ(seed));
         let there = vec![[Some(false); 3]; drawn.components.len()];
         Self { clusters, seed, drawn, proxies, client, there, _executor: executor }
@@ -403,8 +402,7 @@ impl<'a> Trial<'a> {
     async fn look(&mut self) {
         for (index, component) in self.drawn.components.iter().enumerate() {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
-                let found =
-                    ask(cluster, "GET", &component.path, "application/json", &Value::Null).await;
+                let found = cluster.api().await.read(&component.path).await;
                 let wanted = self.there[index][place].get_or_insert(found.is_some());
                 let wanted = wanted.then(|| json!(site(clusters_differ(self.seed), index, place)));
                 let found = found.map(|object| object["metadata"]["labels"]["site"].clone());
@@ -435,41 +433,12 @@ impl<'a> Trial<'a> {
                 if self.there[index][place] == Some(true) && dice.percent(2) {
                     let label =
                         json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
-                    let response = ask(
-                        cluster,
-                        "PATCH",
-                        &component.path,
-                        "application/merge-patch+json",
-                        &label,
-                    )
-                    .await;
-                    response.expect("it is there");
+                    cluster.api().await.write("PATCH", &component.path, &label).await;
                     strangers.push((index, place));
                 }
             }
         }
         strangers
-    }
-}
-
-/// Reads an object without the proxy. Returns `None` if it does not exist.
-async fn ask(
-    cluster: &Cluster,
-    method: &str,
-    path: &str,
-    content_type: &str,
-    body: &Value,
-) -> Option<Value> {
-    let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
-    let request = http::Request::builder()
-        .method(method)
-        .uri(path)
-        .header("content-type", content_type)
-        .body(body);
-    match cluster.client().await.unwrap().request::<Value>(request.unwrap()).await {
-        Ok(object) => Some(object),
-        Err(kube::Error::Api(status)) if status.code == 404 => None,
-        Err(error) => panic!("{method} {path}: {error}"),
     }
 }
 

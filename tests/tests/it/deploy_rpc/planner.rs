@@ -17,7 +17,7 @@ use switchyard_proto::{
 use switchyard_tests::{
     client::Client,
     fault::Seen,
-    harness::pair::ScriptedPair,
+    harness::services::Services,
     programs::Program,
     sandbox::{Folder, certs::Authority},
 };
@@ -48,9 +48,9 @@ struct StandIn {
 
 impl StandIn {
     /// Returns it with its address, and with the task that serves it.
-    async fn start(pair: &ScriptedPair) -> (Self, String, AbortOnDropHandle<()>) {
+    async fn start(services: &Services) -> (Self, String, AbortOnDropHandle<()>) {
         let behaviour = Arc::new(Mutex::new(Behaviour::Correct));
-        let planner = Self { real: pair.client().await, behaviour, tokens: Arc::default() };
+        let planner = Self { real: services.client().await, behaviour, tokens: Arc::default() };
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = incoming.local_addr().unwrap().to_string();
 
@@ -107,16 +107,16 @@ impl PlannerService for StandIn {
 
 #[tokio::test]
 async fn planner_that_gives_no_usable_plan_is_named_and_nothing_is_written() {
-    let pair = ScriptedPair::start().await;
-    let (planner, address, _serving) = StandIn::start(&pair).await;
+    let services = Services::scripted().await;
+    let (planner, address, _serving) = StandIn::start(&services).await;
     let deploy_with = async |flags: &[&str]| {
         let executor =
-            flags.iter().fold(pair.another_executor(), |executor, flag| executor.arg(flag));
+            flags.iter().fold(services.another_executor(), |executor, flag| executor.arg(flag));
         let executor = executor.start().await.unwrap();
-        pair.client_of(&executor).await.deploy(request()).await
+        services.client_of(&executor).await.deploy(request()).await
     };
 
-    let of_an_executor = pair.executor.url();
+    let of_an_executor = services.executor.url();
     for (flags, reason, words) in [
         (&[][..], "PLANNER_UNUSABLE", "start it with --planner"),
         (&["--planner", "127.0.0.1:1"], "PLANNER_UNAVAILABLE", "Connection refused"),
@@ -135,12 +135,12 @@ async fn planner_that_gives_no_usable_plan_is_named_and_nothing_is_written() {
         let flags = ["--planner", &address, "--planner-timeout", timeout];
         assert_refused(deploy_with(&flags).await, reason, words);
     }
-    assert_eq!(pair.east.count(Seen::is_write) + pair.west.count(Seen::is_write), 0);
+    assert_eq!(services.east().count(Seen::is_write) + services.west().count(Seen::is_write), 0);
 }
 
 #[tokio::test]
 async fn field_of_a_later_version_is_refused_by_the_server_that_would_drop_it() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     // Field 1000 with the value 1: at the top, and in `options` of another piece of `plan`.
     let at_the_top = [0xc0, 0x3e, 1];
     let in_options = [1 << 3 | 2, 5, 7 << 3 | 2, 3, 0xc0, 0x3e, 1];
@@ -151,7 +151,8 @@ async fn field_of_a_later_version_is_refused_by_the_server_that_would_drop_it() 
     ] {
         let encoded = [&request().encode_to_vec(), later].concat();
         let request = Request::new(Kept::<v1::DeployRequest>::from_encoded(encoded.into()));
-        let channel = Channel::from_shared(pair.executor.url()).unwrap().connect().await.unwrap();
+        let channel =
+            Channel::from_shared(services.executor.url()).unwrap().connect().await.unwrap();
         let mut client = tonic::client::Grpc::new(channel);
         client.ready().await.unwrap();
 
@@ -163,35 +164,35 @@ async fn field_of_a_later_version_is_refused_by_the_server_that_would_drop_it() 
             words,
         );
     }
-    assert_eq!(pair.east.count(Seen::is_write), 0);
+    assert_eq!(services.east().count(Seen::is_write), 0);
 }
 
 #[tokio::test]
 async fn token_of_the_caller_reaches_the_planner_and_nobody_else() {
     const TOKEN: &str = "token-of-the-caller";
-    let pair = ScriptedPair::start().await;
-    let (planner, address, _serving) = StandIn::start(&pair).await;
-    let executor = pair.another_executor().arg("--planner").arg(address).arg("--log=trace");
+    let services = Services::scripted().await;
+    let (planner, address, _serving) = StandIn::start(&services).await;
+    let executor = services.another_executor().arg("--planner").arg(address).arg("--log=trace");
     let executor = executor.start().await.unwrap();
 
-    let client = pair.client_of(&executor).await.with_token(TOKEN);
+    let client = services.client_of(&executor).await.with_token(TOKEN);
     assert_eq!(client.deploy(request()).await.unwrap().verdict(), Verdict::Succeeded);
 
     assert_eq!(*planner.tokens.lock().unwrap(), [format!("Bearer {TOKEN}")]);
-    assert!(!format!("{:?}{:?}", pair.east.seen(), pair.west.seen()).contains(TOKEN));
+    assert!(!format!("{:?}{:?}", services.east().seen(), services.west().seen()).contains(TOKEN));
     assert!(!executor.stop().await.1.contains(TOKEN));
 }
 
 #[tokio::test]
 async fn token_of_the_caller_is_not_sent_in_plaintext_beyond_loopback() {
-    let pair = ScriptedPair::start().await;
-    let (planner, address, _serving) = StandIn::start(&pair).await;
+    let services = Services::scripted().await;
+    let (planner, address, _serving) = StandIn::start(&services).await;
     // Linux connects this address to the same machine, although it is no loopback address.
     let not_loopback = address.replace("127.0.0.1", "http://0.0.0.0");
-    let executor = pair.another_executor().arg("--planner").arg(not_loopback);
+    let executor = services.another_executor().arg("--planner").arg(not_loopback);
     let executor = executor.start().await.unwrap();
 
-    let client = pair.client_of(&executor).await.with_token("token-of-the-caller");
+    let client = services.client_of(&executor).await.with_token("token-of-the-caller");
     assert_eq!(client.deploy(request()).await.unwrap().verdict(), Verdict::Succeeded);
 
     assert!(planner.tokens.lock().unwrap().is_empty());
@@ -199,7 +200,7 @@ async fn token_of_the_caller_is_not_sent_in_plaintext_beyond_loopback() {
 
 #[tokio::test]
 async fn planner_with_mutual_tls_is_reached_once_the_files_are_right() {
-    let pair = ScriptedPair::start().await;
+    let services = Services::scripted().await;
     let authority = Authority::new("planner").unwrap();
     let server = authority.server(&["127.0.0.1"]).unwrap();
     let client = authority.client("executor", &[]).unwrap();
@@ -214,14 +215,14 @@ async fn planner_with_mutual_tls_is_reached_once_the_files_are_right() {
         .arg(flag("tls-key", &server.key))
         .arg(flag("tls-client-ca", authority.certificate()));
     let planner = planner.start().await.unwrap();
-    let executor = pair
+    let executor = services
         .another_executor()
         .arg(format!("--planner={}", planner.address()))
         .arg(flag("planner-ca", Authority::new("other").unwrap().certificate()))
         .arg(flag("planner-cert", &client.certificate))
         .arg(flag("planner-key", &client.key));
     let executor = executor.start().await.unwrap();
-    let caller = pair.client_of(&executor).await;
+    let caller = services.client_of(&executor).await;
 
     assert_refused(caller.deploy(request()).await, "PLANNER_UNAVAILABLE", "certificate");
     flag("planner-ca", authority.certificate());

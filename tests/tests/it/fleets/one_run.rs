@@ -11,15 +11,15 @@ use switchyard_tests::{
     client::{self, Outcome},
     fault::{Canned, Fault, Gate, Proxy, Rule},
     harness::{
-        api::Api,
+        api::ClusterApi,
         manifests::config_map,
         objects::{CRD, documents, object, path, with},
         outcomes::left_overs,
-        pair::Pair,
+        services::Services,
         stage::Stage,
         wait::within,
     },
-    sandbox::Tool,
+    sandbox::{Sandbox, Tool},
 };
 
 use super::{TWO, modes, on_scripted};
@@ -58,7 +58,7 @@ fn alone(all: &PlanRequest, cluster: &str) -> PlanRequest {
 
 async fn run(request: PlanRequest) -> Outcome {
     let outcome =
-        within(Pair::shared().await.client().await.run(request, Vec::new())).await.unwrap();
+        within(Services::shared().await.client().await.run(request, Vec::new())).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     outcome
 }
@@ -76,9 +76,9 @@ fn holders(stage: &Stage, object: &Value) -> [bool; 2] {
     [has(&stage.east), has(&stage.west)]
 }
 
-async fn apis() -> [Api; 2] {
-    let world = Pair::shared().await.world;
-    [Api::of(world.east()).await, Api::of(world.west()).await]
+async fn apis() -> [ClusterApi; 2] {
+    let sandbox = Sandbox::shared().await.unwrap();
+    [sandbox.east().api().await, sandbox.west().api().await]
 }
 
 fn placed(namespace: &str, kind: &str, name: &str) -> Value {
@@ -86,7 +86,7 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 }
 
 /// Returns the steps of each revision of a deployment on a cluster, decompressed.
-async fn revisions(api: &Api, design_id: &str) -> Vec<String> {
+async fn revisions(api: &ClusterApi, design_id: &str) -> Vec<String> {
     let secrets = api.send("GET", "/api/v1/secrets", &Value::Null).await.unwrap();
     let is_own =
         |secret: &&Value| secret["metadata"]["labels"]["switchyard.dev/revision-of"] == design_id;

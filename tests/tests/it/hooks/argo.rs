@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 use switchyard_tests::harness::{
     objects::{documents, in_shop, with},
+    team::Team,
     user::User,
     wait::eventually,
-    workspace::Case,
 };
 
 fn hook(object: &Value, event: &str, policy: &str) -> Value {
@@ -16,7 +16,7 @@ fn hook(object: &Value, event: &str, policy: &str) -> Value {
 
 #[tokio::test]
 async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() {
-    let case = Case::new("argo-workflow").await;
+    let team = Team::new("argo-workflow").await;
     let schema = json!({
         "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
     });
@@ -35,25 +35,25 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
         json!({
             "apiVersion": "argoproj.io/v1alpha1",
             "kind": "Workflow",
-            "metadata": {"name": name, "namespace": case.id},
+            "metadata": {"name": name, "namespace": team.id},
         })
     };
     let path =
-        |name: &str| format!("/apis/argoproj.io/v1alpha1/namespaces/{}/workflows/{name}", case.id);
-    let exists = async |name: &str| case.api.send("GET", &path(name), &Value::Null).await.is_ok();
+        |name: &str| format!("/apis/argoproj.io/v1alpha1/namespaces/{}/workflows/{name}", team.id);
+    let exists = async |name: &str| team.api.send("GET", &path(name), &Value::Null).await.is_ok();
     let end = async |name: &str, phase: &str| {
-        case.api.send("PATCH", &path(name), &json!({"status": {"phase": phase}})).await.unwrap();
+        team.api.send("PATCH", &path(name), &json!({"status": {"phase": phase}})).await.unwrap();
     };
-    let config = case.object("ConfigMap", "app");
+    let config = team.object("ConfigMap", "app");
     let migrate = hook(&workflow("migrate"), "PreSync", "HookSucceeded");
     let smoke = hook(&workflow("smoke"), "PostSync", "HookSucceeded");
 
-    let mut going = case.start("deploy", &[&crd, &migrate, &config, &smoke]).await;
+    let mut going = team.start_with("deploy", &[&crd, &migrate, &config, &smoke]).await;
     going.until("waiting for the hook").await;
-    assert!(!case.api.has(&config).await);
+    assert!(!team.api.has(&config).await);
     end("migrate", "Succeeded").await;
     eventually("the hook smoke", async || exists("smoke").await).await;
-    assert!(exists("migrate").await && case.api.has(&config).await);
+    assert!(exists("migrate").await && team.api.has(&config).await);
     end("smoke", "Failed").await;
 
     going.end().await.ends(4, &["a post-install hook, has failed"]);

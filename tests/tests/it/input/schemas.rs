@@ -7,9 +7,8 @@ use std::{collections::BTreeMap, env, fs};
 
 use serde_json::{Map, Value, json};
 use switchyard_tests::harness::{
-    api::Api,
+    clusters::cluster_with_controllers,
     repository::{read, root},
-    world::World,
 };
 
 const TABLE: &str = "planner/src/manifest/schemas.json";
@@ -97,7 +96,7 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
         fs::write(root().join(TABLE), format!("{{\n{}\n}}\n", lines.join(",\n"))).unwrap();
     }
     let ours: Value = serde_json::from_str(&read(TABLE)).unwrap();
-    let api = Api::of(World::shared().await.cluster()).await;
+    let api = cluster_with_controllers().await.api().await;
     let served = table(&api.send("GET", "/openapi/v2", &Value::Null).await.unwrap());
     assert!(served.len() > 300, "{}", served.len());
 

@@ -418,11 +418,11 @@ fn unknown_metrics_labels_and_values_are_found() {
 
 #[tokio::test]
 async fn earlier_plan_is_deployed_again_as_the_manual_prints_it() {
-    let world = Sandbox::shared().await.unwrap();
-    let namespace = world.east().namespace_for("earlier-plan").await.unwrap();
+    let sandbox = Sandbox::shared().await.unwrap();
+    let namespace = sandbox.east().namespace_for("earlier-plan").await.unwrap();
     let folder = Folder::new("earlier-plan").unwrap();
     let kubeconfig =
-        folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
+        folder.write("kubeconfig.yaml", &sandbox.control_plane().kubeconfig().to_string()).unwrap();
     let store = format!("sqlite://{}/runs.db", folder.path().display());
     let executor =
         Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--store").arg(store);
@@ -458,7 +458,7 @@ async fn earlier_plan_is_deployed_again_as_the_manual_prints_it() {
         "{printed}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    let objects = Api::<ConfigMap>::namespaced(world.east().client().await.unwrap(), &namespace);
+    let objects = Api::<ConfigMap>::namespaced(sandbox.east().client().await.unwrap(), &namespace);
     assert!(
         objects.get_opt("old").await.unwrap().is_some()
             && objects.get_opt("new").await.unwrap().is_none()

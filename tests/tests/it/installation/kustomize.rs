@@ -13,7 +13,7 @@ use kube::Api;
 use switchyard_proto::v1::{Operation, PlanRequest, Verdict, plan_step::Route};
 use switchyard_tests::{
     client::{self, Client},
-    harness::{design::Design, pair::Pair},
+    harness::{design::Design, services::Services},
     programs::Program,
     sandbox::{Cluster, ControlPlane, Folder, Sandbox, Tool, Toolbox},
 };
@@ -73,7 +73,7 @@ pub(crate) async fn cluster_with_base() -> (&'static Cluster, &'static str) {
 
 #[tokio::test]
 async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_undeploy() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let (cluster, text) = cluster_with_base().await;
     for wanted in [
         "deployment.apps/switchyard-planner",
@@ -99,7 +99,7 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
     );
     let deploy = client::deploy(design.text(), &["main"]);
     let dry = PlanRequest { dry_run: true, ..deploy.clone() };
-    let client = pair.client().await;
+    let client = services.client().await;
     assert_eq!(client.run(deploy.clone(), access()).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(client.run(dry, access()).await.unwrap().verdict(), Verdict::Succeeded);
     let only = Design::new().config_map("other", "default", &[]);
@@ -183,7 +183,7 @@ async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_plann
     }
     let planner = Program::Planner.prepare().env(&env.name, folder.path()).start().await.unwrap();
     let client =
-        Client::connect(&planner.url(), &Pair::shared().await.executor.url()).await.unwrap();
+        Client::connect(&planner.url(), &Services::shared().await.executor.url()).await.unwrap();
     let design = Design::new()
         .of_model("istio", "mesh", ("mesh.example/v1", "Mesh"), &[], "{spec: {profile: demo}}")
         .config_map("settings", "default", &[]);

@@ -3,12 +3,12 @@
 
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::ConfigMap};
 use kube::Api;
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::DeployRequest;
 use switchyard_tests::{
     client,
     clients::{Client, Language},
-    harness::{design::Design, repository::read, user::User},
+    harness::{api::ClusterApi, design::Design, repository::read, user::User},
     programs::{Program, Running},
     sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Tool, Toolbox},
 };
@@ -42,14 +42,14 @@ async fn teams_and_auditor_share_the_services_of_the_overlay() {
 
 struct Stage<'a> {
     cluster: &'a Cluster,
-    kube: kube::Client,
+    api: ClusterApi,
     /// Has no kubeconfig, and each caller's token in a file with the name of its namespace.
     user: User,
 }
 
 impl<'a> Stage<'a> {
     async fn set(cluster: &'a Cluster) -> Self {
-        let stage = Self { cluster, kube: cluster.client().await.unwrap(), user: User::new("") };
+        let stage = Self { cluster, api: cluster.api().await, user: User::new("") };
         for (namespace, account) in
             [("team-a", "deployer"), ("team-b", "deployer"), ("audit", "auditor")]
         {
@@ -64,14 +64,9 @@ impl<'a> Stage<'a> {
         stage
     }
 
-    async fn post(&self, path: &str, object: Value) -> Value {
-        let request = http::Request::post(path).header("content-type", "application/json");
-        self.kube.request(request.body(object.to_string().into_bytes()).unwrap()).await.unwrap()
-    }
-
     async fn token(&self, namespace: &str, account: &str, audiences: &[&str]) -> String {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
-        self.post(&path, json!({"spec": {"audiences": audiences}})).await["status"]["token"]
+        self.api.create(&path, &json!({"spec": {"audiences": audiences}})).await["status"]["token"]
             .as_str()
             .unwrap()
             .into()
@@ -80,7 +75,7 @@ impl<'a> Stage<'a> {
     /// Starts a program with the flags of its pod, on loopback. The context `pod` stands for
     /// `in-cluster` as the auth cluster.
     async fn start(&self, program: Program, has_tls: bool, planner: Option<&Running>) -> Running {
-        let deployments = Api::<Deployment>::namespaced(self.kube.clone(), "switchyard");
+        let deployments = Api::<Deployment>::namespaced(self.api.client(), "switchyard");
         let pod = deployments.get(program.name()).await.unwrap().spec.template.spec.unwrap();
         assert_eq!(pod.automount_service_account_token, Some(true));
         let token = self.token("switchyard", pod.service_account_name.as_ref().unwrap(), &[]).await;
@@ -118,7 +113,7 @@ impl<'a> Stage<'a> {
     }
 
     async fn exists(&self, namespace: &str, name: &str) -> bool {
-        Api::<ConfigMap>::namespaced(self.kube.clone(), namespace)
+        Api::<ConfigMap>::namespaced(self.api.client(), namespace)
             .get_opt(name)
             .await
             .unwrap()
@@ -242,7 +237,11 @@ impl<'a> Stage<'a> {
                 },
             });
             let review = self
-                .post("/apis/authorization.k8s.io/v1/subjectaccessreviews", json!({"spec": spec}))
+                .api
+                .create(
+                    "/apis/authorization.k8s.io/v1/subjectaccessreviews",
+                    &json!({"spec": spec}),
+                )
                 .await;
             assert_eq!(review["status"]["allowed"], is_allowed, "{spec}");
         }

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Operation, Outcome, PlanRequest, Verdict};
 use switchyard_tests::{
     client,
-    harness::{control_planes::heavy, design::Design, pair::Pair, wait::LIMIT},
-    sandbox::{Cluster, ControlPlane, Credential, Kubeconfig},
+    harness::{control_planes::heavy, design::Design, services::Services, wait::LIMIT},
+    sandbox::{Cluster, ControlPlane, Credential, Kubeconfig, Sandbox},
 };
 
 use super::kustomize::{apply, cluster_with_base};
@@ -44,7 +44,7 @@ async fn may(cluster: &Cluster, who: &Kubeconfig, attributes: &Value) -> bool {
 }
 
 async fn run(who: &Kubeconfig, request: PlanRequest) -> Result<client::Outcome, tonic::Status> {
-    let client = Pair::shared().await.client().await;
+    let client = Services::shared().await.client().await;
     let access = vec![client::kubeconfig("main", who.to_string())];
     tokio::time::timeout(LIMIT, client.run(request, access)).await.expect("the run ends")
 }
@@ -198,7 +198,7 @@ async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
 /// and cluster-wide lists are not. whole cluster are.
 #[tokio::test]
 async fn user_of_one_namespace_deploys_into_it_and_nowhere_else() {
-    let cluster = Pair::shared().await.world.west();
+    let cluster = Sandbox::shared().await.unwrap().west();
     let namespace = cluster.namespace_for("tenant").await.unwrap();
     cluster.grant_in(&namespace, "tenant", &["*"], "*", &["*"]).await.unwrap();
     let who = cluster.kubeconfig_for("tenant", &[]).unwrap();

@@ -30,7 +30,7 @@ struct Said {
 
 async fn said(stage: &Stage, cluster: &str, design: &str) -> Option<Said> {
     let cluster = if cluster == "east" { &stage.east } else { &stage.west };
-    let list = stage.read(cluster, LEASES).await.unwrap();
+    let list = cluster.api().read(LEASES).await.unwrap();
     let purpose = format!("one run of design {design} at a time");
     let is_its = |lease: &&Value| {
         lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str()

@@ -9,15 +9,15 @@ use switchyard_planner::{
     route::Route,
 };
 use switchyard_tests::{
+    fault::Proxy,
     harness::{
-        clusters::TestCluster,
+        clusters::{cluster_with_controllers, east_and_west},
         design::design,
         objects::{object, path},
-        pair::Pair,
         repository::{examples, read, root},
         serve::Served,
+        services::Services,
         user::User,
-        world::World,
     },
     programs::{Program, Running},
     sandbox::{Folder, Tool, Toolbox},
@@ -27,13 +27,13 @@ use switchyard_tests::{
 /// An executor whose contexts are the scripted clusters `east` and `west`.
 struct ExecutorWithContexts {
     program: Running,
-    clusters: [TestCluster; 2],
+    clusters: [Proxy; 2],
     _folder: Folder,
 }
 
 impl ExecutorWithContexts {
     async fn start() -> Self {
-        let (kubeconfig, clusters) = TestCluster::east_and_west().await;
+        let (kubeconfig, clusters) = east_and_west().await;
         let folder = Folder::new("contexts").unwrap();
         let file = folder.write("kubeconfig.yaml", &kubeconfig.to_string()).unwrap();
 
@@ -44,7 +44,7 @@ impl ExecutorWithContexts {
 
 #[tokio::test]
 async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
-    let (user, namespace) = User::of(World::shared().await.cluster(), "readme").await;
+    let (user, namespace) = User::of(cluster_with_controllers().await, "readme").await;
     fs::create_dir_all(user.folder.path().join("tests/examples")).unwrap();
     user.write("tests/examples/web.yaml", &read("tests/examples/web.yaml"));
     // Ids, digests and times vary, and so do the order of concurrent steps and the width of
@@ -162,8 +162,8 @@ async fn grpcurl_pipe_of_the_manual_works_as_printed() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn second_day_of_the_manual_works_as_printed() {
-    let pair = Pair::shared().await;
-    let control_plane = pair.world.control_plane();
+    let services = Services::shared().await;
+    let control_plane = services.sandbox().control_plane();
     let folder = Folder::new("second-day").unwrap();
     let kubeconfig =
         folder.write("kubeconfig.yaml", &control_plane.kubeconfig().to_string()).unwrap();
@@ -177,7 +177,7 @@ async fn second_day_of_the_manual_works_as_printed() {
     let run = async |script: &str| {
         let script = script
             .replace("localhost:7001", &planner.address().to_string())
-            .replace("localhost:7002", &pair.executor.address().to_string())
+            .replace("localhost:7002", &services.executor.address().to_string())
             .replace("/tmp/", &format!("{}/", folder.path().display()));
         let mut shell = Command::new("/bin/sh");
         shell
@@ -237,7 +237,7 @@ async fn rust_example_of_the_manual_deploys() {
     rust_example::main(planner.url(), executor.program.url(), file).await.unwrap();
 
     for cluster in &executor.clusters {
-        assert!(cluster.read(&path(&role)).await.is_some());
+        assert!(cluster.api().read(&path(&role)).await.is_some());
     }
 }
 

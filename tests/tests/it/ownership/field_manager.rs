@@ -200,7 +200,7 @@ async fn an_unowned_object_is_refused_or_adopted_with_a_warning() {
     let two = Two::designs("unmarked").await;
     let Two { stage, a, .. } = &two;
     let path = stage.path("v1/configmaps", "");
-    stage.create(&stage.east, path.trim_end_matches('/'), &stage.config_map("map")).await;
+    stage.east.api().create(path.trim_end_matches('/'), &stage.config_map("map")).await;
     let plan = |value: &str| {
         two.plan(a, &two.map(value)).options(|options| options.force_conflicts = true)
     };

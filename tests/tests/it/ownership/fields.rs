@@ -9,97 +9,16 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Evidence, Existing, RunOptions, TargetResult, Verdict};
 use switchyard_tests::harness::{
     design::design,
-    objects::{object, text, with},
+    objects::{object, path, text, with},
     request::Request,
-    world::World,
+    services::Services,
+    team::Team,
 };
 
-/// A namespace, and a design of the same name.
-struct Place {
-    name: String,
-    client: kube::Client,
-}
-
-impl Place {
-    async fn new(test: &str) -> Self {
-        let cluster = World::shared().await.cluster();
-        Self {
-            name: cluster.namespace_for(test).await.unwrap(),
-            client: cluster.client().await.unwrap(),
-        }
-    }
-
-    fn object(&self, kind: &str, name: &str) -> Value {
-        with(&object(kind, name, &self.name), "metadata namespace", self.name.as_str())
-    }
-
-    fn request(&self, objects: &[&Value]) -> Request {
-        Request::of(&design(&self.name, objects))
-    }
-
-    async fn send(
-        &self,
-        method: &str,
-        content: &str,
-        object: &Value,
-        rest: &str,
-        body: &Value,
-    ) -> Option<Value> {
-        let version = text(&object["apiVersion"]);
-        let metadata = &object["metadata"];
-        let root = if version.contains('/') { "apis" } else { "api" };
-        let namespace = metadata["namespace"]
-            .as_str()
-            .map(|namespace| format!("/namespaces/{namespace}"))
-            .unwrap_or_default();
-        let name =
-            if method == "POST" { String::new() } else { format!("/{}", text(&metadata["name"])) };
-        let path = format!(
-            "/{root}/{version}{namespace}/{}s{name}{rest}",
-            text(&object["kind"]).to_lowercase()
-        );
-        let request =
-            http::Request::builder().method(method).uri(&path).header("content-type", content);
-        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
-        match self.client.request(request.body(body).unwrap()).await {
-            Ok(object) => Some(object),
-            Err(kube::Error::Api(status)) if status.code == 404 && method == "GET" => None,
-            Err(error) => panic!("{method} {path}: {error}"),
-        }
-    }
-
-    /// Returns the live object; null if there is none.
-    async fn get(&self, object: &Value) -> Value {
-        self.send("GET", "application/json", object, "", &Value::Null).await.unwrap_or_default()
-    }
-
-    async fn create(&self, manager: &str, object: &Value) {
-        self.send("POST", "application/json", object, &format!("?fieldManager={manager}"), object)
-            .await;
-    }
-
-    async fn edit(&self, manager: &str, object: &Value, patch: Value) {
-        self.send(
-            "PATCH",
-            "application/merge-patch+json",
-            object,
-            &format!("?fieldManager={manager}"),
-            &patch,
-        )
-        .await;
-    }
-
-    async fn scale(&self, object: &Value, replicas: u32) {
-        let patch = json!({"spec": {"replicas": replicas}});
-        self.send(
-            "PATCH",
-            "application/merge-patch+json",
-            object,
-            "/scale?fieldManager=autoscaler",
-            &patch,
-        )
-        .await;
-    }
+/// Sets the replicas of a workload, as an autoscaler does.
+async fn scale(team: &Team, workload: &Value, replicas: u32) {
+    let path = format!("{}/scale?fieldManager=autoscaler", path(workload));
+    team.api.write("PATCH", &path, &json!({"spec": {"replicas": replicas}})).await;
 }
 
 fn annotated(object: &Value, key: &str, value: &str) -> Value {
@@ -123,13 +42,13 @@ fn force(options: &mut RunOptions) {
 /// Checks that the dry run, the comparison and the run agree on the change of an object, and
 /// returns the results of the dry run and of the run.
 async fn agreed(request: &Request, object: &Value, change: Change) -> [TargetResult; 2] {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     let name = text(&object["metadata"]["name"]);
-    let dry = world.run(request.dry()).await.target(name, "main").unwrap().clone();
+    let dry = services.run(request.dry()).await.target(name, "main").unwrap().clone();
     assert_eq!(dry.change(), change, "dry run: {dry:#?}");
-    let client = world.client().await;
+    let client = services.client().await;
     let compared = client
-        .compare(client.plan(request.0.clone()).await.unwrap(), world.access())
+        .compare(client.plan(request.0.clone()).await.unwrap(), services.access())
         .await
         .unwrap();
     let compared = compared.target(name, "main").unwrap();
@@ -148,7 +67,7 @@ async fn assert_proven(request: &Request, object: &Value) {
 /// Checks that the dry run and the run of one object fail for this reason, with this text.
 async fn assert_refused(request: &Request, reason: &str, wanted: &str) {
     for request in [request.dry(), request.0.clone()] {
-        let outcome = World::shared().await.run(request).await;
+        let outcome = Services::with_controllers().await.run(request).await;
         let error = outcome
             .targets()
             .find_map(|target| target.error.as_ref())

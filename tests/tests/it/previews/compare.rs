@@ -131,7 +131,7 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     assert!(message(target(&compared, "a", Standing::Absent)).ends_with("does not exist"));
 
     stage.run(&draft).await;
-    stage.delete(&stage.east, &stage.path("v1/configmaps", "b")).await;
+    stage.east.api().remove(&stage.path("v1/configmaps", "b")).await;
     let own = |name: &str, metadata: Value| {
         let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
         object["metadata"]["name"] = json!(name);
@@ -141,7 +141,7 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     stage.seize_as("other", &stage.path("v1/configmaps", "c"), &theirs).await;
     let stays = own("d", json!({"finalizers": ["switchyard.test/stays"]}));
     stage.apply_as("other", &stage.path("v1/configmaps", "d"), &stays).await;
-    stage.delete(&stage.east, &stage.path("v1/configmaps", "d")).await;
+    stage.east.api().remove(&stage.path("v1/configmaps", "d")).await;
 
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);

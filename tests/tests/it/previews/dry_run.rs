@@ -7,7 +7,7 @@ use kube::{Api, api::ListParams};
 use switchyard_proto::v1::{Change, Operation, Outcome, PlanRequest};
 use switchyard_tests::{
     client,
-    harness::{design::Design, outcomes::assert_failed, pair::Pair, stage::Stage},
+    harness::{design::Design, outcomes::assert_failed, services::Services, stage::Stage},
     sandbox::Cluster,
 };
 
@@ -27,12 +27,12 @@ fn crd(group: &str) -> String {
 /// `dryRun`.
 #[tokio::test]
 async fn every_component_gets_a_result_and_nothing_changes() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("d{tag}.example");
     let namespace = format!("dry-{tag}");
-    let existing = pair.world.east().namespace_for("dry").await.unwrap();
-    let client = pair.client().await;
+    let existing = services.sandbox().east().namespace_for("dry").await.unwrap();
+    let client = services.client().await;
     let before = Design::new().config_map(&format!("kept-{tag}"), &existing, &[]);
     client.run(client::deploy(before.text(), &["east"]), vec![]).await.unwrap();
 
@@ -83,10 +83,10 @@ async fn every_component_gets_a_result_and_nothing_changes() {
             &format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': x}}}}"),
         )
         .config_map(&taken, &namespace, &[]);
-    let versions = stored(pair.world.east(), &existing).await;
+    let versions = stored(services.sandbox().east(), &existing).await;
     let outcome = client.run(dry(&design, &["east"]), vec![]).await.unwrap();
     assert_eq!(
-        stored(pair.world.east(), &existing).await,
+        stored(services.sandbox().east(), &existing).await,
         versions,
         "every resource version is as before"
     );
@@ -151,8 +151,8 @@ async fn every_component_gets_a_result_and_nothing_changes() {
     );
     assert_eq!(outcome.target("behind", "east").unwrap().change(), Change::Created);
 
-    let writes: Vec<_> = pair
-        .world
+    let writes: Vec<_> = services
+        .sandbox()
         .east()
         .audit()
         .unwrap()
@@ -176,7 +176,7 @@ async fn every_component_gets_a_result_and_nothing_changes() {
 /// API server would give. Then the real one confirms it.
 #[tokio::test]
 async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
-    let pair = Pair::shared().await;
+    let services = Services::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("s{tag}.example");
     let namespace = format!("schema-{tag}");
@@ -210,7 +210,7 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
         let configuration = format!("{{metadata: {{namespace: {namespace}}}, spec: {spec}}}");
         design = design.component(name, (&version, "Gadget"), &[&defines], &configuration);
     }
-    let client = pair.client().await;
+    let client = services.client().await;
 
     let asked = client.run(dry(&design, &["east"]), vec![]).await.unwrap();
     let request = client::deploy(design.text(), &["east"]);
@@ -279,10 +279,10 @@ async fn stored(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Option<S
 /// A dry run of an undeploy reports what would be removed and what is absent, and removes nothing.
 #[tokio::test]
 async fn undeploy_is_asked_too() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("dry_undeploy").await.unwrap();
+    let services = Services::shared().await;
+    let namespace = services.sandbox().east().namespace_for("dry_undeploy").await.unwrap();
     let design = Design::new().config_map("there", &namespace, &[]);
-    let client = pair.client().await;
+    let client = services.client().await;
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     let request = PlanRequest { operation: Operation::Undeploy.into(), ..dry(&design, &["east"]) };
     let asked = client.run(request.clone(), vec![]).await.unwrap();
@@ -301,14 +301,14 @@ async fn undeploy_is_asked_too() {
 
 #[tokio::test]
 async fn secret_values_are_masked_in_what_would_change() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("dry_secret").await.unwrap();
+    let services = Services::shared().await;
+    let namespace = services.sandbox().east().namespace_for("dry_secret").await.unwrap();
     let secret = |value: &str| {
         format!("{{metadata: {{namespace: {namespace}}}, stringData: {{key: {value}}}}}")
     };
     let design =
         Design::new().component("secret", ("v1", "Secret"), &[], &secret("canary-before-1"));
-    let client = pair.client().await;
+    let client = services.client().await;
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     let changed = design.text().replace("canary-before-1", "canary-after-22");
     let request = PlanRequest { dry_run: true, ..client::deploy(changed, &["east"]) };

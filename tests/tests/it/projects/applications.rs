@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    harness::{clusters::TestCluster, control_planes::heavy, objects::object, user::User},
+    harness::{control_planes::heavy, objects::object, user::User},
     sandbox::ControlPlane,
 };
 
@@ -49,7 +49,7 @@ async fn corpus_applications_live_as_one_project() {
     let team =
         Team::with(user, "platform".into(), &control_plane.clusters().iter().collect::<Vec<_>>())
             .await;
-    for api in team.clusters.iter().map(TestCluster::api) {
+    for api in &team.clusters {
         let nodes = api.send("GET", "/api/v1/nodes", &Value::Null).await.unwrap();
         let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
         api.edit(&node, json!({"labels": {"kubernetes.io/os": "linux"}})).await;
@@ -91,7 +91,7 @@ async fn corpus_applications_live_as_one_project() {
     project(&APPLICATIONS[1..]);
     team.run("deploy -y --prune --var version=new").await.ends(0, &["4 unchanged, 1 undeployed"]);
     team.run("undeploy -y").await.ends(0, &["4 undeployed"]);
-    for api in team.clusters.iter().map(TestCluster::api) {
+    for api in &team.clusters {
         for path in
             ["/apis/apps/v1/deployments", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"]
         {

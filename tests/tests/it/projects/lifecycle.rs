@@ -4,9 +4,9 @@ use switchyard_tests::{
     adapter::Adapter,
     fault::{Fault, Gate, Proxy, Rule, Seen},
     harness::{
+        clusters::cluster_with_controllers,
         manifests::{NEVER_READY, config_map},
         wait::LIMIT,
-        world::World,
     },
     programs::Program,
     sandbox::{Collector, Trace},
@@ -266,7 +266,7 @@ async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
             team.given("switchyard deploy -y && cp .kube/config direct").await;
             write_all(&team, "a b c", "2");
             team.project(&CHAIN, "");
-            let proxy = Proxy::before_scripted(team.clusters[0].proxy().scripted()).await.unwrap();
+            let proxy = Proxy::before_scripted(team.proxies[0].scripted()).await.unwrap();
             team.user.write(".kube/config", &proxy.kubeconfig().to_string());
             let path = format!("/configmaps/{name}");
             let gate = Gate::shut();
@@ -295,7 +295,7 @@ async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn member_of_one_namespace_deploys_and_prunes_and_so_does_a_server() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let team = Team::new("project-rights").await;
     for group in ["", "coordination.k8s.io"] {
         cluster.grant_in(&team.id, "member", &["*"], group, &["*"]).await.unwrap();
@@ -335,7 +335,7 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
     team.project(&CHAIN, "");
 
     team.run("deploy -y").await.ends(0, &["3 installed"]);
-    let proxy = team.clusters[0].proxy();
+    let proxy = &team.proxies[0];
     assert_eq!((proxy.dials(), proxy.count(|seen| seen.path == "/version")), (1, 1));
 
     team.user.set("KUBECONFIG", ".kube/config:down");

@@ -29,7 +29,7 @@ async fn refusal_by_the_webhook_of_a_need_is_unknown_if_that_need_changes() {
     team.run("deploy -y").await.ends(0, &[]);
     let denial = "admission webhook \"check.example.com\" denied the request: no";
     let denial = Canned::refusal(400, "", denial, Value::Null);
-    team.clusters[0].proxy().add(Rule::patch("/configmaps/", Fault::Respond(denial)));
+    team.proxies[0].add(Rule::patch("/configmaps/", Fault::Respond(denial)));
     team.write("b.yaml", &config_map("one", "2"));
 
     team.run("deploy --dry-run").await.ends(4, &["denied the request"]);
@@ -58,7 +58,7 @@ async fn kind_that_a_need_registers_late_is_waited_for() {
 #[tokio::test]
 async fn need_outlasts_the_pods_of_its_user_but_not_a_namespace_with_a_foreign_secret() {
     let team = Team::scripted("project-gone", &["east"]).await;
-    let proxy = team.clusters[0].proxy();
+    let proxy = &team.proxies[0];
     let cluster = proxy.scripted();
     let namespace = object("Namespace", "own", "");
     team.write("a.yaml", &config_map("server", "1"));

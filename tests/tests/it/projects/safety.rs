@@ -51,9 +51,9 @@ async fn undeploy_deletes_nothing_after_a_search_that_may_have_missed_an_object(
     let refusal = || Rule::get("/configmaps", Fault::Respond(Canned::recorded("right is missing")));
     let undeploy = "undeploy -y --prune --prune-at-most 1";
 
-    team.clusters[0].proxy().add(refusal().times(2));
+    team.proxies[0].add(refusal().times(2));
     team.run(undeploy).await.ends(3, &["would delete 2 objects"]);
-    team.clusters[0].proxy().add(refusal());
+    team.proxies[0].add(refusal());
     team.run(undeploy).await.ends(3, &["not all its objects are known"]);
 
     assert_eq!(team.modes(0, "one two").await, "1 1");
@@ -70,7 +70,7 @@ async fn prune_deletes_nothing_after_a_search_that_may_have_missed_an_object() {
 
     team.write("a.yaml", &config_map("one", "1"));
     let refusal = Fault::Respond(Canned::recorded("right is missing"));
-    team.clusters[0].proxy().add(Rule::get("/serviceaccounts", refusal));
+    team.proxies[0].add(Rule::get("/serviceaccounts", refusal));
     team.run("deploy -y --prune").await.ends(4, &["not all its left-overs are known"]);
     assert_eq!(team.modes(0, "one dropped").await, "1 1");
 }
@@ -210,7 +210,7 @@ async fn former_deployment_stays_on_a_cluster_where_its_successor_has_failed_wit
     team.run("deploy -y").await.ends(0, &[]);
 
     team.write("c.yaml", &(config_map("c", "1") + &INVALID.replace("web", "other")));
-    team.clusters[1].refuse_service("other");
+    team.proxies[1].refuse_service("other");
     team.project(&[TWO[0], "name: ID-c, manifests: c.yaml"], "");
     team.run("deploy -y --prune").await.ends(7, &["it stays on west"]);
 
@@ -325,7 +325,7 @@ async fn command_fails_if_a_need_has_died_while_its_dependent_started() {
     let set_ready = |name: &str, count: u32| {
         let path = format!("/apis/apps/v1/namespaces/{}/deployments/{name}", team.id);
         let available = if count > 0 { "True" } else { "False" };
-        team.clusters[0].proxy().scripted().edit(&path, |workload| {
+        team.proxies[0].scripted().edit(&path, |workload| {
             workload["status"] = json!({
                 "observedGeneration": 1,
                 "replicas": 1,
@@ -387,7 +387,7 @@ async fn environment_deletes_its_own_data_on_request_and_never_shared_data() {
     let mut team = Team::scripted("project-data", &["east"]).await;
     let has = |team: &Team, name: &str| {
         let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{name}", team.id);
-        team.clusters[0].proxy().scripted().get(&path).is_some()
+        team.proxies[0].scripted().get(&path).is_some()
     };
     team.write("a.yaml", &(config_map("common", "1") + &bound_claim("shared")));
     team.write("staging.yaml", &bound_claim("own"));

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Change, PlanRequest, Readiness, Verdict};
 use switchyard_tests::{
     client,
     fault::Seen,
-    harness::{design::Design, stage::Stage, user::User, wait::within, world::World},
+    harness::{design::Design, services::Services, stage::Stage, user::User, wait::within},
 };
 use tokio::time::sleep;
 
@@ -162,13 +162,13 @@ async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
 
 #[tokio::test]
 async fn status_written_right_after_the_object_counts_in_every_run() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("prompt").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("prompt").await.unwrap();
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let definition = client::deploy(crd(&group, "Engine", json!({})).to_string(), &["main"]);
-    let outcome = world.run(PlanRequest { name: namespace.clone(), ..definition }).await;
+    let outcome = services.run(PlanRequest { name: namespace.clone(), ..definition }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
-    let engines = api(world.cluster(), &group, "Engine", &namespace).await;
+    let engines = api(services.cluster(), &group, "Engine", &namespace).await;
     let versions = Design::new();
     for size in 1..=4 {
         let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
@@ -188,9 +188,9 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
             let status = Patch::Merge(json!({"status": {"phase": "Ready", "size": size}}));
             engines.patch_status("engine", &PatchParams::default(), &status).await.unwrap();
         };
-        let (outcome, ()) = tokio::join!(world.run(requiring(&design, 110)), controller);
+        let (outcome, ()) = tokio::join!(services.run(requiring(&design, 110)), controller);
         says(&outcome, "engine", Readiness::Ready, &[]);
-        says(&world.run(requiring(&design, 110)).await, "engine", Readiness::Ready, &[]);
+        says(&services.run(requiring(&design, 110)).await, "engine", Readiness::Ready, &[]);
     }
 }
 

@@ -13,8 +13,8 @@ use switchyard_tests::{
         outcomes::changed,
         request::manifests,
         stage::{Stage, controlled_stage, create_owned},
+        team::Team,
         wait::eventually,
-        workspace::ScriptedCase,
     },
 };
 use tokio::time::{Instant, sleep};
@@ -27,22 +27,22 @@ fn atomic(options: &mut RunOptions) {
 
 #[tokio::test]
 async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune() {
-    let case = ScriptedCase::on_loopback().await;
-    let web = workload(&case.object("Deployment", "web"), "v1", &[]);
-    let old = case.object("ConfigMap", "old");
-    let gate = with(&workload(&case.object("Deployment", "gate"), "v1", &[]), "spec paused", true);
+    let team = Team::scripted_with_controllers().await;
+    let web = workload(&team.object("Deployment", "web"), "v1", &[]);
+    let old = team.object("ConfigMap", "old");
+    let gate = with(&workload(&team.object("Deployment", "gate"), "v1", &[]), "spec paused", true);
     let hook = with(
-        &case.object("ConfigMap", "after"),
+        &team.object("ConfigMap", "after"),
         "metadata annotations",
         json!({"helm.sh/hook": "post-upgrade"}),
     );
-    case.run("deploy", &[&web, &old]).await.ends(0, &[]);
+    team.run_with("deploy", &[&web, &old]).await.ends(0, &[]);
 
-    let mut going = case.start("deploy --wait --prune", &[&web, &gate, &hook]).await;
+    let mut going = team.start_with("deploy --wait --prune", &[&web, &gate, &hook]).await;
     going.until("/web  main").await;
-    eventually("the second Deployment", async || case.has(&gate)).await;
-    case.delete(&web).await;
-    case.edit(&gate, |gate| gate["spec"]["paused"] = false.into());
+    eventually("the second Deployment", async || team.is_stored(&gate)).await;
+    team.api.remove(&path(&web)).await;
+    team.edit_stored(&gate, |gate| gate["spec"]["paused"] = false.into());
 
     let said = [
         "was ready before",
@@ -51,7 +51,7 @@ async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune(
         "1 not ready",
     ];
     going.end().await.ends(4, &said);
-    assert!(case.has(&old) && !case.has(&hook));
+    assert!(team.is_stored(&old) && !team.is_stored(&hook));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,14 +4,10 @@
 use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
 use switchyard_tests::harness::{
-    objects::{in_shop, with, workload},
+    objects::{annotated, in_shop, workload},
     request::manifests,
     stage::{controlled_stage, exists},
 };
-
-fn annotated(object: &Value, annotations: Value) -> Value {
-    with(object, "metadata annotations", annotations)
-}
 
 /// Returns a database and an application that comes after it, once for each kind of annotation.
 fn ordered_pairs(image: &str) -> [(Value, Value); 2] {

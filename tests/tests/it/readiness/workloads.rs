@@ -8,7 +8,10 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Fault, Proxy, Rule},
-    harness::{controllers::reconcile, design::Design, stage::Stage, wait::within, world::World},
+    harness::{
+        clusters::DEPLOYER, controllers::reconcile, design::Design, services::Services,
+        stage::Stage, wait::within,
+    },
     sandbox::Credential,
 };
 use tokio::time::{Instant, sleep};
@@ -25,14 +28,14 @@ fn nowhere(workload: &str) -> String {
 
 /// Deploys a design, and cancels the wait once the progress of each component has had its texts.
 /// Asserts that its result has them too.
-async fn is_late(world: &World, design: &Design, wanted: &[(&str, &[&str])]) {
-    let client = world.client().await;
+async fn is_late(services: &Services, design: &Design, wanted: &[(&str, &[&str])]) {
+    let client = services.client().await;
     let plan = client.plan(waiting(design, 110)).await.unwrap();
     let step_id = |component: &str| plan.step(component).unwrap().id.clone();
     let mut awaited: BTreeMap<_, _> =
         wanted.iter().map(|(component, texts)| (step_id(component), *texts)).collect();
 
-    let mut execution = client.execute(plan, world.access()).await.unwrap();
+    let mut execution = client.execute(plan, services.access()).await.unwrap();
     while !awaited.is_empty() {
         let event = within(execution.next()).await.unwrap();
         let event = event.unwrap_or_else(|| panic!("no progress has said {awaited:?}")).event;
@@ -51,10 +54,10 @@ async fn is_late(world: &World, design: &Design, wanted: &[(&str, &[&str])]) {
 
 #[tokio::test]
 async fn late_workload_says_why_and_only_then_are_pods_read() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("late").await.unwrap();
-    let full = world.cluster().namespace_for("quota").await.unwrap();
-    let quotas = api(world.cluster(), "", "ResourceQuota", &full).await;
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("late").await.unwrap();
+    let full = services.cluster().namespace_for("quota").await.unwrap();
+    let quotas = api(services.cluster(), "", "ResourceQuota", &full).await;
     let quota = json!({
         "apiVersion": "v1",
         "kind": "ResourceQuota",
@@ -70,9 +73,9 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
         .component("web", deployment, &[], &nowhere(&workload(&namespace, "")))
         .component("api", deployment, &[], &workload(&full, ""))
         .component("db", set, &[], &workload(&full, ", serviceName: db"));
-    world.run(client::deploy(design.text(), &["main"])).await;
+    services.run(client::deploy(design.text(), &["main"])).await;
     let reads_pods = || {
-        let requests = world.cluster().audit().unwrap();
+        let requests = services.cluster().audit().unwrap();
         requests.iter().any(|event| {
             event.user.username == "sandbox-admin"
                 && event.verb == "list"
@@ -86,7 +89,7 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
         ("api", &["exceeded quota"]),
         ("db", &["exceeded quota"]),
     ];
-    is_late(world, &design, &wanted).await;
+    is_late(services, &design, &wanted).await;
     assert!(reads_pods());
 }
 
@@ -120,22 +123,22 @@ async fn wait_that_runs_out_says_what_the_pods_show_at_its_end() {
 
 #[tokio::test]
 async fn repaired_deployment_is_not_judged_by_its_former_failure() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("repaired").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("repaired").await.unwrap();
     let versions = Design::new();
     let design =
         |spec: &str| versions.next_version().component("web", ("apps/v1", "Deployment"), &[], spec);
     let working = workload(&namespace, ", replicas: 2");
     let broken = nowhere(&workload(&namespace, ", replicas: 2, progressDeadlineSeconds: 1"));
-    says(&world.run(waiting(&design(&working), 110)).await, "web", Readiness::Ready, &[]);
-    let outcome = world.run(waiting(&design(&broken), 110)).await;
+    says(&services.run(waiting(&design(&working), 110)).await, "web", Readiness::Ready, &[]);
+    let outcome = services.run(waiting(&design(&broken), 110)).await;
     says(&outcome, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
 
     let mut request = waiting(&design(&working), 110);
     let options = request.options.get_or_insert_default();
     options.require_ready = true;
     options.set_on_failure(OnFailure::RollBack);
-    let outcome = world.run(request).await;
+    let outcome = services.run(request).await;
     assert_eq!(
         (outcome.verdict(), outcome.outcomes()["web"]),
         (Verdict::Succeeded, Outcome::Succeeded),
@@ -148,39 +151,39 @@ async fn repaired_deployment_is_not_judged_by_its_former_failure() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_that_stays_on_an_unwanted_revision_is_named() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("revision").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("revision").await.unwrap();
     let versions = Design::new();
     let design =
         |spec: &str| versions.next_version().component("db", ("apps/v1", "StatefulSet"), &[], spec);
     let working = workload(&namespace, ", serviceName: db");
-    is_late(world, &design(&nowhere(&working)), &[("db", &["pod db-0: Unschedulable"])]).await;
+    is_late(services, &design(&nowhere(&working)), &[("db", &["pod db-0: Unschedulable"])]).await;
     let advice = format!("kubectl delete pod -n {namespace} db-0");
-    is_late(world, &design(&working), &[("db", &["no longer wanted", &advice])]).await;
+    is_late(services, &design(&working), &[("db", &["no longer wanted", &advice])]).await;
 
-    api(world.cluster(), "", "Pod", &namespace)
+    api(services.cluster(), "", "Pod", &namespace)
         .await
         .delete("db-0", &Default::default())
         .await
         .unwrap();
-    says(&world.run(waiting(&design(&working), 110)).await, "db", Readiness::Ready, &[]);
+    says(&services.run(waiting(&design(&working), 110)).await, "db", Readiness::Ready, &[]);
 }
 
 #[tokio::test]
 async fn missing_right_to_read_ends_the_wait_and_is_named() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("may-not-read").await.unwrap();
-    let (token, user) = World::DEPLOYER;
-    world
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("may-not-read").await.unwrap();
+    let (token, user) = DEPLOYER;
+    services
         .cluster()
         .grant_in(&namespace, user, &["patch", "create"], "apps", &["replicasets"])
         .await
         .unwrap();
     let design =
         Design::new().component("web", ("apps/v1", "ReplicaSet"), &[], &workload(&namespace, ""));
-    let kubeconfig = world.cluster().kubeconfig(Credential::Token(token.into()));
+    let kubeconfig = services.cluster().kubeconfig(Credential::Token(token.into()));
     // Longer than the test's limit, so only the refusal can end the wait.
-    let outcome = world
+    let outcome = services
         .run_with(waiting(&design, 600), vec![client::kubeconfig("main", kubeconfig.to_string())])
         .await;
 
@@ -189,20 +192,20 @@ async fn missing_right_to_read_ends_the_wait_and_is_named() {
 
 #[tokio::test]
 async fn stateful_set_is_not_ready_before_its_min_ready_seconds() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("min-ready").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("min-ready").await.unwrap();
     let set = workload(&namespace, ", serviceName: db, minReadySeconds: 3600");
     let design = Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &set);
 
-    is_late(world, &design, &[("db", &["0 of 1 replicas are available"])]).await;
+    is_late(services, &design, &[("db", &["0 of 1 replicas are available"])]).await;
 }
 
 #[tokio::test]
 async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misses_it() {
-    let world = World::shared().await;
+    let services = Services::with_controllers().await;
     for is_missed in [false, true] {
-        let namespace = world.cluster().namespace_for("ttl").await.unwrap();
-        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        let namespace = services.cluster().namespace_for("ttl").await.unwrap();
+        let proxy = Proxy::before(services.cluster()).await.unwrap();
         if is_missed {
             proxy.add(Rule::watch("/jobs", Fault::Ignore).times(1));
         }
@@ -219,7 +222,7 @@ async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misse
             &nowhere(&job(", activeDeadlineSeconds: 1")),
         );
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
-        let outcome = world.run_with(requiring(&design, 60), access).await;
+        let outcome = services.run_with(requiring(&design, 60), access).await;
 
         says(&outcome, "good", Readiness::Ready, &[]);
         says(&outcome, "bad", Readiness::Stalled, &["DeadlineExceeded"]);
@@ -253,9 +256,9 @@ async fn workload_without_the_label_is_seen_to_become_ready() {
 
 #[tokio::test]
 async fn adopted_workload_is_seen_to_be_ready_after_the_rollback_has_removed_its_label() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("unlabelled").await.unwrap();
-    let deployments = api(world.cluster(), "apps", "Deployment", &namespace).await;
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("unlabelled").await.unwrap();
+    let deployments = api(services.cluster(), "apps", "Deployment", &namespace).await;
     let theirs = Patch::Apply(deployment_of_others(&namespace, "adopted"));
     deployments.patch("adopted", &PatchParams::apply("test"), &theirs).await.unwrap();
 
@@ -266,7 +269,7 @@ async fn adopted_workload_is_seen_to_be_ready_after_the_rollback_has_removed_its
     options.force_conflicts = true;
     options.set_existing(Existing::Adopt);
     options.set_on_failure(OnFailure::RollBack);
-    let outcome = world.run(request).await;
+    let outcome = services.run(request).await;
 
     let restored = &outcome.result("adopted").unwrap().rolled_back;
     assert_eq!(restored[0].readiness(), Readiness::Ready, "{:#?}", outcome.results);
@@ -290,8 +293,8 @@ fn deployment_of_others(namespace: &str, name: &str) -> Value {
 
 #[tokio::test]
 async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_something_else() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("mended").await.unwrap();
+    let services = Services::with_controllers().await;
+    let namespace = services.cluster().namespace_for("mended").await.unwrap();
     let web = workload(&namespace, ", progressDeadlineSeconds: 1");
     let web = web.replace("containers:", "serviceAccountName: account, containers:");
     let versions = Design::new();
@@ -306,7 +309,7 @@ async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_somethi
         )
     };
     says(
-        &world.run(waiting(&design(), 110)).await,
+        &services.run(waiting(&design(), 110)).await,
         "web",
         Readiness::Stalled,
         &["ProgressDeadlineExceeded"],
@@ -314,7 +317,7 @@ async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_somethi
 
     // A dependent cannot repair it, since it comes after the wait.
     let outcome =
-        world.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
+        services.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
     says(&outcome, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
     assert_eq!(target(&outcome, "web").change(), Change::Unchanged);
     let has_waited = outcome
@@ -327,7 +330,7 @@ async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_somethi
     let mut request =
         requiring(&design().component("account", ("v1", "ServiceAccount"), &[], &account), 110);
     request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
-    let outcome = world.run(request).await;
+    let outcome = services.run(request).await;
     says(&outcome, "web", Readiness::Ready, &[]);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
 }

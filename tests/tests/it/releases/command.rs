@@ -3,11 +3,10 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use switchyard_tests::harness::{
-    api::Api,
+    clusters::cluster_with_controllers,
     objects::{object, with},
     recordings::{self, VARYING, replay},
     user::User,
-    world::World,
 };
 
 use super::since;
@@ -16,7 +15,7 @@ use super::since;
 const FIRST: &str = "b525fc5";
 
 async fn user(name: &str) -> User {
-    let user = recordings::user(name, &[("main", World::shared().await.cluster())]).await;
+    let user = recordings::user(name, &[("main", cluster_with_controllers().await)]).await;
     recordings::install_programs(&user).await;
     user
 }
@@ -36,7 +35,7 @@ async fn exit_codes_and_json_are_those_of_the_last_release() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn history_has_every_run_and_event_and_its_plans_deploy() {
-    let api = Api::of(World::shared().await.cluster()).await;
+    let api = cluster_with_controllers().await.api().await;
     for release in since(FIRST) {
         let user = user("stored").await;
         recordings::copy_store(&user, &format!("tests/releases/{release}/runs.db"));

@@ -11,14 +11,14 @@ use switchyard_proto::{
 };
 use switchyard_tests::{
     harness::{
-        api::Api,
+        api::ClusterApi,
+        clusters::cluster_with_controllers,
         objects::{lease, text, with},
         recordings::{self, replay},
         repository::read,
         request::Request,
         user::User,
         wait::eventually,
-        world::World,
     },
     sandbox::Sandbox,
 };
@@ -34,7 +34,7 @@ fn is_before_format_3(release: &str) -> bool {
 /// What a release left of `tests/releases/design.json`, under an id and in a namespace of the
 /// test's own.
 struct Stored {
-    api: Api,
+    api: ClusterApi,
     namespace: String,
     design: Value,
     /// ConfigMap, Deployment, claim, and a protected Namespace.
@@ -66,8 +66,8 @@ fn move_listed_objects(lease: &mut Value, namespace: &str) {
 
 impl Stored {
     async fn by(release: &str, id_of_name: fn(&str) -> String) -> Self {
-        let cluster = World::shared().await.cluster();
-        let api = Api::of(cluster).await;
+        let cluster = cluster_with_controllers().await;
+        let api = cluster.api().await;
         let namespace = cluster.namespace_for("stored").await.unwrap();
         let id = id_of_name(&namespace);
         let file = |name: &str| fixture(name, &namespace, &id);
@@ -110,7 +110,7 @@ async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() 
         let stored = Stored::by(release, |name| derived::id(name, "")).await;
         let name = &stored.namespace;
         let id = derived::id(&stored.namespace, "");
-        let user = User::new(&World::shared().await.cluster().kubeconfig_admin().to_string());
+        let user = User::new(&cluster_with_controllers().await.kubeconfig_admin().to_string());
 
         let status = user.run(&format!("switchyard status {name}")).await;
         // Before format 4, a Lease has no name of a deployment.
@@ -225,7 +225,7 @@ async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copi
     for release in RELEASES {
         let mut stored = Stored::by(release, str::to_owned).await;
         let [settings, web, data, space] = &stored.objects;
-        let elsewhere = World::shared().await.cluster().namespace_for("copy").await.unwrap();
+        let elsewhere = cluster_with_controllers().await.namespace_for("copy").await.unwrap();
         let copy = with(&with(settings, "metadata namespace", elsewhere), "metadata name", "copy");
         stored.api.restore(&copy).await.unwrap();
         stored.design["components"].as_array_mut().unwrap().remove(2);
@@ -264,8 +264,8 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn shared_object_passes_to_its_user_and_goes_with_it() {
     for release in since("b525fc5") {
-        let cluster = World::shared().await.cluster();
-        let api = Api::of(cluster).await;
+        let cluster = cluster_with_controllers().await;
+        let api = cluster.api().await;
         let name = cluster.namespace_for("shared").await.unwrap();
         let shared: Value =
             fixture(&format!("{release}/shared.json"), &name, &name).parse().unwrap();
@@ -289,7 +289,7 @@ async fn shared_object_passes_to_its_user_and_goes_with_it() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revisions_and_recorded_hooks_are_read_used_and_removed() {
     let cluster = Sandbox::shared().await.unwrap().east();
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     for release in since("a56267d") {
         let name = format!("revisions-{release}");
         let objects = recordings::restore(

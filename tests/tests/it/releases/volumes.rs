@@ -9,7 +9,6 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client::Client,
     harness::{
-        api::Api,
         recordings::{self, FIRST_VERSION, SECOND_VERSION, STORE},
         user::User,
     },
@@ -23,7 +22,7 @@ use super::since;
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stored_runs_and_open_rollouts_spare_bound_claims() {
     let cluster = Sandbox::shared().await.unwrap().east();
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     for release in since("8315666e") {
         let folder = format!("tests/releases/{release}/volumes");
         let namespace = format!("volumes-{release}");

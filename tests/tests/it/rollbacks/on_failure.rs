@@ -247,13 +247,7 @@ async fn failure_on_one_cluster_reverts_both() {
     );
     for cluster in [&design.stage.east, &design.stage.west] {
         for name in ["a", "b"] {
-            assert!(
-                design
-                    .stage
-                    .read(cluster, &design.stage.path("v1/configmaps", name))
-                    .await
-                    .is_none()
-            );
+            assert!(cluster.api().read(&design.stage.path("v1/configmaps", name)).await.is_none());
         }
     }
 }

@@ -10,8 +10,8 @@ use switchyard_tests::harness::{
     objects::{with, workload},
     random::Dice,
     seeds::seeds,
+    team::Team,
     wait::eventually,
-    workspace::Case,
 };
 
 /// A field that a version may declare: the kind of its object, its keys, and its values. A key such
@@ -59,9 +59,9 @@ fn value((.., values): Field, index: usize) -> Value {
     serde_json::from_str(values[index]).unwrap()
 }
 
-fn objects_of(case: &Case, version: &Version, image: &str) -> [Value; 2] {
-    let config = with(&case.object("ConfigMap", "settings"), "data image", image);
-    let mut web = workload(&case.object("Deployment", "web"), image, &[&config]);
+fn objects_of(team: &Team, version: &Version, image: &str) -> [Value; 2] {
+    let config = with(&team.object("ConfigMap", "settings"), "data image", image);
+    let mut web = workload(&team.object("Deployment", "web"), image, &[&config]);
     web["spec"].as_object_mut().unwrap().remove("replicas");
     let mut objects = [config, web];
     for ((kind, keys, _), value) in version {
@@ -71,8 +71,8 @@ fn objects_of(case: &Case, version: &Version, image: &str) -> [Value; 2] {
     objects
 }
 
-async fn live_values(case: &Case, objects: &[Value; 2]) -> Version {
-    let mut live = [case.live(&objects[0]).await, case.live(&objects[1]).await];
+async fn live_values(team: &Team, objects: &[Value; 2]) -> Version {
+    let mut live = [team.live(&objects[0]).await, team.live(&objects[1]).await];
     let mut value = |(kind, keys, _): Field| {
         place(live.iter_mut().find(|one| one["kind"] == kind).unwrap(), keys).clone()
     };
@@ -80,8 +80,8 @@ async fn live_values(case: &Case, objects: &[Value; 2]) -> Version {
 }
 
 /// Sets or removes a field as `kubectl edit` does, or as `kubectl scale` and an autoscaler do.
-async fn set_field(case: &Case, field: Field, value: &Value) {
-    let namespace = &case.id;
+async fn set_field(team: &Team, field: Field, value: &Value) {
+    let namespace = &team.id;
     let web = format!("/apis/apps/v1/namespaces/{namespace}/deployments/web");
     let path = match field {
         REPLICAS => format!("{web}/scale"),
@@ -89,12 +89,12 @@ async fn set_field(case: &Case, field: Field, value: &Value) {
         _ => format!("/api/v1/namespaces/{namespace}/configmaps/settings"),
     };
     eventually("an update without a conflict", async || {
-        let mut object = case.api.send("GET", &path, &Value::Null).await.unwrap();
+        let mut object = team.api.send("GET", &path, &Value::Null).await.unwrap();
         let (parent, key) = field.1.rsplit_once(' ').unwrap();
         let parent = place(&mut object, parent);
         parent[key] = value.clone();
         parent.as_object_mut().unwrap().retain(|_, member| !member.is_null());
-        case.api
+        team.api
             .send("PUT", &path, &object)
             .await
             .inspect_err(|code| assert_eq!(*code, 409))
@@ -105,7 +105,7 @@ async fn set_field(case: &Case, field: Field, value: &Value) {
 
 /// Returns what is wrong after the history with this seed.
 async fn play(seed: u64) -> Vec<String> {
-    let case = Case::new(&format!("third-party-{seed}")).await;
+    let team = Team::new(&format!("third-party-{seed}")).await;
     let mut dice = Dice(seed);
     let mut first = Version::new();
     let mut second = Version::new();
@@ -119,13 +119,14 @@ async fn play(seed: u64) -> Vec<String> {
         first.extend(declared.map(|value| (field, value)));
         second.extend(next.map(|value| (field, value)));
     }
-    let [config, web] = &objects_of(&case, &first, "v1");
-    case.run("deploy", &[config, web]).await.ends(0, &[]);
-    let objects = objects_of(&case, &second, "v2");
-    let before = live_values(&case, &objects).await;
-    let blocker = workload(&case.object("Deployment", "blocker"), "never", &[]);
-    let mut going =
-        case.start("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker]).await;
+    let [config, web] = &objects_of(&team, &first, "v1");
+    team.run_with("deploy", &[config, web]).await.ends(0, &[]);
+    let objects = objects_of(&team, &second, "v2");
+    let before = live_values(&team, &objects).await;
+    let blocker = workload(&team.object("Deployment", "blocker"), "never", &[]);
+    let mut going = team
+        .start_with("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker])
+        .await;
     going.until("/web  main").await;
 
     let mut edits = Version::new();
@@ -134,15 +135,15 @@ async fn play(seed: u64) -> Vec<String> {
         if (field == REPLICAS || first.get(&field) == second.get(&field)) && dice.percent(50) {
             let removes = field != REPLICAS && dice.percent(25);
             let edit = if removes { Value::Null } else { value(field, 2 + dice.below(2)) };
-            set_field(&case, field, &edit).await;
+            set_field(&team, field, &edit).await;
             edits.insert(field, edit);
         }
     }
-    let left = live_values(&case, &objects).await;
+    let left = live_values(&team, &objects).await;
     going.interrupt();
     let ran = going.end().await;
 
-    let after = live_values(&case, &objects).await;
+    let after = live_values(&team, &objects).await;
     let expected =
         |field: &Field| if edits.contains_key(field) { &left[field] } else { &before[field] };
     let wrong = FIELDS.iter().filter(|field| after[*field] != *expected(field));
@@ -152,7 +153,7 @@ async fn play(seed: u64) -> Vec<String> {
         })
         .collect();
     if !ran.out.contains("cancelled, rolled back in")
-        || switchyard_tests::harness::objects::image(&case.live(web).await) != "v1"
+        || switchyard_tests::harness::objects::image(&team.live(web).await) != "v1"
     {
         wrong.push(format!("seed {seed}: {}", ran.out));
     }

@@ -7,12 +7,12 @@ use switchyard_proto::v1::{OnFailure, Outcome, Readiness, SummaryRow, Verdict};
 use switchyard_tests::{
     client,
     harness::{
-        api::Api,
+        clusters::cluster_with_controllers,
         design::design,
-        objects::{object, with},
+        objects::{config_map_with, object, with},
         request::Request,
+        services::Services,
         wait::{LIMIT, RUNS_OUT, within},
-        world::World,
     },
     plan::Draft,
 };
@@ -33,12 +33,7 @@ fn broken(after: &Value) -> Value {
 }
 
 fn config_map(name: &str, namespace: &str, data: Value) -> Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": namespace},
-        "data": data,
-    })
+    with(&config_map_with(name, data), "metadata namespace", namespace)
 }
 
 fn row<'a>(outcome: &'a client::Outcome, name: &str) -> &'a SummaryRow {
@@ -46,7 +41,7 @@ fn row<'a>(outcome: &'a client::Outcome, name: &str) -> &'a SummaryRow {
 }
 
 async fn workload(kind: &str, test: &str) -> (String, Value) {
-    let namespace = World::shared().await.cluster().namespace_for(test).await.unwrap();
+    let namespace = cluster_with_controllers().await.namespace_for(test).await.unwrap();
     let web = with(&with(&object("Deployment", "web", ""), "kind", kind), "spec replicas", 1);
     (namespace.clone(), with(&web, "metadata namespace", namespace))
 }
@@ -64,7 +59,7 @@ async fn restored_workload_is_waited_for() {
         (result.outcome(), result.rolled_back[0].readiness()),
         (Outcome::RolledBack, Readiness::Ready)
     );
-    let live = Api::of(World::shared().await.cluster()).await.get(&web).await.unwrap();
+    let live = cluster_with_controllers().await.api().await.get(&web).await.unwrap();
     assert_eq!(live["status"]["observedGeneration"], live["metadata"]["generation"]);
 }
 
@@ -92,7 +87,7 @@ async fn stateful_set_whose_pod_stays_on_the_bad_revision_is_reported_as_not_rea
 
 #[tokio::test]
 async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let id = cluster.namespace_for("restored-version").await.unwrap();
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "elsewhere"});
     let old = json!({
@@ -107,7 +102,7 @@ async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
         "spec behavior scaleDown selectPolicy",
         "Min",
     );
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     let before = api.get(&new).await.unwrap();
 
     let request = Request::of(&design(&id, &[&new, &broken(&new)]));
@@ -122,7 +117,7 @@ async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
 
 #[tokio::test]
 async fn change_that_cannot_be_undone_is_not_called_rolled_back() {
-    let id = World::shared().await.cluster().namespace_for("restored-never").await.unwrap();
+    let id = cluster_with_controllers().await.namespace_for("restored-never").await.unwrap();
     let old = with(
         &with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()),
         "data a",
@@ -142,7 +137,7 @@ async fn change_that_cannot_be_undone_is_not_called_rolled_back() {
 
 #[tokio::test]
 async fn fields_that_were_taken_over_and_removed_go_back_to_their_manager() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let id = cluster.namespace_for("restored-taken").await.unwrap();
     let ours = with(
         &with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()),
@@ -180,8 +175,8 @@ async fn fields_that_were_taken_over_and_removed_go_back_to_their_manager() {
 /// The planner converts `stringData` to `data`, so this test builds its own plans.
 #[tokio::test]
 async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_editor_back() {
-    let world = World::shared().await;
-    let id = world.cluster().namespace_for("restored-string-data").await.unwrap();
+    let services = Services::with_controllers().await;
+    let id = services.cluster().namespace_for("restored-string-data").await.unwrap();
     let plan = |token: &str| {
         let secret = json!({
             "apiVersion": "v1",
@@ -192,12 +187,12 @@ async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_
         Draft::on(&["main"]).design(&id).apply("s", &[], &secret)
     };
     let run = async |plan: Draft| {
-        let run = world.client().await.execute(plan.seal(), world.access()).await.unwrap();
+        let run = services.client().await.execute(plan.seal(), services.access()).await.unwrap();
         within(run.finish()).await.unwrap()
     };
     assert_eq!(run(plan("first")).await.verdict(), Verdict::Succeeded);
 
-    let secrets = kube::Api::<Secret>::namespaced(world.cluster().client().await.unwrap(), &id);
+    let secrets = kube::Api::<Secret>::namespaced(services.cluster().client().await.unwrap(), &id);
     let edit = Patch::Merge(json!({"stringData": {"token": "edited"}}));
     let before = secrets.patch("s", &PatchParams::default(), &edit).await.unwrap();
 
@@ -213,7 +208,7 @@ async fn key_of_a_secret_that_string_data_has_overwritten_gets_the_value_of_its_
 
 #[tokio::test]
 async fn last_key_of_a_map_comes_back_although_somebody_has_applied_the_map_as_empty() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let id = cluster.namespace_for("restored-empty").await.unwrap();
     let empty = config_map("c", &id, json!({}));
     Request::of(&design(&id, &[&with(&empty, "data a", "1")])).run(Verdict::Succeeded).await;
@@ -231,7 +226,7 @@ async fn last_key_of_a_map_comes_back_although_somebody_has_applied_the_map_as_e
 
 #[tokio::test]
 async fn field_that_the_run_has_only_come_to_share_belongs_to_its_editor_alone_again() {
-    let cluster = World::shared().await.cluster();
+    let cluster = cluster_with_controllers().await;
     let id = cluster.namespace_for("restored-shared").await.unwrap();
     let ours = config_map("c", &id, json!({"a": "1"}));
     Request::of(&design(&id, &[&ours])).run(Verdict::Succeeded).await;

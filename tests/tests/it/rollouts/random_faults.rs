@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::TryStreamExt as _;
 use switchyard_proto::v1::{
     self, RolloutClusterState, RolloutState, StageState, watch_rollout_response::Event,
@@ -172,8 +171,7 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
         .out
         .clone();
     // Its next check would fail the cluster, and roll it back.
-    let deletion = http::Request::delete("/api/v1/namespaces/woken/configmaps/one");
-    assert_eq!(site.proxies[0].bypass(deletion.body(Bytes::new()).unwrap()).await.code(), 200);
+    site.proxies[0].api().remove("/api/v1/namespaces/woken/configmaps/one").await;
     site.proxies[0].forget();
     former.resume(0);
     assert!(!within(rollout.until(|_| false)).await.unwrap());

@@ -17,12 +17,13 @@ use switchyard_tests::{
     client::{self, Client, Outcome, PlanParts},
     fault::{Fault, Proxy, Rule},
     harness::{
+        clusters::cluster_with_controllers,
         control_planes::heavy,
         design::Design,
         random::Dice,
         seeds::seeds,
+        services::Services,
         wait::{LIMIT, eventually, wait_for},
-        world::World,
     },
     programs::{Program, Running},
 };
@@ -108,7 +109,7 @@ fn versions(space: &str) -> [Design; 2] {
 
 impl Trial {
     async fn new() -> Self {
-        let world = World::shared().await;
+        let services = Services::with_controllers().await;
         let space = format!("crash-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
         let [first, second] = versions(&space);
         let id = first.id();
@@ -123,7 +124,7 @@ impl Trial {
         let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..second.clone() };
         let mut plans = Vec::new();
         for request in [client::deploy(first.text(), &["main"]), second, undeploy] {
-            plans.push(world.client().await.plan(request).await.unwrap());
+            plans.push(services.client().await.plan(request).await.unwrap());
         }
         let collections = [
             "/api/v1/namespaces",
@@ -135,7 +136,7 @@ impl Trial {
             &format!("/apis/{space}.example/v1/gadgets"),
         ];
         let collections = collections.map(str::to_owned).into();
-        let proxy = Proxy::before(world.cluster()).await.unwrap();
+        let proxy = Proxy::before(services.cluster()).await.unwrap();
         let mut trial = Self { id, proxy, plans, collections, wanted: Vec::new() };
         trial.wanted = trial.undisturbed().await;
         trial
@@ -212,11 +213,8 @@ impl Trial {
         // `locks::lock_of_a_dead_executor_ends_by_itself` is about that.
         if let Some(lease) = self.lease().await {
             let path = format!("{LEASES}/{}", lease["metadata"]["name"].as_str().unwrap());
-            let patch = json!({"spec": {"leaseDurationSeconds": 1}}).to_string().into_bytes();
-            let request =
-                http::Request::patch(path).header("content-type", "application/merge-patch+json");
-            let client = World::shared().await.cluster().client().await.unwrap();
-            client.request::<Value>(request.body(patch).unwrap()).await.unwrap();
+            let patch = json!({"spec": {"leaseDurationSeconds": 1}});
+            cluster_with_controllers().await.api().await.write("PATCH", &path, &patch).await;
         }
     }
 
@@ -278,13 +276,9 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 
 /// Lists objects without the proxy. A kind that is not served has none.
 async fn list(path: &str) -> Vec<Value> {
-    let client = World::shared().await.cluster().client().await.unwrap();
-    let request = http::Request::get(path).body(Vec::new()).unwrap();
-    match client.request::<Value>(request).await {
-        Ok(mut list) => std::mem::take(list["items"].as_array_mut().unwrap()),
-        Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
-        Err(error) => panic!("{path} cannot be listed: {error}"),
-    }
+    let api = cluster_with_controllers().await.api().await;
+    let Some(mut list) = api.read(path).await else { return Vec::new() };
+    std::mem::take(list["items"].as_array_mut().unwrap())
 }
 
 /// Removes from an object what differs between two objects that were made alike: uid, resource

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     harness::{
-        api::Api,
         objects::{object, with},
         wait::eventually,
     },
@@ -32,7 +31,7 @@ struct Call {
 /// Makes an API server call a webhook whose backend hangs up at once.
 async fn call_webhook(backend: Backend) -> Call {
     let cluster = Sandbox::shared().await.unwrap().west();
-    let api = Api::of(cluster).await;
+    let api = cluster.api().await;
     let namespace = cluster.namespace_for("loopback").await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -8,6 +8,7 @@ use regex::Regex;
 use serde_json::{Value, json};
 use switchyard_tests::{
     fault::{Canned, Proxy},
+    harness::objects::{config_map_with, with},
     sandbox::{ControlPlane, Sandbox},
     scripted::{
         ScriptedCluster,
@@ -104,12 +105,7 @@ async fn send(
 }
 
 fn config_map(name: &str, data: Value) -> Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": name, "labels": {"example.com/name": name}},
-        "data": data,
-    })
+    with(&config_map_with(name, data), "metadata labels", json!({"example.com/name": name}))
 }
 
 async fn apply_and_list(transcript: &mut Transcript, namespace: &str) {

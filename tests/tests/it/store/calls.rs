@@ -12,12 +12,15 @@ use switchyard_service::status::{ErrorReason, reason_and_message};
 use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
-    harness::wait::{eventually, within},
+    harness::{
+        outcomes::refused,
+        wait::{eventually, within},
+    },
 };
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::fixture::{Stage, Store, TERM, begin, check, connect, get, refused};
+use super::fixture::{Stage, Store, TERM, begin, check, connect, get};
 
 #[tokio::test]
 async fn calls_without_a_store() {

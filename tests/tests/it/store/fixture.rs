@@ -2,23 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
     self, GetRunRequest, GetRunResponse, OnDisconnect, Start, execute_request::Part,
     execute_response::Event,
 };
-use switchyard_service::status::{ErrorReason, reason_of};
 use switchyard_tests::{
     client::{self, Client, Execution, Outcome},
-    fault::{Fault, Gate, Network, Proxy, Rule},
+    fault::{Fault, Gate, Proxy, Rule},
     fleet::{self, Fleet, KeyFile, Watcher},
-    harness::wait::within,
+    harness::{
+        api::ClusterApi,
+        clusters::{namespace_on_both, scripted},
+        wait::within,
+    },
     plan::Draft,
     programs::{Preparation, Program},
     relay::Relay,
     sandbox::{Cluster, Folder, Postgres, Sandbox},
-    scripted::ScriptedCluster,
 };
 use tonic::Status;
 
@@ -83,8 +84,8 @@ impl Stage {
         term: Option<u64>,
         flags: &[&str],
     ) -> Option<Self> {
-        let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
-        let west = Proxy::before_scripted(&ScriptedCluster::new("west")).await.unwrap();
+        let east = scripted("east").await;
+        let west = scripted("west").await;
         Self::behind([east, west], store, executors, term, flags).await
     }
 
@@ -137,9 +138,7 @@ impl Stage {
         let clusters = self.proxies.each_ref().map(Proxy::scripted);
         clusters.iter().for_each(|cluster| cluster.add_namespace(&namespace));
 
-        let readers =
-            clusters.map(|cluster| Proxy::in_memory(&Network::default(), cluster).unwrap());
-        App { namespace, readers }
+        App { namespace, readers: self.proxies.each_ref().map(Proxy::api) }
     }
 
     /// Connects through the balancer.
@@ -272,8 +271,8 @@ impl Stage {
 /// A design in a namespace of its own on both clusters.
 pub(super) struct App {
     pub(super) namespace: String,
-    /// Its own ways to east and west, which no executor uses.
-    readers: [Proxy; 2],
+    /// The test's own access to east and west.
+    readers: [ClusterApi; 2],
 }
 
 /// The collections that designs have objects in.
@@ -293,14 +292,8 @@ impl App {
     /// Returns a new design on the real clusters.
     pub(super) async fn new() -> Self {
         let [east, west] = clusters().await;
-        let namespace = east.namespace_for("store").await.unwrap();
-        let object =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        let request =
-            http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
-        let request = request.body(object.to_string().into_bytes()).unwrap();
-        west.client().await.unwrap().request::<Value>(request).await.unwrap();
-        Self { namespace, readers: real_proxies().await }
+        let readers = [east.api().await, west.api().await];
+        Self { namespace: namespace_on_both("store").await, readers }
     }
 
     /// Starts a plan whose run goes on without its caller. The design's id is the namespace's name.
@@ -357,15 +350,12 @@ impl App {
         let mut state = State::new();
         for (cluster, reader) in ["east", "west"].into_iter().zip(&self.readers) {
             for (group, plural) in COLLECTIONS {
-                let request =
-                    http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.namespace));
-                let response = reader.bypass(request.body(Bytes::new()).unwrap()).await;
-                assert_eq!(response.code(), 200, "{response:?}");
+                let list = json!(
+                    reader.list(&format!("/{group}/namespaces/{}/{plural}", self.namespace)).await
+                );
+                let list = list.to_string().replace(&self.namespace, "app");
 
-                let list = str::from_utf8(response.body()).unwrap();
-                let mut list: Value =
-                    serde_json::from_str(&list.replace(&self.namespace, "app")).unwrap();
-                for mut object in std::mem::take(list["items"].as_array_mut().unwrap()) {
+                for mut object in serde_json::from_str::<Vec<Value>>(&list).unwrap() {
                     let metadata = object["metadata"].as_object_mut().unwrap();
                     for key in ["uid", "resourceVersion", "creationTimestamp", "generation"] {
                         metadata.remove(key);
@@ -409,15 +399,6 @@ pub(super) async fn begin(url: &str, parts: Vec<Part>) -> (String, Execution) {
 pub(super) async fn get(url: &str, run_id: &str) -> Result<GetRunResponse, Status> {
     let request = GetRunRequest { run_id: run_id.to_owned(), ..Default::default() };
     Ok(connect(url).await.executor().get_run(request).await?.into_inner())
-}
-
-#[track_caller]
-pub(super) fn refused(status: &Status, reason: ErrorReason) {
-    assert_eq!(
-        (reason_of(status), status.code()),
-        (Some(reason), reason.status_code()),
-        "{status:?}"
-    );
 }
 
 /// Returns the epochs of the events `RunResumed`.

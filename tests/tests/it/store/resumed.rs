@@ -1,7 +1,7 @@
 //! What a successor reports of work that its predecessor did and could not record: calls of
 //! adapters, writes and deletions.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use switchyard_proto::v1::{
     AdapterProtocol, Approval, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest,
     Prune, Readiness, RunOptions, Start, Verdict, execute_request::Part, execute_response::Event,
@@ -11,9 +11,10 @@ use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
     harness::{
-        design::{Design, ThroughAdapter as _},
-        pair::Pair,
-        wait::{LIMIT, RUNS_OUT_MS, eventually, until_schema_is_published},
+        api::ClusterApi,
+        design::Design,
+        services::Services,
+        wait::{LIMIT, RUNS_OUT_MS, eventually},
     },
     plan::Draft,
     sandbox::Sandbox,
@@ -46,7 +47,7 @@ async fn start(stage: &Stage, design: &Design, adapter: &Adapter, operation: Ope
         }),
         ..client::deploy(design.text(), &["east"])
     };
-    let plan = Pair::shared().await.client().await.plan(request).await.unwrap();
+    let plan = Services::shared().await.client().await.plan(request).await.unwrap();
     let access =
         Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig().to_string()));
     let parts = [Part::Start(Start::default()), access].into_iter().chain(plan.into_parts());
@@ -285,9 +286,8 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
 
 /// Dates the writes of an object long before any run, and that of its status before that of its
 /// spec. A successor cannot date a write from the last seconds before its run.
-async fn backdate(client: &kube::Client, path: &str) {
-    let request = http::Request::get(path).body(Vec::new()).unwrap();
-    let mut object: Value = client.request(request).await.unwrap();
+async fn backdate(api: &ClusterApi, path: &str) {
+    let mut object = api.read(path).await.unwrap();
 
     let entries = &mut object["metadata"]["managedFields"];
     for entry in entries.as_array_mut().unwrap() {
@@ -300,9 +300,8 @@ async fn backdate(client: &kube::Client, path: &str) {
         }
     }
 
-    let patch = json!({"metadata": {"managedFields": entries}}).to_string().into_bytes();
-    let request = http::Request::patch(path).header("content-type", "application/merge-patch+json");
-    let patched: Value = client.request(request.body(patch).unwrap()).await.unwrap();
+    let patch = json!({"metadata": {"managedFields": entries}});
+    let patched = api.write("PATCH", path, &patch).await;
     assert_eq!(patched["metadata"]["managedFields"], *entries);
 }
 
@@ -351,25 +350,19 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
         let draft = draft.apply("left", &[], &widget("left", left)).runs_after(&["edited"]);
         draft.apply("app", &["edited"], &app.config_map("app", &edited.to_string()))
     };
-    let client = Sandbox::shared().await.unwrap().east().client().await.unwrap();
-    until_schema_is_published(&client, &format!("{group}/v1")).await;
+    let api = Sandbox::shared().await.unwrap().east().api().await;
+    api.until_schema_is_published(&format!("{group}/v1")).await;
     assert_eq!(stage.run(&plan(1, 1)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
-        let request = http::Request::patch(format!(
-            "/apis/{group}/v1/namespaces/{}/widgets/{name}/status",
-            app.namespace
-        ));
+        let path = format!("/apis/{group}/v1/namespaces/{}/widgets/{name}/status", app.namespace);
         let status = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
-        let request = request
-            .header("content-type", "application/merge-patch+json")
-            .body(status.to_string().into_bytes());
-        client.request::<Value>(request.unwrap()).await.unwrap();
+        api.write("PATCH", &path, &status).await;
     }
     // The status of `left` is older than its spec too, but that is from an earlier run.
     assert_eq!(stage.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
         let path = format!("/apis/{group}/v1/namespaces/{}/widgets/{name}", app.namespace);
-        backdate(&client, &path).await;
+        backdate(&api, &path).await;
     }
 
     stage.proxies[0].forget();

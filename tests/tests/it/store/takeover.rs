@@ -10,16 +10,15 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule},
     fleet::Watcher,
     harness::{
-        api::Api,
+        outcomes::refused,
         user::User,
         wait::{eventually, within},
     },
     programs::Program,
-    sandbox::Sandbox,
 };
 use tonic::Code;
 
-use super::fixture::{App, Stage, Store, TERM, begin, refused, resumed};
+use super::fixture::{App, Stage, Store, TERM, begin, resumed};
 
 /// Waits until the result of a component is stored.
 pub(super) async fn stored(stage: &Stage, run_id: &str, component: &str) {
@@ -71,7 +70,7 @@ async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_delete
     let draft = draft.apply("pre-install:job", &["pre-install:helper"], &job);
     let (id, _execution) =
         stage.start(&draft.apply("map", &["pre-install:job"], &app.config_map("map", "1"))).await;
-    let api = Api::of(super::fixture::clusters().await[0]).await;
+    let api = super::fixture::clusters().await[0].api().await;
     eventually("the Job", async || api.has(&job).await).await;
     stage.replace_owner(&id).await;
     stage.proxies[0]
@@ -505,21 +504,8 @@ async fn successor_holds_the_run_to_what_its_caller_has_observed() {
     eventually("the write in flight", async || app.values().await.len() == 2).await;
     stage.fleet.kill(0);
     let theirs = json!({"metadata": {"name": "map-2"}, "data": {"key": "theirs"}});
-    let request = http::Request::post(format!("/api/v1/namespaces/{}/configmaps", app.namespace));
-    let request = request
-        .header("content-type", "application/json")
-        .body(theirs.to_string().into_bytes())
-        .unwrap();
-    Sandbox::shared()
-        .await
-        .unwrap()
-        .east()
-        .client()
-        .await
-        .unwrap()
-        .request_text(request)
-        .await
-        .unwrap();
+    let path = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
+    stage.proxies[0].api().create(&path, &theirs).await;
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;

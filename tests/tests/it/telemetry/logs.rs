@@ -9,7 +9,7 @@ use switchyard_tests::{
     client::{self, TraceParent},
     harness::{
         clusters::{access, scripted},
-        design::{Design, ThroughAdapter},
+        design::Design,
         wait::{LIMIT, eventually},
     },
     sandbox::{Sandbox, Trace},

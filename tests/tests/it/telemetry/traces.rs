@@ -11,8 +11,8 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Proxy, Rule},
     harness::{
         clusters::{access, scripted},
-        design::{Design, ThroughAdapter},
-        pair::Pair,
+        design::Design,
+        services::Services,
         wait::RUNS_OUT_MS,
     },
     programs::Program,
@@ -26,14 +26,14 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {
-    let pair = Pair::traced().await;
+    let services = Services::traced().await;
     let design = Design::new().config_map("traced-one", "default", &[]).config_map(
         "traced-two",
         "default",
         &["traced-one"],
     );
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     let outcome =
         client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
     assert_eq!(outcome.summary.trace_id, parent.trace_id());
@@ -44,7 +44,8 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
             && patches(trace).filter(|patch| server_side(trace, patch).contains("etcd")).count()
                 == 4
     };
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace =
+        services.sandbox().collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     let run = trace.named("run").next().unwrap();
     assert!(trace.is_below(run, execute));
@@ -91,7 +92,7 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
             );
             // The `Audit-ID` leads to the same request in the API server's audit log.
             let audit_id = patch.attribute("k8s.audit.id").unwrap().to_owned();
-            let cluster = pair.world.control_plane().cluster(cluster).unwrap();
+            let cluster = services.sandbox().control_plane().cluster(cluster).unwrap();
             cluster.audit_has(LIMIT, |event| event.audit_id == audit_id).await.unwrap();
         }
     }
@@ -191,14 +192,15 @@ async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
 /// of its flow schema and priority level.
 #[tokio::test]
 async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() {
-    let pair = Pair::traced().await;
+    let services = Services::traced().await;
     let configuration = r#"{"metadata": {"namespace": "default"}, "data": {"no key!": "x"}}"#;
     let design = Design::new().component("traced-refused", ("v1", "ConfigMap"), &[], configuration);
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     let complete = |trace: &Trace| patches(trace).count() == 1;
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace =
+        services.sandbox().collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let patch = patches(&trace).next().unwrap();
     assert_eq!(patch.attribute("http.response.status_code"), Some("422"));
     for key in ["k8s.apf.flow_schema.uid", "k8s.apf.priority_level.uid"] {
@@ -244,8 +246,8 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
 /// repeated and unsent requests and of an adapter that does not answer.
 #[tokio::test]
 async fn whole_trace_is_as_the_conventions_say() {
-    let pair = Pair::traced().await;
-    let proxy = Proxy::before(pair.world.east()).await.unwrap();
+    let services = Services::traced().await;
+    let proxy = Proxy::before(services.sandbox().east()).await.unwrap();
     proxy.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let slow = Adapter::prepare().knob("-hang").start().await.unwrap();
     let configuration = r#"{"metadata": {"namespace": "default"}, "data": {"no key!": "x"}}"#;
@@ -255,7 +257,7 @@ async fn whole_trace_is_as_the_conventions_say() {
         .component("spaces", ("v1", "Namespace"), &[], "{}")
         .mesh("late", ("v1", "ConfigMap"), &[], r#"{"metadata": {"namespace": "default"}}"#);
     let parent = TraceParent::random();
-    let client = pair.client().await.traced(parent.clone());
+    let client = services.client().await.traced(parent.clone());
     let mut request = client::deploy(design.text(), &["east"]);
     request.registry = Some(adapter::registry(slow.address(), AdapterProtocol::Provision));
     request.options = Some(RunOptions {
@@ -268,7 +270,8 @@ async fn whole_trace_is_as_the_conventions_say() {
         trace.named("run").count() == 1
             && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
     };
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace =
+        services.sandbox().collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = || trace.spans.iter().filter(|span| span.service.starts_with("switchyard-"));
     let has = |key: &'static str, value: &'static str| {
         ours().any(|span| span.attribute(key) == Some(value))

@@ -1,6 +1,7 @@
 //! The manifests of the operator in `sandbox/go/operator`, and of an application that uses it.
 
 use serde_json::{Value, json};
+use switchyard_tests::harness::objects::config_map_with;
 
 use super::history::{API_VERSIONS, Fault, History, Layout};
 use crate::objects::{SERVE, annotated, pod, probed, web, with, with_spec, workload};
@@ -27,7 +28,7 @@ impl Version<'_> {
             self.crd_of_databases(),
             self.crd("Shard", &[served("v1", true)]),
             self.crd("Ticket", &[served("v1", true)]),
-            config_map("operator", json!({"VERSION": self.number.to_string()})),
+            config_map_with("operator", json!({"VERSION": self.number.to_string()})),
             self.deployment(),
             self.service(),
             self.webhook("Validating", "validate", &["databases", "configmaps"]),
@@ -44,7 +45,7 @@ impl Version<'_> {
         let container = with(container, json!({"envFrom": [{"configMapRef": {"name": "web"}}]}));
         let web = annotated(web(pod(container)), json!({"operator.test/settings": "web"}));
 
-        vec![config_map("web", settings), web, self.database(), self.schedule()]
+        vec![config_map_with("web", settings), web, self.database(), self.schedule()]
     }
 
     fn has(&self, fault: Fault) -> bool {
@@ -212,8 +213,4 @@ fn served(name: &str, is_stored: bool) -> Value {
         "subresources": {"status": {}},
         "schema": {"openAPIV3Schema": anything},
     })
-}
-
-fn config_map(name: &str, data: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
 }

@@ -8,14 +8,14 @@ use switchyard_tests::{
     harness::{
         control_planes::heavy,
         design::Design,
-        pair::Pair,
+        services::Services,
         wait::{LIMIT, eventually},
     },
     sandbox::{ControlPlane, closed_address},
 };
 use tonic_types::StatusExt as _;
 
-use super::{deploy, post};
+use super::deploy;
 
 fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), ..deploy(design) }
@@ -43,8 +43,8 @@ async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_f
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     let executor = Executor::start(&[]).await.unwrap();
-    let pair = Pair::shared().await;
-    let client = Client::connect(&pair.planner.url(), executor.url()).await.unwrap();
+    let services = Services::shared().await;
+    let client = Client::connect(&services.planner.url(), executor.url()).await.unwrap();
     let access = || vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     let run = async |request: PlanRequest| {
         tokio::time::timeout(LIMIT, client.run(request, access())).await.expect("the run ends")
@@ -62,8 +62,10 @@ async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_f
     let maps = format!("/api/v1/namespaces/{namespace}/configmaps");
     let probe = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe"}});
     let dry = format!("{maps}?dryRun=All");
-    eventually("the webhook to be in force", async || post(cluster, &dry, &probe).await.is_err())
-        .await;
+    eventually("the webhook to be in force", async || {
+        cluster.api().await.send("POST", &dry, &probe).await.is_err()
+    })
+    .await;
 
     // Nothing is written without the lock, and the webhook is named.
     let other = Design::new().config_map("other", &namespace, &[]);

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use switchyard_tests::{
     harness::{
-        api::Api,
+        api::ClusterApi,
         objects::{lease, object, path, text, with},
         random::Dice,
         wait::eventually,
@@ -33,7 +33,7 @@ const NAMESPACED: usize = 4;
 
 pub(super) struct Site<'a> {
     pub(super) cluster: &'a Cluster,
-    api: &'a Api,
+    api: &'a ClusterApi,
     /// Begins the names of the history's objects.
     tag: String,
     /// The components of each deployment.
@@ -44,7 +44,7 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    pub(super) fn new(cluster: &'a Cluster, api: &'a Api, tag: &str) -> Self {
+    pub(super) fn new(cluster: &'a Cluster, api: &'a ClusterApi, tag: &str) -> Self {
         Self {
             cluster,
             api,

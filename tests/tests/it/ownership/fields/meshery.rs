@@ -10,8 +10,8 @@ fn labelled(object: &Value, design: &str) -> Value {
     object
 }
 
-fn map(place: &Place, data: Value) -> Value {
-    with(&place.object("ConfigMap", "map"), "data", data)
+fn map(team: &Team, data: Value) -> Value {
+    with(&team.object("ConfigMap", "map"), "data", data)
 }
 
 /// Returns who manages which values. Who has created a map is left out.
@@ -24,68 +24,68 @@ fn field_owners(object: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn fields_of_meshery_are_taken_over_unasked_and_a_rollback_gives_them_back() {
-    let place = Place::new("of-meshery").await;
-    let first = labelled(&map(&place, json!({"v": "1", "dropped": "1"})), &place.name);
-    let second = map(&place, json!({"v": "2"}));
-    place.create("meshery", &first).await;
-    let before = place.get(&first).await;
+    let team = Team::new("of-meshery").await;
+    let first = labelled(&map(&team, json!({"v": "1", "dropped": "1"})), &team.id);
+    let second = map(&team, json!({"v": "2"}));
+    team.api.create_as("meshery", &first).await;
+    let before = team.live(&first).await;
 
-    let invalid = with(&place.object("ConfigMap", "invalid"), "data", json!({"no key!": "1"}));
+    let invalid = with(&team.object("ConfigMap", "invalid"), "data", json!({"no key!": "1"}));
     let invalid = with(&invalid, "dependsOn", json!(["map"]));
-    let failing = place.request(&[&second, &invalid]);
+    let failing = team.request(&[&second, &invalid]);
     let failing = failing.options(|options| options.set_on_failure(OnFailure::RollBack));
-    let outcome = World::shared().await.run(failing.0).await;
+    let outcome = Services::with_controllers().await.run(failing.0).await;
 
     let written = outcome.target("map", "main").unwrap();
     assert_eq!(written.change(), Change::Configured, "{written:#?}");
-    let back = place.get(&first).await;
+    let back = team.live(&first).await;
     assert_eq!(back["data"], before["data"]);
     for key in ["labels", "annotations"] {
         assert_eq!(back["metadata"][key], before["metadata"][key], "{key}");
     }
     assert_eq!(field_owners(&back), field_owners(&before));
 
-    let request = place.request(&[&second]);
-    let client = World::shared().await.client().await;
+    let request = team.request(&[&second]);
+    let client = Services::with_controllers().await.client().await;
     let plan = client.plan(request.0.clone()).await.unwrap();
-    let compared = client.compare(plan, World::shared().await.access()).await.unwrap();
+    let compared = client.compare(plan, Services::with_controllers().await.access()).await.unwrap();
     assert_eq!(compared.target("map", "main").unwrap().would_fail, None);
 
     assert_warn(&agreed(&request, &second, Change::Configured).await, &["removed: data.dropped"]);
-    assert_eq!(place.get(&second).await["data"], second["data"]);
+    assert_eq!(team.live(&second).await["data"], second["data"]);
     assert_proven(&request, &second).await;
 
     // Meshery deploys another version in between.
-    place.edit("meshery", &second, json!({"data": {"v": "3"}})).await;
+    team.api.patch_as("meshery", &second, json!({"data": {"v": "3"}})).await;
     agreed(&request, &second, Change::Configured).await;
 }
 
 #[tokio::test]
 async fn fields_of_meshery_stay_in_objects_without_the_id_of_the_design() {
-    let place = Place::new("not-of-design").await;
-    let theirs = map(&place, json!({"v": "1", "more": "1"}));
-    let changed = place.request(&[&map(&place, json!({"v": "2"}))]).options(adopt);
-    place.create("meshery", &theirs).await;
+    let team = Team::new("not-of-design").await;
+    let theirs = map(&team, json!({"v": "1", "more": "1"}));
+    let changed = team.request(&[&map(&team, json!({"v": "2"}))]).options(adopt);
+    team.api.create_as("meshery", &theirs).await;
 
     assert_refused(&changed, "CONFLICT", "meshery").await;
 
-    let adopting = place.request(&[&map(&place, json!({"v": "1"}))]).options(adopt);
+    let adopting = team.request(&[&map(&team, json!({"v": "1"}))]).options(adopt);
     adopting.run(Verdict::Succeeded).await;
     adopting.run(Verdict::Succeeded).await;
-    assert_eq!(place.get(&theirs).await["data"], theirs["data"]);
+    assert_eq!(team.live(&theirs).await["data"], theirs["data"]);
 }
 
 #[tokio::test]
 async fn other_managers_and_a_pause_still_hold_in_an_object_of_meshery() {
-    let place = Place::new("meshery-and-others").await;
-    let first = labelled(&map(&place, json!({"v": "1", "w": "1"})), &place.name);
-    let changed = place.request(&[&map(&place, json!({"v": "2", "w": "2"}))]);
-    place.create("meshery", &first).await;
+    let team = Team::new("meshery-and-others").await;
+    let first = labelled(&map(&team, json!({"v": "1", "w": "1"})), &team.id);
+    let changed = team.request(&[&map(&team, json!({"v": "2", "w": "2"}))]);
+    team.api.create_as("meshery", &first).await;
 
-    place.edit("kubectl-edit", &first, json!({"data": {"w": "by hand"}})).await;
+    team.api.patch_as("kubectl-edit", &first, json!({"data": {"w": "by hand"}})).await;
     assert_refused(&changed, "CONFLICT", "kubectl-edit").await;
 
-    place.edit("meshery", &first, annotated(&first, "apply", "paused")).await;
+    team.api.patch_as("meshery", &first, annotated(&first, "apply", "paused")).await;
     changed.run(Verdict::Succeeded).await;
-    assert_eq!(place.get(&first).await["data"], first["data"]);
+    assert_eq!(team.live(&first).await["data"], first["data"]);
 }

@@ -1,7 +1,7 @@
 //! The page on moving from kubectl or Helm, followed with the real tools.
 
 use switchyard_tests::{
-    harness::{repository::read, user::User},
+    harness::{clusters::cluster_with_controllers, repository::read, user::User},
     sandbox::Tool,
 };
 
@@ -17,7 +17,7 @@ fn web(variables: &[&str]) -> String {
 /// Runs `before`, then the commands of a section of the page, with a manifest that has lost a
 /// variable in between.
 async fn follow(section: &str, file: &str, before: &str) {
-    let (user, namespace) = User::of(World::shared().await.cluster(), "migrating").await;
+    let (user, namespace) = User::of(cluster_with_controllers().await, "migrating").await;
     user.install(Tool::Helm, "helm").await;
     user.install(Tool::Kubectl, "kubectl").await;
     // Tests share the cluster, so each deployment needs a name of its own.

@@ -2,10 +2,7 @@
 //! some with a minimum of fields.
 
 use serde_json::{Map, Value, json};
-use switchyard_tests::harness::{
-    random::Dice,
-    wait::{eventually, until_schema_is_published},
-};
+use switchyard_tests::harness::{api::ClusterApi, random::Dice, wait::eventually};
 
 use super::Server;
 
@@ -531,7 +528,7 @@ pub(super) async fn define(server: &Server) {
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     server.ask("POST", path, "application/json", &crd).await.expect("the definition is taken");
-    until_schema_is_published(&server.client, "proof.example/v1").await;
+    ClusterApi::from(server.client.clone()).until_schema_is_published("proof.example/v1").await;
     let collection = format!("/apis/proof.example/v1/namespaces/{}/{plural}", server.namespace);
     eventually("the kind to be served", async || server.get(&collection).await.is_some()).await;
 }

@@ -15,7 +15,7 @@ use switchyard_tests::{
     harness::{
         clusters::{access, scripted},
         controllers::reconcile,
-        design::{Design, ThroughAdapter},
+        design::Design,
         repository::read,
         wait::RUNS_OUT_MS,
     },
