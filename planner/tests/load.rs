@@ -1,4 +1,5 @@
-//! A fixed, larger request, for counting processor instructions (`tests/tests/it/benchmarks/instructions.rs`).
+//! A fixed, larger request, for counting processor instructions
+//! (`tests/tests/it/benchmarks/instructions.rs`).
 
 use serde_json::json;
 use switchyard_planner::{

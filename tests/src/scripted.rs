@@ -7,8 +7,8 @@
 //!
 //! It does not validate, set defaults, authorize or merge the fields of several managers, so tests
 //! of these need a real server. A request whose result it cannot know, such as an apply by a second
-//! field manager, fails the test. `it/sandbox/scripted_cluster.rs` compares its responses with those of a
-//! real server.
+//! field manager, fails the test. `it/sandbox/scripted_cluster.rs` compares its responses with
+//! those of a real server.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

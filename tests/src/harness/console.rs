@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use anyhow::ensure;
 
 use super::{
-    user::{Going, User},
+    user::{RunningCommand, User},
     wait::wait_for,
 };
 use crate::console::{Reply, Visitor, url_in};
 
 /// Starts the user's console for all contexts, and returns it with its URL.
-pub async fn start(user: &User, flags: &str) -> (Going, String) {
+pub async fn start(user: &User, flags: &str) -> (RunningCommand, String) {
     let line = format!("switchyard console --all-contexts --listen 127.0.0.1:0 {flags}");
     let mut console = user.start(&line).await;
     let url = url_in(&console.until("Ctrl-C ends it").await).unwrap();
@@ -19,7 +19,7 @@ pub async fn start(user: &User, flags: &str) -> (Going, String) {
 }
 
 /// Does the same, and signs in.
-pub async fn visit(user: &User, flags: &str) -> (Going, Visitor) {
+pub async fn visit(user: &User, flags: &str) -> (RunningCommand, Visitor) {
     let (console, url) = start(user, flags).await;
     (console, Visitor::sign_in(&url).await.unwrap())
 }

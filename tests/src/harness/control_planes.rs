@@ -20,9 +20,11 @@ pub async fn heavy() -> SemaphorePermit<'static> {
 
 /// A control plane that neighbouring tests share. It stops with its last user, since even an idle
 /// API server takes processor time.
+#[derive(Default)]
 pub struct SharedPlane(Mutex<Weak<ControlPlane>>);
 
 impl SharedPlane {
+    /// Creates a place for a control plane, which starts on first use.
     pub const fn new() -> Self {
         Self(Mutex::const_new(Weak::new()))
     }

@@ -11,7 +11,14 @@ pub struct Design {
     components: String,
 }
 
+impl Default for Design {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Design {
+    /// Starts a design with a random id, and without components.
     pub fn new() -> Self {
         Self { id: Uuid::new_v4(), components: String::new() }
     }
@@ -21,6 +28,7 @@ impl Design {
         Self { id: self.id, components: String::new() }
     }
 
+    /// Returns the design's id.
     pub fn id(&self) -> String {
         self.id.to_string()
     }
@@ -98,6 +106,7 @@ impl Design {
         self
     }
 
+    /// Returns the design as YAML.
     pub fn text(&self) -> String {
         format!(
             "id: {}\nname: Test\nschemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.7\n\

@@ -1,5 +1,6 @@
 //! Manifests as users write them.
 
+/// Returns a ConfigMap with the key `mode`.
 pub fn config_map(name: &str, value: &str) -> String {
     format!(
         "---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n\

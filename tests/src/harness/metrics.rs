@@ -29,6 +29,7 @@ pub async fn scrape(program: &Running) -> String {
     get(&address(program).await, "/metrics")
 }
 
+/// Returns the whole HTTP response to a GET, with its status line and headers.
 pub fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();

@@ -3,10 +3,23 @@
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+/// The kind of CRDs.
+pub const CRD: &str = "CustomResourceDefinition";
+/// The API path of all CRDs.
+pub const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+/// The kind of PVCs.
+pub const PVC: &str = "PersistentVolumeClaim";
+/// The API group of roles and their bindings.
+pub const RBAC: &str = "rbac.authorization.k8s.io";
+/// A finalizer that no controller removes.
+pub const FINALIZER: &str = "example.com/cleanup";
+
+/// Returns a string, or the empty string for any other value.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// Returns the API path of an object. The plural of its kind must be regular.
 pub fn path(object: &Value) -> String {
     let version = text(&object["apiVersion"]);
     let metadata = &object["metadata"];
@@ -67,6 +80,7 @@ pub fn object(kind: &str, name: &str, group: &str) -> Value {
     object
 }
 
+/// Returns kind, namespace and name of the Lease of a design.
 pub fn lease(design: &str) -> Value {
     let name = format!("switchyard-{}", &hex::encode(Sha256::digest(design))[..16]);
     json!({
@@ -83,19 +97,12 @@ pub fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value {
     object
 }
 
-pub const CRD: &str = "CustomResourceDefinition";
-
-pub const PVC: &str = "PersistentVolumeClaim";
-
-pub const RBAC: &str = "rbac.authorization.k8s.io";
-
-pub const FINALIZER: &str = "example.com/cleanup";
-
-/// Returns an object in the namespace of a stage in memory.
+/// Returns an object in the namespace of a testbed in memory.
 pub fn in_shop(kind: &str, name: &str) -> Value {
     with(&object(kind, name, "shop"), "metadata namespace", "shop")
 }
 
+/// Returns the objects as a YAML file.
 pub fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
     objects.map(|object| format!("---\n{object}\n")).collect()
 }
@@ -123,10 +130,12 @@ pub fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
     with(&with(deployment, "spec replicas", 1), "spec template spec", pod)
 }
 
+/// Returns the image of a workload's first container.
 pub fn image(workload: &Value) -> &Value {
     &workload["spec"]["template"]["spec"]["containers"][0]["image"]
 }
 
+/// Returns a copy of `object` with an owner reference to the live object `owner`.
 pub fn owned_by(owner: &Value, object: &Value) -> Value {
     let reference = json!({
         "apiVersion": owner["apiVersion"],
@@ -158,6 +167,7 @@ pub fn pod() -> Value {
     })
 }
 
+/// Returns a ConfigMap with one entry.
 pub fn config_map(namespace: &str, name: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "ConfigMap",

@@ -101,6 +101,7 @@ pub fn unusable(status: &Status) -> BTreeMap<String, String> {
     violations.into_iter().map(|violation| (violation.subject, violation.description)).collect()
 }
 
+/// Returns the leftover objects that a run reported.
 pub fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
     outcome.events.iter().filter_map(|event| {
         if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None }

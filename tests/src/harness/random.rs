@@ -1,10 +1,10 @@
 //! Reproducible pseudorandom numbers, for randomised tests.
 
 /// SplitMix64 (Steele, Lea and Flood 2014).
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
-    pub fn next(&mut self) -> u64 {
+impl Rng {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -14,9 +14,10 @@ impl Dice {
 
     /// Returns a number below `limit`, which must not be 0.
     pub fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit as u64) as usize
+        (self.next_u64() % limit as u64) as usize
     }
 
+    /// Returns true with this probability.
     pub fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }

@@ -21,8 +21,9 @@ use crate::sandbox::{Cluster, Tool};
 /// The command's own store, below the user's home folder.
 pub const STORE: &str = "state/switchyard/runs.db";
 
-/// The results of [`versions`] for the two versions that `tests/releases/rollouts.py` deploys.
+/// The result of [`versions`] for the first version that `tests/releases/rollouts.py` deploys.
 pub const FIRST_VERSION: &str = "only-1=1 shared=1";
+/// The result of [`versions`] for the second version.
 pub const SECOND_VERSION: &str = "only-2=2 shared=2";
 
 /// Keys whose values are texts for people, or differ between runs or servers. Only their type is
@@ -59,8 +60,11 @@ pub const VARYING: &[&str] = &[
 /// A line of the shell, and what it gave with the command of a release.
 #[derive(Deserialize)]
 pub struct Recorded {
+    /// The line.
     pub line: String,
+    /// Its exit code.
     pub exit: i32,
+    /// The lines of its standard output.
     pub json: Vec<Value>,
 }
 
@@ -71,13 +75,13 @@ pub async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> 
         read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines.iter().any(|line| !line.json.is_empty()), "{file} has no output");
     for Recorded { line, exit, json } in &lines {
-        let ran = user.run(line).await;
-        assert_eq!(ran.code, *exit, "{file}: {line}\n{}{}", ran.out, ran.err);
-        let mut now = if json.is_empty() { Vec::new() } else { ran.json() };
+        let output = user.run(line).await;
+        assert_eq!(output.code, *exit, "{file}: {line}\n{}{}", output.out, output.err);
+        let mut now = if json.is_empty() { Vec::new() } else { output.json() };
         for then in json {
             let at = now.iter().position(|now| has(now, then, varying));
             now.remove(at.unwrap_or_else(|| {
-                panic!("{file}: {line}\nprinted {then}\nand now prints\n{}", ran.out)
+                panic!("{file}: {line}\nprinted {then}\nand now prints\n{}", output.out)
             }));
         }
     }

@@ -18,6 +18,7 @@ use crate::client::{self, Outcome};
 pub struct Request(pub PlanRequest);
 
 impl Request {
+    /// Starts a request that deploys a design to the cluster `main`, and creates its namespaces.
     pub fn of(design: &Value) -> Self {
         Self(client::deploy(design.to_string(), &["main"])).options(|options| {
             options.create_namespaces = true;
@@ -25,33 +26,40 @@ impl Request {
         })
     }
 
+    /// Changes the run options.
     pub fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {
         change(self.0.options.get_or_insert_default());
         self
     }
 
+    /// Makes the run delete leftover objects.
     pub fn prune(self) -> Self {
         self.options(|options| options.set_prune(Prune::Delete))
     }
 
+    /// Turns the request into an undeploy.
     pub fn undeploy(self) -> Self {
         Self(PlanRequest { operation: Operation::Undeploy.into(), ..self.0 })
     }
 
+    /// Returns the request for a dry run.
     pub fn dry(&self) -> PlanRequest {
         PlanRequest { dry_run: true, ..self.0.clone() }
     }
 
+    /// Sets the namespace of objects that name none.
     pub fn default_namespace(self, namespace: &str) -> Self {
         self.options(|options| options.default_namespace = namespace.into())
     }
 
+    /// Sets the timeout of each step.
     pub fn timeout(self, seconds: i64) -> Self {
         self.options(|options| {
             options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 })
         })
     }
 
+    /// Runs the request on the cluster with controllers, and checks its verdict.
     pub async fn run(&self, verdict: Verdict) -> Outcome {
         let outcome = Services::with_controllers().await.run(self.0.clone()).await;
         assert_eq!(
@@ -89,12 +97,13 @@ impl Request {
     }
 }
 
-/// Returns a request to deploy these manifests to the cluster east of a stage in memory.
+/// Returns a request to deploy these manifests to the cluster east of a testbed in memory.
 pub fn manifests(objects: &[&Value]) -> Request {
     let request = client::deploy(documents(objects.iter().copied()), &["east"]);
     Request(PlanRequest { name: "shop".into(), ..request }).default_namespace("shop")
 }
 
+/// Changes the run options of a request.
 pub fn with_options(
     mut request: PlanRequest,
     change: impl FnOnce(&mut v1::RunOptions),

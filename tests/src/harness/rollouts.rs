@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::{
     control_planes::SharedPlane,
-    user::{Ran, User},
+    user::{CommandOutput, User},
 };
 use crate::{
     fault::Proxy,
@@ -17,21 +17,25 @@ use crate::{
     scripted::{ScriptedCluster, make_ready},
 };
 
+/// The names of the clusters.
 pub const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
 /// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the
 /// name of the namespace.
-pub struct Site {
+pub struct RolloutFixture {
+    /// The name of the namespace and of the deployment.
     pub name: &'static str,
     /// `None` if the clusters are scripted.
     pub plane: Option<Arc<ControlPlane>>,
+    /// A user with a context for each cluster.
     pub user: User,
+    /// The proxies, in the order of [`CLUSTERS`].
     pub proxies: Vec<Proxy>,
     _kubelets: JoinSet<()>,
 }
 
-impl Site {
-    /// Creates a site on real clusters, whose user has kubectl.
+impl RolloutFixture {
+    /// Creates a fixture on real clusters, whose user has kubectl.
     pub async fn new(name: &'static str) -> Self {
         static PLANE: SharedPlane = SharedPlane::new();
         let builder = CLUSTERS
@@ -52,7 +56,7 @@ impl Site {
         Self { name, plane: Some(plane), user, proxies, _kubelets: kubelets }
     }
 
-    /// Creates a site on scripted clusters, which have no pods.
+    /// Creates a fixture on scripted clusters, which have no pods.
     pub async fn scripted(name: &'static str) -> Self {
         let mut proxies = Vec::new();
         for cluster in CLUSTERS.map(ScriptedCluster::new) {
@@ -65,6 +69,7 @@ impl Site {
         Self { name, plane: None, user, proxies, _kubelets: JoinSet::new() }
     }
 
+    /// Returns the clusters, which must be real.
     pub fn real_clusters(&self) -> &[Cluster] {
         self.plane.as_ref().expect("the clusters are real").clusters()
     }
@@ -80,12 +85,13 @@ impl Site {
         )
     }
 
-    pub async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
+    /// Deploys with a fleet file, without a question.
+    pub async fn roll_out(&self, manifests: &str, fleet: &str) -> CommandOutput {
         self.user.run(&format!("{} --yes", self.line(manifests, fleet))).await
     }
 
     /// Deploys with an ordinary run.
-    pub async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
+    pub async fn deploy(&self, manifests: &str, flags: &str) -> CommandOutput {
         self.user.write("plain.yaml", manifests);
         self.user
             .run(&format!(
@@ -95,7 +101,8 @@ impl Site {
             .await
     }
 
-    pub async fn rollout(&self, words: &str) -> Ran {
+    /// Runs a subcommand of `switchyard rollout` for the deployment.
+    pub async fn rollout(&self, words: &str) -> CommandOutput {
         self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
     }
 
@@ -109,6 +116,7 @@ impl Site {
         rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect()
     }
 
+    /// Runs kubectl in the namespace of one cluster, and returns its output.
     pub async fn kubectl(&self, cluster: &str, words: &str) -> String {
         self.user
             .run(&format!("kubectl --context {cluster} -n {} {words}", self.name))
@@ -144,6 +152,7 @@ impl Site {
         all
     }
 
+    /// Returns the number of writes to a cluster, without dry runs.
     pub fn writes(&self, cluster: usize) -> usize {
         self.proxies[cluster]
             .count(|request| request.is_write() && !request.query.contains("dryRun"))
@@ -172,6 +181,7 @@ pub fn fleet(settings: [&str; 3], rest: &str) -> String {
     format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
 }
 
+/// Returns the manifest of the Deployment `web`, with this tag of its image.
 pub fn web(tag: &str) -> String {
     // Without a probe, each run of each stage would wait two seconds for the report of an early
     // crash.

@@ -9,12 +9,14 @@ use crate::{
 };
 
 /// `switchyard serve` without flags, for a user with two scripted clusters.
-pub struct Served {
+pub struct ServeFixture {
+    /// The proxies of `east` and `west`.
     pub clusters: [Proxy; 2],
+    /// The user's home folder, which contains the kubeconfig.
     pub home: Folder,
 }
 
-impl Served {
+impl ServeFixture {
     /// `cluster` makes the cluster of a name.
     pub async fn prepare(cluster: fn(&str) -> ScriptedCluster) -> Self {
         let east = Proxy::before_scripted(&cluster("east")).await.unwrap();
@@ -26,10 +28,12 @@ impl Served {
         Self { clusters: [east, west], home }
     }
 
+    /// Prepares the server.
     pub fn server(&self) -> programs::Preparation {
         programs::serve(self.home.path())
     }
 
+    /// Starts the server, and returns it with a client.
     pub async fn start(&self) -> (Running, Client) {
         // Users of the other subcommands may have this variable.
         let server = self.server().env("SWITCHYARD_PLANNER", "127.0.0.1:1").start().await.unwrap();

@@ -19,7 +19,7 @@ use crate::{
 
 /// A log filter for everything but the frames of HTTP/2, which would cost an executor most of its
 /// time.
-pub const WITHOUT_FRAMES: &str = "trace,h2=info";
+const WITHOUT_FRAMES: &str = "trace,h2=info";
 
 /// Allows any adapter of the tests, including a host name that does not exist.
 const ANY_ADAPTER: &str = "--adapter-allow=127.0.0.1:*,[::1]:*,*.invalid:*";

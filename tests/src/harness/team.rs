@@ -9,7 +9,7 @@ use super::{
     design::design,
     objects::{CRD, documents, image, object, path, with},
     request::Request,
-    user::{Going, Ran, User},
+    user::{CommandOutput, RunningCommand, User},
     wait::eventually,
 };
 use crate::{
@@ -31,7 +31,7 @@ pub struct Team {
 
 enum TeamCluster {
     Real(&'static Cluster),
-    Scripted(Proxy),
+    Scripted(Box<Proxy>),
 }
 
 impl Team {
@@ -59,7 +59,8 @@ impl Team {
 
     fn behind(proxy: Proxy, id: &str) -> Self {
         let user = User::in_namespace(&proxy.kubeconfig(), id);
-        Self { user, api: proxy.api(), id: id.to_owned(), cluster: TeamCluster::Scripted(proxy) }
+        let api = proxy.api();
+        Self { user, api, id: id.to_owned(), cluster: TeamCluster::Scripted(Box::new(proxy)) }
     }
 
     /// Gives the user kubectl, and this version of helm.
@@ -134,7 +135,7 @@ impl Team {
     }
 
     /// Runs the command for the team's deployment.
-    pub async fn run(&self, arguments: &str) -> Ran {
+    pub async fn run(&self, arguments: &str) -> CommandOutput {
         self.user.run(&format!("switchyard {arguments} --name {}", self.id)).await
     }
 
@@ -147,12 +148,12 @@ impl Team {
     }
 
     /// Runs a [line](Self::line).
-    pub async fn run_with(&self, arguments: &str, objects: &[&Value]) -> Ran {
+    pub async fn run_with(&self, arguments: &str, objects: &[&Value]) -> CommandOutput {
         self.user.run(&self.line(arguments, objects)).await
     }
 
     /// Starts a [line](Self::line).
-    pub async fn start_with(&self, arguments: &str, objects: &[&Value]) -> Going {
+    pub async fn start_with(&self, arguments: &str, objects: &[&Value]) -> RunningCommand {
         self.user.start(&self.line(arguments, objects)).await
     }
 

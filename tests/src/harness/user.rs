@@ -29,7 +29,7 @@ pub struct User {
 
 /// A command that has ended.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     /// Its exit code.
     pub code: i32,
     /// Its standard output.
@@ -39,7 +39,7 @@ pub struct Ran {
 }
 
 /// A command that is still running. Both of its outputs arrive in one stream.
-pub struct Going {
+pub struct RunningCommand {
     child: Child,
     said: Vec<u8>,
 }
@@ -135,31 +135,31 @@ impl User {
     }
 
     /// Runs a line of the shell without a terminal.
-    pub async fn run(&self, line: &str) -> Ran {
+    pub async fn run(&self, line: &str) -> CommandOutput {
         let output = self.shell(line).await.stdin(Stdio::null()).output();
         let output = tokio::time::timeout(LIMIT, output).await.expect(line).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        let ran = Ran {
+        let finished = CommandOutput {
             code: output.status.code().unwrap(),
             out: text(output.stdout),
             err: text(output.stderr),
         };
 
-        assert_names_flags(&ran);
-        ran
+        assert_names_flags(&finished);
+        finished
     }
 
     /// Starts a line of the shell without a terminal.
-    pub async fn start(&self, line: &str) -> Going {
+    pub async fn start(&self, line: &str) -> RunningCommand {
         let mut shell = self.shell(&format!("exec {line} 2>&1")).await;
-        Going {
+        RunningCommand {
             child: shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(),
             said: Vec::new(),
         }
     }
 
     /// Starts a line on a terminal, which script(1) of util-linux provides.
-    pub async fn on_terminal(&self, line: &str) -> Going {
+    pub async fn on_terminal(&self, line: &str) -> RunningCommand {
         self.start(&format!(
             "script --quiet --return --command 'stty cols 200 rows 50; {line}' /dev/null"
         ))
@@ -167,7 +167,7 @@ impl User {
     }
 }
 
-impl Ran {
+impl CommandOutput {
     /// Asserts the exit code, and that standard output has these texts. Runs of spaces count as
     /// one.
     #[track_caller]
@@ -192,13 +192,16 @@ impl Ran {
 
 /// Fails if a server's message reached the user with an option of the API instead of its flag. This
 /// happens if the message was quoted with `format!` instead of `message!`.
-fn assert_names_flags(ran: &Ran) {
+fn assert_names_flags(finished: &CommandOutput) {
     for option in options::ALL {
         let spelling = NamedOption::from(*option).spelling();
         // A plain word in backticks may be a key of the user's file.
         let is_distinct = spelling.contains(['_', ':']);
-        let is_shown = ran.out.contains(&spelling) || ran.err.contains(&spelling);
-        assert!(!(is_distinct && is_shown), "{spelling} is shown instead of its flag: {ran:?}");
+        let is_shown = finished.out.contains(&spelling) || finished.err.contains(&spelling);
+        assert!(
+            !(is_distinct && is_shown),
+            "{spelling} is shown instead of its flag: {finished:?}"
+        );
     }
 }
 
@@ -209,7 +212,7 @@ fn assert_has(text: &str, wanted: &[&str]) {
     wanted.iter().for_each(|wanted| assert!(plain.contains(wanted), "no `{wanted}` in\n{text}"));
 }
 
-impl Going {
+impl RunningCommand {
     /// Returns the id of its process.
     pub fn pid(&self) -> u32 {
         self.child.id().unwrap()
@@ -250,10 +253,14 @@ impl Going {
     }
 
     /// Waits until it has ended.
-    pub async fn end(mut self) -> Ran {
+    pub async fn end(mut self) -> CommandOutput {
         let rest = self.child.stdout.as_mut().unwrap().read_to_end(&mut self.said);
         tokio::time::timeout(LIMIT, rest).await.unwrap().unwrap();
         let code = self.child.wait().await.unwrap().code().unwrap();
-        Ran { code, out: String::from_utf8_lossy(&self.said).into_owned(), err: String::new() }
+        CommandOutput {
+            code,
+            out: String::from_utf8_lossy(&self.said).into_owned(),
+            err: String::new(),
+        }
     }
 }

@@ -14,10 +14,10 @@ pub const LIMIT: Duration = Duration::from_secs(240);
 /// have the same timeout, and a last attempt may get only an eighth of it, so it is far longer than
 /// a request takes on a busy machine. It is longer with the exhaustive tests, because they keep the
 /// machine busier.
-pub const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
+pub const SHORT_TIMEOUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
 
 /// The same in milliseconds.
-pub const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
+pub const SHORT_TIMEOUT_MS: u64 = SHORT_TIMEOUT.unsigned_abs() * 1_000;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

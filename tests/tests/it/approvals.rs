@@ -12,11 +12,11 @@ use switchyard_tests::{
     harness::{
         objects::config_map,
         outcomes::{changes, left_overs},
-        random::Dice,
+        random::Rng,
         request::with_options,
         seeds::seeds,
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{by_name, execute, request},
         },
         wait::within,
@@ -31,14 +31,18 @@ fn pruning(request: PlanRequest) -> PlanRequest {
     with_options(request, |options| options.set_prune(v1::Prune::Delete))
 }
 
-async fn run_held(stage: &Stage, request: PlanRequest, hold: Vec<Part>) -> Result<Outcome, Status> {
+async fn run_held(
+    testbed: &Testbed,
+    request: PlanRequest,
+    hold: Vec<Part>,
+) -> Result<Outcome, Status> {
     let mut parts: Vec<_> = client::plan_in_process(request).await.unwrap().into_parts().collect();
     parts.splice(1..1, hold);
-    execute(stage, parts).await
+    execute(testbed, parts).await
 }
 
-async fn dry_run(stage: &Stage, request: &PlanRequest) -> Outcome {
-    stage.run_design(PlanRequest { dry_run: true, ..request.clone() }).await
+async fn dry_run(testbed: &Testbed, request: &PlanRequest) -> Outcome {
+    testbed.run_design(PlanRequest { dry_run: true, ..request.clone() }).await
 }
 
 fn digest_of(preview: &Outcome) -> Vec<Part> {
@@ -60,16 +64,16 @@ fn cluster_of(result: &v1::TargetResult) -> &str {
     cluster
 }
 
-fn path(stage: &Stage, name: &str) -> String {
-    stage.path("v1/configmaps", name)
+fn path(testbed: &Testbed, name: &str) -> String {
+    testbed.path("v1/configmaps", name)
 }
 
 /// Returns uid and value of each object that exists, by cluster and name.
-fn snapshot(stage: &Stage) -> BTreeMap<(&'static str, &'static str), (Value, Value)> {
+fn snapshot(testbed: &Testbed) -> BTreeMap<(&'static str, &'static str), (Value, Value)> {
     let mut objects = BTreeMap::new();
-    for (cluster, proxy) in [("east", &stage.east), ("west", &stage.west)] {
+    for (cluster, proxy) in [("east", &testbed.east), ("west", &testbed.west)] {
         for name in OBJECTS {
-            if let Some(map) = proxy.scripted().get(&path(stage, name)) {
+            if let Some(map) = proxy.scripted().get(&path(testbed, name)) {
                 objects
                     .insert((cluster, name), (map["metadata"]["uid"].clone(), map["data"].clone()));
             }
@@ -92,27 +96,28 @@ fn shown(preview: &Outcome) -> BTreeMap<(&str, &str), Change> {
 }
 
 /// Returns some of the objects, at least one, each with one of two values.
-fn version(dice: &mut Dice) -> Vec<(&'static str, &'static str)> {
-    let mut objects = vec![("a", *dice.one_of(&["1", "2"]))];
+fn version(rng: &mut Rng) -> Vec<(&'static str, &'static str)> {
+    let mut objects = vec![("a", *rng.one_of(&["1", "2"]))];
     for name in &OBJECTS[1..] {
-        if dice.percent(55) {
-            objects.push((name, *dice.one_of(&["1", "2"])));
+        if rng.percent(55) {
+            objects.push((name, *rng.one_of(&["1", "2"])));
         }
     }
     objects
 }
 
 /// Does one of the things that somebody else may do.
-async fn meddle(stage: &Stage, dice: &mut Dice) {
-    let cluster: &Proxy = if dice.percent(50) { &stage.east } else { &stage.west };
-    let name = *dice.one_of(&OBJECTS);
-    let path = path(stage, name);
+async fn meddle(testbed: &Testbed, rng: &mut Rng) {
+    let cluster: &Proxy = if rng.percent(50) { &testbed.east } else { &testbed.west };
+    let name = *rng.one_of(&OBJECTS);
+    let path = path(testbed, name);
 
-    match (cluster.scripted().get(&path), dice.below(6)) {
-        (_, 0) => _ = stage.run_design(request(stage, &version(dice))).await,
+    match (cluster.scripted().get(&path), rng.below(6)) {
+        (_, 0) => _ = testbed.run_design(request(testbed, &version(rng))).await,
         (None, _) => {
-            let deploy = PlanRequest { only: vec![name.into()], ..request(stage, &[(name, "3")]) };
-            stage.run_design(deploy).await;
+            let deploy =
+                PlanRequest { only: vec![name.into()], ..request(testbed, &[(name, "3")]) };
+            testbed.run_design(deploy).await;
         }
         (Some(_), 1) => cluster.scripted().edit(&path, |map| map["data"]["v"] = "hotfix".into()),
         (Some(_), 2) => _ = cluster.api().remove(&path).await,
@@ -141,28 +146,28 @@ enum HeldRun {
 }
 
 /// Previews an upgrade or an undeploy, lets others meddle, and checks what the approved run does.
-async fn preview_and_approve(stage: &Stage, dice: &mut Dice, seed: u64) -> HeldRun {
-    let upgrade = request(stage, &version(dice));
-    let (order, takes_tokens) = match dice.below(8) {
-        0 => (by_name(stage, &stage.namespace), false),
+async fn preview_and_approve(testbed: &Testbed, rng: &mut Rng, seed: u64) -> HeldRun {
+    let upgrade = request(testbed, &version(rng));
+    let (order, takes_tokens) = match rng.below(8) {
+        0 => (by_name(testbed, &testbed.namespace), false),
         1 => (PlanRequest { operation: v1::Operation::Undeploy.into(), ..upgrade }, false),
         kind => (pruning(upgrade), kind < 4),
     };
-    let preview = dry_run(stage, &order).await;
-    let at_preview = snapshot(stage);
+    let preview = dry_run(testbed, &order).await;
+    let at_preview = snapshot(testbed);
 
-    let meddlings = dice.below(3);
+    let meddlings = rng.below(3);
     for _ in 0..meddlings {
-        meddle(stage, dice).await;
+        meddle(testbed, rng).await;
     }
-    let before = snapshot(stage);
+    let before = snapshot(testbed);
     let hold = if takes_tokens { tokens_of(&preview) } else { digest_of(&preview) };
-    let ran = run_held(stage, order, hold).await;
-    let after = snapshot(stage);
+    let output = run_held(testbed, order, hold).await;
+    let after = snapshot(testbed);
 
-    if ran.is_err() {
-        assert!(meddlings > 0, "seed {seed}: {ran:?}");
-        assert!(!changes(ran).is_empty() && after == before, "seed {seed}");
+    if output.is_err() {
+        assert!(meddlings > 0, "seed {seed}: {output:?}");
+        assert!(!changes(output).is_empty() && after == before, "seed {seed}");
         return HeldRun::Refused;
     }
 
@@ -196,8 +201,8 @@ async fn whatever_others_do_a_run_changes_only_what_was_shown_or_nothing() {
     const LEAST_ROUNDS: usize = 15;
 
     for seed in seeds(1, 0..40) {
-        let stage = Stage::in_memory().await;
-        let dice = &mut Dice(seed);
+        let testbed = Testbed::in_memory().await;
+        let rng = &mut Rng(seed);
         let mut ends = Vec::new();
 
         while ends.len() < LEAST_ROUNDS
@@ -205,106 +210,106 @@ async fn whatever_others_do_a_run_changes_only_what_was_shown_or_nothing() {
             || !ends.contains(&HeldRun::ChangedSomething)
         {
             assert!(ends.len() < 10 * LEAST_ROUNDS, "seed {seed}: {ends:?}");
-            stage.run_design(request(&stage, &version(dice))).await;
-            if dice.percent(50) {
-                meddle(&stage, dice).await;
+            testbed.run_design(request(&testbed, &version(rng))).await;
+            if rng.percent(50) {
+                meddle(&testbed, rng).await;
             }
-            ends.push(preview_and_approve(&stage, dice, seed).await);
+            ends.push(preview_and_approve(&testbed, rng, seed).await);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn refusal_says_what_has_changed() {
-    let stage = Stage::in_memory().await;
-    stage.run_design(request(&stage, &[("a", "1"), ("b", "1")])).await;
-    let upgrade = request(&stage, &[("a", "2"), ("b", "2")]);
-    let digest = digest_of(&dry_run(&stage, &upgrade).await);
+    let testbed = Testbed::in_memory().await;
+    testbed.run_design(request(&testbed, &[("a", "1"), ("b", "1")])).await;
+    let upgrade = request(&testbed, &[("a", "2"), ("b", "2")]);
+    let digest = digest_of(&dry_run(&testbed, &upgrade).await);
 
-    let other_value = request(&stage, &[("a", "2"), ("b", "3")]);
-    let text = changes(run_held(&stage, other_value, digest.clone()).await);
+    let other_value = request(&testbed, &[("a", "2"), ("b", "3")]);
+    let text = changes(run_held(&testbed, other_value, digest.clone()).await);
     assert!(text.contains("other values in a manifest"), "{text}");
 
     let forcing = with_options(upgrade.clone(), |options| options.force_conflicts = true);
-    let text = changes(run_held(&stage, forcing, digest.clone()).await);
+    let text = changes(run_held(&testbed, forcing, digest.clone()).await);
     assert!(text.contains("other options"), "{text}");
 
-    stage.west.scripted().edit(&path(&stage, "b"), |map| map["data"]["v"] = "hotfix".into());
-    let text = changes(run_held(&stage, upgrade, digest).await);
+    testbed.west.scripted().edit(&path(&testbed, "b"), |map| map["data"]["v"] = "hotfix".into());
+    let text = changes(run_held(&testbed, upgrade, digest).await);
     assert!(text.starts_with("b on cluster west: ") && text.contains("hotfix"), "{text}");
     assert_eq!(text.lines().count(), 1, "{text}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn digest_depends_neither_on_the_kind_of_preview_nor_on_how_the_run_is_carried_out() {
-    let stage = Stage::in_memory().await;
-    stage.run_design(request(&stage, &[("a", "1"), ("b", "1")])).await;
-    let upgrade = pruning(request(&stage, &[("a", "2"), ("c", "2")]));
-    let digest = dry_run(&stage, &upgrade).await.summary.digest;
+    let testbed = Testbed::in_memory().await;
+    testbed.run_design(request(&testbed, &[("a", "1"), ("b", "1")])).await;
+    let upgrade = pruning(request(&testbed, &[("a", "2"), ("c", "2")]));
+    let digest = dry_run(&testbed, &upgrade).await.summary.digest;
 
     // Those who only compare may not delete, not even in a dry run.
     let refusal = Fault::Respond(Canned::recorded("right is missing"));
-    stage.east.add(Rule::delete("/configmaps/b", refusal));
+    testbed.east.add(Rule::delete("/configmaps/b", refusal));
     let reversed = PlanRequest { clusters: vec!["west".into(), "east".into()], ..upgrade.clone() };
     let plan = client::plan_in_process(reversed).await.unwrap();
-    let compared = stage.client.compare(plan, stage.access()).await.unwrap();
+    let compared = testbed.client.compare(plan, testbed.access()).await.unwrap();
     assert_eq!((compared.summary.digest.as_str(), digest.len()), (digest.as_str(), 64));
-    stage.east.clear();
+    testbed.east.clear();
 
     let atomic = with_options(upgrade, |options| {
         options.set_on_failure(v1::OnFailure::RollBack);
         options.require_ready = true;
     });
-    let outcome = run_held(&stage, atomic, digest_of(&compared)).await.unwrap();
+    let outcome = run_held(&testbed, atomic, digest_of(&compared)).await.unwrap();
     assert_eq!((outcome.verdict(), outcome.summary.left_overs), (Verdict::Succeeded, 2));
 }
 
 #[tokio::test(start_paused = true)]
 async fn left_over_that_the_preview_could_not_delete_is_kept() {
-    let stage = Stage::in_memory().await;
-    stage.run_design(request(&stage, &[("a", "1"), ("b", "1")])).await;
-    let upgrade = pruning(request(&stage, &[("a", "2")]));
+    let testbed = Testbed::in_memory().await;
+    testbed.run_design(request(&testbed, &[("a", "1"), ("b", "1")])).await;
+    let upgrade = pruning(request(&testbed, &[("a", "2")]));
     let refusal = Fault::Respond(Canned::recorded("right is missing"));
-    stage.east.add(Rule::delete("/configmaps/b", refusal));
-    let preview = dry_run(&stage, &upgrade).await;
-    stage.east.clear();
+    testbed.east.add(Rule::delete("/configmaps/b", refusal));
+    let preview = dry_run(&testbed, &upgrade).await;
+    testbed.east.clear();
 
-    let outcome = run_held(&stage, upgrade, digest_of(&preview)).await.unwrap();
+    let outcome = run_held(&testbed, upgrade, digest_of(&preview)).await.unwrap();
 
     let kept: Vec<_> = left_overs(&outcome)
         .filter_map(|left| Some((&*left.cluster, &*left.kept.as_ref()?.reason)))
         .collect();
     assert_eq!((outcome.verdict(), kept), (Verdict::Partial, vec![("east", "NOT_APPROVED")]));
     assert_eq!(
-        snapshot(&stage).into_keys().collect::<Vec<_>>(),
+        snapshot(&testbed).into_keys().collect::<Vec<_>>(),
         [("east", "a"), ("east", "b"), ("west", "a")]
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn tokens_of_a_preview_without_a_prune_allow_none() {
-    let stage = Stage::in_memory().await;
-    stage.run_design(request(&stage, &[("a", "1"), ("b", "1")])).await;
-    let upgrade = request(&stage, &[("a", "2")]);
-    let tokens = tokens_of(&dry_run(&stage, &upgrade).await);
+    let testbed = Testbed::in_memory().await;
+    testbed.run_design(request(&testbed, &[("a", "1"), ("b", "1")])).await;
+    let upgrade = request(&testbed, &[("a", "2")]);
+    let tokens = tokens_of(&dry_run(&testbed, &upgrade).await);
 
-    let outcome = run_held(&stage, pruning(upgrade), tokens).await.unwrap();
+    let outcome = run_held(&testbed, pruning(upgrade), tokens).await.unwrap();
 
     assert_eq!((outcome.verdict(), outcome.summary.kept), (Verdict::Partial, 2));
-    assert_eq!(snapshot(&stage).len(), 4);
+    assert_eq!(snapshot(&testbed).len(), 4);
 }
 
 #[tokio::test(start_paused = true)]
 async fn undeploy_can_be_held_to_the_tokens_of_a_deployment() {
-    let stage = Stage::in_memory().await;
-    let deploy = request(&stage, &[("a", "1")]);
-    stage.run_design(deploy.clone()).await;
-    let tokens = tokens_of(&dry_run(&stage, &deploy).await);
+    let testbed = Testbed::in_memory().await;
+    let deploy = request(&testbed, &[("a", "1")]);
+    testbed.run_design(deploy.clone()).await;
+    let tokens = tokens_of(&dry_run(&testbed, &deploy).await);
     let undeploy = pruning(PlanRequest { operation: v1::Operation::Undeploy.into(), ..deploy });
 
-    let outcome = run_held(&stage, undeploy, tokens).await.unwrap();
+    let outcome = run_held(&testbed, undeploy, tokens).await.unwrap();
 
-    assert_eq!((outcome.verdict(), snapshot(&stage).len()), (Verdict::Succeeded, 0));
+    assert_eq!((outcome.verdict(), snapshot(&testbed).len()), (Verdict::Succeeded, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -314,15 +319,18 @@ async fn digest_costs_at_most_one_more_list_for_each_kind() {
     let mut requests = Vec::new();
 
     for is_held in [false, true] {
-        let stage = Stage::in_memory().await;
+        let testbed = Testbed::in_memory().await;
         for version in [&first, &second, &second] {
-            let order = pruning(request(&stage, version));
-            let preview = dry_run(&stage, &order).await;
-            stage.east.forget();
+            let order = pruning(request(&testbed, version));
+            let preview = dry_run(&testbed, &order).await;
+            testbed.east.forget();
 
             let hold = if is_held { digest_of(&preview) } else { Vec::new() };
-            assert_eq!(run_held(&stage, order, hold).await.unwrap().verdict(), Verdict::Succeeded);
-            requests.push(stage.east.count(|seen: &Seen| seen.path.contains("/configmaps")));
+            assert_eq!(
+                run_held(&testbed, order, hold).await.unwrap().verdict(),
+                Verdict::Succeeded
+            );
+            requests.push(testbed.east.count(|seen: &Seen| seen.path.contains("/configmaps")));
         }
     }
 
@@ -332,18 +340,18 @@ async fn digest_costs_at_most_one_more_list_for_each_kind() {
 
 #[tokio::test(start_paused = true)]
 async fn object_that_is_created_during_a_long_run_is_not_overwritten() {
-    let stage = Stage::in_memory().await;
-    let order = request(&stage, &[("a", "1")]);
-    let digest = digest_of(&dry_run(&stage, &order).await);
-    stage.east.forget();
+    let testbed = Testbed::in_memory().await;
+    let order = request(&testbed, &[("a", "1")]);
+    let digest = digest_of(&dry_run(&testbed, &order).await);
+    testbed.east.forget();
     let busy = Fault::Respond(Canned::status(429).retry_after(10));
-    stage.east.add(Rule::get("/configmaps/a", busy).after(1).times(1));
+    testbed.east.add(Rule::get("/configmaps/a", busy).after(1).times(1));
 
     let creating = async {
-        stage.east.wait_for(2, |seen| seen.path.ends_with("/configmaps/a")).await.unwrap();
-        stage.east.scripted().create(&config_map(&stage.namespace, "a"));
+        testbed.east.wait_for(2, |seen| seen.path.ends_with("/configmaps/a")).await.unwrap();
+        testbed.east.scripted().create(&config_map(&testbed.namespace, "a"));
     };
-    let (outcome, ()) = tokio::join!(run_held(&stage, order, digest), creating);
+    let (outcome, ()) = tokio::join!(run_held(&testbed, order, digest), creating);
 
     let failure = outcome.unwrap().target("a", "east").unwrap().error.clone();
     assert_eq!(failure.map(|failure| failure.reason).as_deref(), Some("STALE"));
@@ -351,15 +359,15 @@ async fn object_that_is_created_during_a_long_run_is_not_overwritten() {
 
 #[tokio::test(start_paused = true)]
 async fn first_run_of_a_stream_with_two_plans_is_reported_and_so_are_its_warnings() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let options = |options: &mut v1::RunOptions| options.roll_back_on_cancel = true;
-    let plan = client::plan_in_process(with_options(request(&stage, &[("a", "1")]), options))
+    let plan = client::plan_in_process(with_options(request(&testbed, &[("a", "1")]), options))
         .await
         .unwrap();
     let parts = plan.clone().into_parts().chain(plan.clone().into_parts());
-    let parts = stage.access().into_iter().map(Part::Cluster).chain(parts).collect();
+    let parts = testbed.access().into_iter().map(Part::Cluster).chain(parts).collect();
 
-    let mut execution = stage.client.open(parts).await.unwrap();
+    let mut execution = testbed.client.open(parts).await.unwrap();
     let mut outcome = Outcome::default();
     let status = loop {
         match within(execution.next()).await {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use proc_macro2::{TokenStream, TokenTree};
+use switchyard_tests::harness::repository;
 use syn::{
     punctuated::Punctuated,
     visit::{self, Visit},
@@ -20,6 +21,8 @@ type Uses = BTreeMap<String, BTreeSet<String>>;
 
 /// For each module, the [`Paths`] in its own file.
 type PathsByModule = BTreeMap<String, Paths>;
+
+const PRODUCT_CRATES: [&str; 4] = ["planner", "executor", "service", "cli"];
 
 fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
@@ -85,10 +88,7 @@ impl<'ast> Visit<'ast> for Paths {
     fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
 
     fn visit_use_glob(&mut self, _: &'ast syn::UseGlob) {
-        assert!(
-            !["crate::", "super::"].contains(&&*self.prefix),
-            "a module does not import everything of another"
-        );
+        self.found.insert(format!("{}*", self.prefix));
     }
 
     fn visit_attribute(&mut self, attribute: &'ast syn::Attribute) {
@@ -136,13 +136,16 @@ impl<'ast> Visit<'ast> for Paths {
 fn modules(krate: &str) -> PathsByModule {
     // Parsing takes seconds, and several tests need the same crates.
     static PARSED: Mutex<BTreeMap<String, PathsByModule>> = Mutex::new(BTreeMap::new());
-    PARSED.lock().unwrap().entry(krate.to_owned()).or_insert_with(|| parse_modules(krate)).clone()
+
+    let root = repository::root().join(krate).join("src/lib.rs");
+    PARSED.lock().unwrap().entry(krate.to_owned()).or_insert_with(|| parse_modules(&root)).clone()
 }
 
-fn parse_modules(krate: &str) -> PathsByModule {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(krate).join("src");
+/// Parses a crate, starting from the file of its root module.
+fn parse_modules(root: &Path) -> PathsByModule {
+    let folder = root.parent().unwrap();
     let mut modules = BTreeMap::new();
-    let mut open = vec![(String::new(), folder.join("lib.rs"))];
+    let mut open = vec![(String::new(), root.to_owned())];
     while let Some((module, file)) = open.pop() {
         let file = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
         for item in &file.items {
@@ -158,7 +161,7 @@ fn parse_modules(krate: &str) -> PathsByModule {
                     .find(|candidate| candidate.is_file());
                 open.push((
                     child.clone(),
-                    file.unwrap_or_else(|| panic!("{krate}::{child} has no file")),
+                    file.unwrap_or_else(|| panic!("{} has no file", path.display())),
                 ));
             }
         }
@@ -367,10 +370,34 @@ fn libraries_of_the_command_know_neither_flags_nor_the_terminal() {
     }
 }
 
+/// Such an import would hide which modules are used.
+#[test]
+fn no_module_imports_everything_of_its_parent_or_the_root() {
+    for krate in PRODUCT_CRATES {
+        for (module, paths) in modules(krate) {
+            for glob in ["crate::*", "super::*"] {
+                assert!(!paths.found.contains(glob), "{krate}::{module} imports {glob}");
+            }
+        }
+    }
+}
+
+#[test]
+fn tests_of_a_feature_import_nothing_from_another_feature() {
+    let uses = uses(&parse_modules(&repository::root().join("tests/tests/it/main.rs")));
+
+    for (module, used) in &uses {
+        let feature = module.split("::").next().unwrap();
+        for used in used {
+            assert!(is_within(used, feature), "{module} uses {used}; move that to the harness");
+        }
+    }
+}
+
 #[test]
 fn no_two_modules_know_each_other() {
-    let crates = ["planner", "executor", "service", "cli"];
-    let mut found = BTreeMap::from(crates.map(|krate| (krate, cycles(&uses(&modules(krate))))));
+    let mut found =
+        BTreeMap::from(PRODUCT_CRATES.map(|krate| (krate, cycles(&uses(&modules(krate))))));
     found.retain(|_, cycles| !cycles.is_empty());
 
     assert!(found.is_empty(), "these modules are in a cycle: {found:#?}");

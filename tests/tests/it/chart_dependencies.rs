@@ -55,7 +55,7 @@ const BOTH: [&str; 2] = ["east", "west"];
 
 /// An executor with helm that trusts one authority, and a registry with a certificate from it. Ends
 /// with the process.
-struct Stand {
+struct HelmFixture {
     services: &'static Services,
     executor: Running,
     authority: Authority,
@@ -64,11 +64,11 @@ struct Stand {
     folder: Folder,
 }
 
-static STAND: LazyLock<OnceCell<Stand>> = LazyLock::new(OnceCell::new);
+static SHARED: LazyLock<OnceCell<HelmFixture>> = LazyLock::new(OnceCell::new);
 
-impl Stand {
+impl HelmFixture {
     async fn shared() -> &'static Self {
-        STAND.get_or_init(|| Self::with_tool(Tool::Helm)).await
+        SHARED.get_or_init(|| Self::with_tool(Tool::Helm)).await
     }
 
     /// Starts an executor for one test, with this path of helm.
@@ -149,7 +149,7 @@ impl Stand {
 
 /// An executor with helm on scripted clusters, for one test in which no chart gets as far as being
 /// installed. It trusts one authority, which has issued the certificate of the host.
-struct ScriptedStand {
+struct ScriptedHelmFixture {
     services: Services,
     authority: Authority,
     host: Host,
@@ -157,7 +157,7 @@ struct ScriptedStand {
     folder: Folder,
 }
 
-impl ScriptedStand {
+impl ScriptedHelmFixture {
     async fn start() -> Self {
         Self::with_helm(&real_helm().await).await
     }
@@ -316,14 +316,14 @@ struct Hanging {
 }
 
 impl Hanging {
-    async fn begin(stand: &Stand, test: &str) -> Self {
+    async fn begin(fixture: &HelmFixture, test: &str) -> Self {
         let namespace = namespace_on_both(test).await;
         let release = unique("hangs");
         let chart = Chart::new(&release).endless_hook();
-        let url = stand.registry.push(&chart).await.expect("the registry takes a chart");
+        let url = fixture.registry.push(&chart).await.expect("the registry takes a chart");
         let design =
             Design::new().needs("m", "a", &namespace, &[]).config_map("b", &namespace, &["a"]);
-        let client = stand.client().await;
+        let client = fixture.client().await;
         let plan = client
             .plan(deploy(&design, &["east"], &[("m", &url, "")]))
             .await
@@ -335,20 +335,21 @@ impl Hanging {
 
         // Helm writes the release as pending once more before it creates the Job. If it is stopped
         // earlier, that write can land after the one that marks the release as failed.
-        let cluster = stand.services.sandbox().east().client().await.expect("the cluster answers");
+        let cluster =
+            fixture.services.sandbox().east().client().await.expect("the cluster answers");
         let jobs = Api::<Job>::namespaced(cluster, &namespace);
         let hook = format!("{release}-before");
         eventually("the hook's Job", async || jobs.get(&hook).await.is_ok()).await;
 
         let hanging = Self { execution, namespace, release };
-        hanging.wait_for(stand, "pending-install").await;
+        hanging.wait_for(fixture, "pending-install").await;
         hanging
     }
 
     /// Waits until the release, which has one revision, has this status.
-    async fn wait_for(&self, stand: &Stand, status: &str) {
+    async fn wait_for(&self, fixture: &HelmFixture, status: &str) {
         wait_for_releases(
-            stand.services.sandbox().east(),
+            fixture.services.sandbox().east(),
             &self.namespace,
             &[one(&self.release, 1, status)],
         )
@@ -357,9 +358,9 @@ impl Hanging {
 }
 
 /// Runs helm on the cluster east as a user would.
-async fn by_hand(stand: &Stand, namespace: &str, arguments: &[&str]) {
+async fn by_hand(fixture: &HelmFixture, namespace: &str, arguments: &[&str]) {
     let folder = Folder::new("by-hand").expect("a folder is made");
-    let kubeconfig = stand.services.sandbox().east().kubeconfig_admin().to_string();
+    let kubeconfig = fixture.services.sandbox().east().kubeconfig_admin().to_string();
     let kubeconfig = folder.write("kubeconfig", &kubeconfig).expect("a file is written");
     let mut command = std::process::Command::new(real_helm().await);
     command
@@ -375,10 +376,14 @@ async fn by_hand(stand: &Stand, namespace: &str, arguments: &[&str]) {
 }
 
 /// Installs a chart as a user would.
-async fn install_as(stand: &Stand, chart: &Chart, release: &str, namespace: &str) {
+async fn install_as(fixture: &HelmFixture, chart: &Chart, release: &str, namespace: &str) {
     let (path, _folder) = chart.package().await.expect("helm packages it");
-    by_hand(stand, namespace, &["install", release, &path.to_string_lossy(), "--create-namespace"])
-        .await;
+    by_hand(
+        fixture,
+        namespace,
+        &["install", release, &path.to_string_lossy(), "--create-namespace"],
+    )
+    .await;
 }
 
 async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap> {

@@ -55,26 +55,26 @@ async fn shows_all_of_it(language: Language) {
         Client::Ready(client) => client,
         Client::Missing(toolchain) => return toolchain.skip(),
     };
-    let stage = Stage::set(language, client).await;
+    let fixture = ClientFixture::new(language, client).await;
     let design = Design::new().config_map("first", SHOP, &[]);
     let design = design.config_map("last", SHOP, &["first"]);
-    stage.tells_every_problem_with_its_place().await;
-    stage.deploys_once_whatever_happens_on_the_way(&design).await;
-    stage.tells_what_would_change(&design).await;
-    stage.stops_a_run_on_ctrl_c().await;
-    stage.takes_a_design_down(&design).await;
+    fixture.tells_every_problem_with_its_place().await;
+    fixture.deploys_once_whatever_happens_on_the_way(&design).await;
+    fixture.tells_what_would_change(&design).await;
+    fixture.stops_a_run_on_ctrl_c().await;
+    fixture.takes_a_design_down(&design).await;
 }
 
 /// A client between a real planner and executor, which reach a scripted cluster.
-struct Stage {
+struct ClientFixture {
     language: Language,
     client: Command,
     services: Services,
     folder: Folder,
 }
 
-impl Stage {
-    async fn set(language: Language, client: Command) -> Self {
+impl ClientFixture {
+    async fn new(language: Language, client: Command) -> Self {
         let services = Services::scripted().await;
         let folder = Folder::new("client").unwrap();
         folder.write("kubeconfig.yaml", &services.east().kubeconfig().to_string()).unwrap();

@@ -135,10 +135,10 @@ async fn failure_names_its_cause_and_what_it_withheld() {
         &(config_map("after", "a").replace("\ndata:", &format!("\n{depends}")) + service),
     );
 
-    let ran = user.run("switchyard deploy -f a.yaml --name failure -y").await;
+    let output = user.run("switchyard deploy -f a.yaml --name failure -y").await;
 
     let withheld = "withheld because of Service shop/web: ConfigMap shop/after";
-    ran.ends(4, &["spec.ports[0].port", "[INVALID]", withheld, "1 failed, 1 withheld"]);
+    output.ends(4, &["spec.ports[0].port", "[INVALID]", withheld, "1 failed, 1 withheld"]);
     user.run("switchyard deploy -f a.yaml --name failure --context nowhere -n shop -y")
         .await
         .ends(3, &[])
@@ -149,11 +149,11 @@ async fn failure_names_its_cause_and_what_it_withheld() {
 async fn interrupt_cancels_and_shows_the_summary_and_no_socket_listens() {
     let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", NEVER_READY);
-    let mut going =
+    let mut running =
         user.start("switchyard deploy -f a.yaml --name interrupt --wait --timeout 1h -y").await;
-    going.until("Deployment shop/web on ").await;
+    running.until("Deployment shop/web on ").await;
 
-    let process = format!("/proc/{}", going.pid());
+    let process = format!("/proc/{}", running.pid());
     let open = std::fs::read_dir(format!("{process}/fd"))
         .unwrap()
         .flatten()
@@ -175,8 +175,8 @@ async fn interrupt_cancels_and_shows_the_summary_and_no_socket_listens() {
         "0A is a socket that listens: {states:?}"
     );
 
-    going.interrupt();
-    going.end().await.ends(130, &["stopped by: caller"]);
+    running.interrupt();
+    running.end().await.ends(130, &["stopped by: caller"]);
     // The lock is free at once.
     user.run("switchyard undeploy -f a.yaml --name interrupt -y").await.ends(0, &["1 deleted"]);
 }

@@ -1,4 +1,4 @@
-//! When objects are deleted, from designs as users write them, on a cluster with controllers.
+//! Undeploying and pruning: which objects are deleted, in which order, and which are kept.
 
 mod by_name;
 mod confirmation;

@@ -1,4 +1,5 @@
-//! Whole designs, planned and deployed to two clusters.
+//! Deploying: the order of writes, server-side apply, and random histories. The tests in this file
+//! deploy whole designs to two clusters.
 
 mod all_kinds;
 mod apply;
@@ -19,7 +20,7 @@ use switchyard_proto::v1::{Change, Outcome, Verdict};
 use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
-    harness::{design::Design, services::Services, stage::Stage},
+    harness::{design::Design, services::Services, testbed::Testbed},
     programs::Program,
 };
 
@@ -120,10 +121,10 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
 
 #[tokio::test(start_paused = true)]
 async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_nobody_else() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let namespace = "only-here";
-    stage.east.scripted().add_namespace(namespace);
-    for cluster in [&stage.east, &stage.west] {
+    testbed.east.scripted().add_namespace(namespace);
+    for cluster in [&testbed.east, &testbed.west] {
         cluster.add(Rule::patch("/broken", Fault::Respond(Canned::recorded("key of a ConfigMap"))));
     }
     let [api, web, jobs] = ["api", "web", "jobs"];
@@ -140,7 +141,7 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
         .config_map(web, "default", &[api])
         .config_map(jobs, "default", &["cache"])
         .config_map("broken", "default", &[]);
-    let outcome = stage.run_design(client::deploy(design.text(), &["east", "west"])).await;
+    let outcome = testbed.run_design(client::deploy(design.text(), &["east", "west"])).await;
     let outcomes = outcome.outcomes();
     for (name, wanted) in [
         ("cache", Outcome::Succeeded),
@@ -169,7 +170,7 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     // No cluster has the withheld component.
     assert_eq!(row.fulfilled_by, [] as [&str; 0]);
     assert!(row.because.contains(api) && row.because.contains("db"), "{}", row.because);
-    for cluster in [&stage.east, &stage.west] {
+    for cluster in [&testbed.east, &testbed.west] {
         let written = [jobs, api, web].map(|name| cluster.applies(&format!("/configmaps/{name}")));
         assert_eq!(written, [1, 0, 0], "on {}", cluster.scripted().name());
     }
@@ -209,9 +210,9 @@ async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched()
 
 #[tokio::test]
 async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let planner = Program::Planner.prepare().start().await.unwrap();
-    let client = Client::connect(&planner.url(), stage.executor.url()).await.unwrap();
+    let client = Client::connect(&planner.url(), testbed.executor.url()).await.unwrap();
     let design = Design::new()
         .config_map("correct", "default", &[])
         .config_map("unknown", "default", &["nobody"])
@@ -232,7 +233,7 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
         design.text().replace("relationships: []\n", "")
     );
     let status =
-        client.run(client::deploy(text, &["east", "west"]), stage.access()).await.unwrap_err();
+        client.run(client::deploy(text, &["east", "west"]), testbed.access()).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::InvalidArgument);
     let details = tonic_types::StatusExt::get_error_details(&status);
     assert_eq!(details.error_info().unwrap().reason, "DESIGN_INVALID");
@@ -254,7 +255,7 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
         "{reported}"
     );
     assert!(status.message().len() < 1024);
-    assert_eq!([stage.east.dials(), stage.west.dials()], [0, 0]);
+    assert_eq!([testbed.east.dials(), testbed.west.dials()], [0, 0]);
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use switchyard_tests::{
     harness::{
         clusters::{SHOP, scripted_cluster},
         design::Design,
-        serve::Served,
+        serve::ServeFixture,
         services::Services,
         wait::{LIMIT, eventually},
     },
@@ -133,7 +133,7 @@ async fn stages_without_a_store_are_refused() {
 
 #[tokio::test]
 async fn stages_start_one_rollout_and_their_dry_run_is_a_run() {
-    let served = Served::prepare(scripted_cluster).await;
+    let served = ServeFixture::prepare(scripted_cluster).await;
     let (_server, client) = served.start().await;
     let staged = DeployRequest { request_id: "staged".into(), ..with_stages(&request()) };
     let path = format!("/api/v1/namespaces/{SHOP}/configmaps/settings");
@@ -160,7 +160,7 @@ async fn stages_start_one_rollout_and_their_dry_run_is_a_run() {
 
 #[tokio::test]
 async fn serve_has_both_services_and_keeps_its_runs_across_a_restart() {
-    let served = Served::prepare(scripted_cluster).await;
+    let served = ServeFixture::prepare(scripted_cluster).await;
     let (server, client) = served.start().await;
 
     let relayed = client.run(request().plan.unwrap(), Vec::new()).await.unwrap();

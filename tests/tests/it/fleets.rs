@@ -247,14 +247,15 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (patch("Deployment/web", "{data: {password: planted, $patch: x}}"), "7:47", "only for"),
     ] {
         user.write("fleet.yaml", &fleet);
-        let ran =
+        let output =
             user.run("switchyard deploy -f web.yaml --name shop --fleet fleet.yaml --yes").await;
         assert!(
-            !ran.ends(2, &[])
+            !output
+                .ends(2, &[])
                 .notes(&[&format!("fleet.yaml:{place}"), part])
                 .err
                 .contains("planted"),
-            "{ran:?}"
+            "{output:?}"
         );
     }
     user.write("fleet.yaml", &patch("Deployment/web", "{spec: {replica: 6}}"));

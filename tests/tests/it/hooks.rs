@@ -14,8 +14,8 @@ use switchyard_tests::{
         objects::{annotated, image, in_shop, path, with, workload},
         outcomes::{assert_failed, changed},
         request::manifests,
-        stage::controlled_stage,
         team::Team,
+        testbed::Testbed,
         wait::eventually,
     },
 };
@@ -144,19 +144,19 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
 
 #[tokio::test(start_paused = true)]
 async fn migration_that_does_not_end_holds_the_release_back_and_runs_again() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
     let migrate = |image| hook(&as_job(&in_shop("Job", "migrate"), image), PRE);
 
     let request = manifests(&[&migrate("never"), &web])
         .options(|options| options.step_timeout = Duration::from_secs(30).try_into().ok());
-    let outcome = stage.run_design(request.0).await;
+    let outcome = testbed.run_design(request.0).await;
     assert_failed(&outcome, "migrate", "HOOK_FAILED", &["has not completed after"]);
     assert_eq!(outcome.outcomes()["web"], Outcome::Withheld);
 
-    let outcome = stage.run_design(manifests(&[&migrate("v1"), &web]).0).await;
+    let outcome = testbed.run_design(manifests(&[&migrate("v1"), &web]).0).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    assert_eq!(image(&stage.object("batch/v1/jobs", "migrate").await.unwrap()), "v1");
+    assert_eq!(image(&testbed.object("batch/v1/jobs", "migrate").await.unwrap()), "v1");
 }
 
 #[tokio::test]
@@ -191,8 +191,8 @@ async fn what_helm_has_installed_is_upgraded() {
     let first = team.api.restore(&secret).await.unwrap();
     let marker = hook(&team.config_map("marker", "a"), "pre-upgrade");
     team.api.restore(&marker).await.unwrap();
-    let ran = team.run_with("deploy --take-ownership", &[&config, &secret, &marker]).await;
-    ran.ends(0, &["pre-upgrade", "1 hook ran"]);
+    let output = team.run_with("deploy --take-ownership", &[&config, &secret, &marker]).await;
+    output.ends(0, &["pre-upgrade", "1 hook ran"]);
     assert_eq!(team.live(&secret).await, first);
 }
 
@@ -252,13 +252,13 @@ async fn object_that_a_hook_has_deleted_is_created_again_although_it_was_approve
     team.run_with("deploy", &[&config]).await.ends(0, &[]);
     let job = hook(&with(&job(&team, "clean", "v1"), "spec suspend", true), "pre-upgrade");
     let line = team.line("deploy", &[&config, &job]).replace(" -y", "");
-    let mut going = team.user.on_terminal(&line).await;
-    going.until("[y/N]").await;
-    going.types("y\n").await;
+    let mut running = team.user.on_terminal(&line).await;
+    running.until("[y/N]").await;
+    running.types("y\n").await;
     eventually("the Job of the hook", async || team.is_stored(&job)).await;
     team.api.remove(&path(&config)).await;
     team.edit_stored(&job, |job| job["spec"]["suspend"] = false.into());
-    going.end().await.ends(0, &["1 created, 1 hook ran"]);
+    running.end().await.ends(0, &["1 created, 1 hook ran"]);
 }
 
 #[tokio::test]
@@ -321,7 +321,7 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let pod = hook(&with(&pod, "spec restartPolicy", "Never"), PRE);
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
     team.proxy().add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
-    let going = team.start_with("deploy --report r.html", &[&planned, &pod]).await;
+    let running = team.start_with("deploy --report r.html", &[&planned, &pod]).await;
     eventually("the pod of the hook", async || team.is_stored(&pod)).await;
     let container = json!({
         "name": "c",
@@ -334,8 +334,8 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let status = json!({"phase": "Failed", "containerStatuses": [container]});
     team.edit_stored(&pod, |pod| pod["status"] = status);
 
-    let ran = going.end().await;
-    ran.ends(
+    let output = running.end().await;
+    output.ends(
         4,
         &[
             "end of the log of pod task, container c",
@@ -346,15 +346,15 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let report = team.user.run("cat r.html").await.out;
     assert!(
         report.contains("no such table")
-            && !(report + &ran.out).contains("canary")
-            && !ran.out.contains("\u{1b}[2J")
+            && !(report + &output.out).contains("canary")
+            && !output.out.contains("\u{1b}[2J")
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
-    let stage = controlled_stage().await;
-    let has = |object: &Value| stage.east.scripted().get(&path(object)).is_some();
+    let testbed = Testbed::with_controllers().await;
+    let has = |object: &Value| testbed.east.scripted().get(&path(object)).is_some();
     let wave = |object: &Value, wave: &str| {
         annotated(object, json!({"argocd.argoproj.io/sync-wave": wave}))
     };
@@ -374,7 +374,7 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
     let run = async |db: &Value| {
         let objects: Vec<_> =
             [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
-        stage
+        testbed
             .run_design(manifests(&objects).options(|options| options.require_ready = true).0)
             .await
     };
@@ -441,10 +441,10 @@ async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_no
     let first = team.live(&secret("")).await;
 
     let hooks = [hook(&secret("second"), "pre-install"), hook(&job(&team, "migrate", "v2"), PRE)];
-    let ran = team
+    let output = team
         .run_with("deploy --prune", &[&hooks[0], &hooks[1], &team.config_map("app", "2")])
         .await;
 
-    ran.ends(0, &["pre-upgrade", "1 hook ran"]);
+    output.ends(0, &["pre-upgrade", "1 hook ran"]);
     assert_eq!(team.live(&secret("")).await, first);
 }

@@ -16,8 +16,8 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Loss, Rule},
     harness::{
         outcomes::{refused, unusable},
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{chain, run_id},
         },
         wait::{eventually, within},
@@ -31,8 +31,8 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// Returns the executor's Leases of a design on the clusters east or west.
-async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
-    let cluster = if cluster == "east" { &stage.east } else { &stage.west };
+async fn leases(testbed: &Testbed, cluster: &str, design: &str) -> Vec<Value> {
+    let cluster = if cluster == "east" { &testbed.east } else { &testbed.west };
     let list = cluster
         .api()
         .read("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases")
@@ -47,8 +47,8 @@ async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
 }
 
 /// Reports whether the Lease of a design exists without a holder.
-async fn is_free(stage: &Stage, cluster: &str, design: &str) -> bool {
-    let leases = leases(stage, cluster, design).await;
+async fn is_free(testbed: &Testbed, cluster: &str, design: &str) -> bool {
+    let leases = leases(testbed, cluster, design).await;
     leases.len() == 1 && leases[0]["spec"]["holderIdentity"] == ""
 }
 
@@ -65,21 +65,22 @@ fn conflict_with(status: &Status) -> String {
 /// Another executor is refused too, and gets the run's id; after the summary the design is free.
 #[tokio::test]
 async fn another_executor_is_refused_while_the_design_is_worked_on() {
-    let stage = Stage::set_with("two-executors", &[]).await;
+    let testbed = Testbed::real_with("two-executors", &[]).await;
     let executor = Executor::start(&[]).await.unwrap();
     let other = executor.client().await.unwrap();
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let id = design();
-    let first = chain(&stage, &["east", "west"], 1).design(&id);
-    let mut execution = stage.client.execute(first.seal(), stage.access_for(&first)).await.unwrap();
+    let first = chain(&testbed, &["east", "west"], 1).design(&id);
+    let mut execution =
+        testbed.client.execute(first.seal(), testbed.access_for(&first)).await.unwrap();
     let run = run_id(&mut execution).await;
 
-    let lease = leases(&stage, "east", &id).await.remove(0);
+    let lease = leases(&testbed, "east", &id).await.remove(0);
     assert_eq!(lease["spec"]["holderIdentity"], run.as_str());
-    let second = chain(&stage, &["west"], 1).design(&id);
+    let second = chain(&testbed, &["west"], 1).design(&id);
     let status = other
-        .execute(second.seal(), stage.access_for(&second))
+        .execute(second.seal(), testbed.access_for(&second))
         .await
         .unwrap()
         .finish()
@@ -88,10 +89,10 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
     assert_eq!(conflict_with(&status), run);
     assert!(status.message().contains("cluster west"), "{}", status.message());
     // All clusters in use are named, by this executor and by the one that has the run.
-    let both = chain(&stage, &["east", "west"], 1).design(&id);
-    for client in [&other, &stage.client] {
+    let both = chain(&testbed, &["east", "west"], 1).design(&id);
+    for client in [&other, &testbed.client] {
         let refused = client
-            .execute(both.seal(), stage.access_for(&both))
+            .execute(both.seal(), testbed.access_for(&both))
             .await
             .unwrap()
             .finish()
@@ -110,9 +111,9 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
     }
     // Another design is not affected.
     let aside =
-        Draft::on(&["west"]).apply("aside", &[], &stage.config_map("aside")).design(&design());
+        Draft::on(&["west"]).apply("aside", &[], &testbed.config_map("aside")).design(&design());
     let outcome = other
-        .execute(aside.seal(), stage.access_for(&aside))
+        .execute(aside.seal(), testbed.access_for(&aside))
         .await
         .unwrap()
         .finish()
@@ -122,9 +123,9 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
 
     gate.open();
     within(async { while execution.next().await.unwrap().is_some() {} }).await;
-    assert!(is_free(&stage, "east", &id).await);
+    assert!(is_free(&testbed, "east", &id).await);
     let outcome = other
-        .execute(second.seal(), stage.access_for(&second))
+        .execute(second.seal(), testbed.access_for(&second))
         .await
         .unwrap()
         .finish()
@@ -134,28 +135,29 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
 }
 
 /// Creates a Lease like that of a dead executor.
-async fn left_behind(stage: &Stage, design: &str, term: u64) -> String {
+async fn left_behind(testbed: &Testbed, design: &str, term: u64) -> String {
     // Taken from a run, because the name is internal to the executor.
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
-    let draft = chain(stage, &["east"], 1).design(design);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
+    let draft = chain(testbed, &["east"], 1).design(design);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
-    let name = leases(stage, "east", design).await.remove(0)["metadata"]["name"]
+    let name = leases(testbed, "east", design).await.remove(0)["metadata"]["name"]
         .as_str()
         .unwrap()
         .to_owned();
     gate.open();
     within(async { while execution.next().await.unwrap().is_some() {} }).await;
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    take_over(stage, &path, "dead", term).await;
+    take_over(testbed, &path, "dead", term).await;
     path
 }
 
 /// Gives a Lease to another holder, under the field manager that its executor would have.
-async fn take_over(stage: &Stage, path: &str, holder: &str, term: u64) {
+async fn take_over(testbed: &Testbed, path: &str, holder: &str, term: u64) {
     let change = json!({"spec": {"holderIdentity": holder, "leaseDurationSeconds": term}});
-    stage
+    testbed
         .east
         .api()
         .write("PATCH", &format!("{path}?fieldManager=switchyard-{holder}"), &change)
@@ -166,41 +168,42 @@ async fn take_over(stage: &Stage, path: &str, holder: &str, term: u64) {
 /// before.
 #[tokio::test]
 async fn lock_of_a_dead_executor_ends_by_itself() {
-    let stage = Stage::set_with("dead-executor", &[]).await;
+    let testbed = Testbed::real_with("dead-executor", &[]).await;
     let id = design();
-    let path = left_behind(&stage, &id, 3600).await;
-    let draft = chain(&stage, &["east"], 1).design(&id);
-    let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    let path = left_behind(&testbed, &id, 3600).await;
+    let draft = chain(&testbed, &["east"], 1).design(&id);
+    let status = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
     assert_eq!(conflict_with(&status), "dead");
 
-    take_over(&stage, &path, "dead", 1).await;
+    take_over(&testbed, &path, "dead", 1).await;
     eventually("the term to be over", async || {
-        match stage.try_run(&draft, stage.access_for(&draft)).await {
+        match testbed.try_run(&draft, testbed.access_for(&draft)).await {
             Ok(outcome) => outcome.verdict() == Verdict::Succeeded,
             Err(status) => conflict_with(&status) != "dead",
         }
     })
     .await;
-    assert!(is_free(&stage, "east", &id).await, "it was let go of");
+    assert!(is_free(&testbed, "east", &id).await, "it was let go of");
 }
 
 /// A run that others take for dead stops, and does not touch their Lease.
 #[tokio::test(start_paused = true)]
 async fn run_whose_lock_was_taken_over_stops() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let id = design();
-    let draft = chain(&stage, &["east"], 2).design(&id);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    let draft = chain(&testbed, &["east"], 2).design(&id);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
-    stage.east.wait_for(1, |seen| seen.is_apply_of("/map-0")).await.unwrap();
-    let name = leases(&stage, "east", &id).await.remove(0)["metadata"]["name"]
+    testbed.east.wait_for(1, |seen| seen.is_apply_of("/map-0")).await.unwrap();
+    let name = leases(&testbed, "east", &id).await.remove(0)["metadata"]["name"]
         .as_str()
         .unwrap()
         .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    take_over(&stage, &path, "other", 3600).await;
+    take_over(&testbed, &path, "other", 3600).await;
 
     // The step that was not started is reported as cancelled while the first one is still in
     // flight.
@@ -226,62 +229,63 @@ async fn run_whose_lock_was_taken_over_stops() {
         outcome.summary
     );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
-    let lease = stage.east.api().read(&path).await.unwrap();
+    let lease = testbed.east.api().read(&path).await.unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "other");
 }
 
 /// A conflict on one cluster leaves no locks on the others.
 #[tokio::test(start_paused = true)]
 async fn clusters_are_locked_together_or_not_at_all() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let id = design();
-    left_behind(&stage, &id, 3600).await;
-    let draft = chain(&stage, &["west", "east"], 1).design(&id);
-    let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    left_behind(&testbed, &id, 3600).await;
+    let draft = chain(&testbed, &["west", "east"], 1).design(&id);
+    let status = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
     assert_eq!(conflict_with(&status), "dead");
-    assert!(leases(&stage, "west", &id).await.is_empty());
+    assert!(leases(&testbed, "west", &id).await.is_empty());
 }
 
 /// A client that disconnects while the clusters are being locked leaves no lock.
 #[tokio::test(start_paused = true)]
 async fn lock_that_nobody_waits_for_is_let_go_of() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let gate = Gate::shut();
-    stage.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())));
+    testbed.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())));
     let id = design();
-    let draft = chain(&stage, &["east", "west"], 1).design(&id);
-    let client = stage.executor.client().await.unwrap();
-    let execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
-    eventually("east to be locked", async || !leases(&stage, "east", &id).await.is_empty()).await;
+    let draft = chain(&testbed, &["east", "west"], 1).design(&id);
+    let client = testbed.executor.client().await.unwrap();
+    let execution = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
+    eventually("east to be locked", async || !leases(&testbed, "east", &id).await.is_empty()).await;
     drop((execution, client));
     gate.open();
     eventually("the locks to be gone", async || {
-        leases(&stage, "east", &id).await.is_empty() && leases(&stage, "west", &id).await.is_empty()
+        leases(&testbed, "east", &id).await.is_empty()
+            && leases(&testbed, "west", &id).await.is_empty()
     })
     .await;
-    assert_eq!(stage.east.applies("/map-0"), 0);
+    assert_eq!(testbed.east.applies("/map-0"), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
-    let stage = Stage::in_memory_with(&[]).await;
-    stage
+    let testbed = Testbed::in_memory_with(&[]).await;
+    testbed
         .east
         .add(Rule::patch("/kube-system/leases/", Fault::Delay(Duration::from_secs(6))).times(1));
     let id = design();
 
-    let outcome = stage.run(&chain(&stage, &["east"], 1).design(&id)).await;
+    let outcome = testbed.run(&chain(&testbed, &["east"], 1).design(&id)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    assert_eq!(leases(&stage, "east", &id).await.len(), 1);
+    assert_eq!(leases(&testbed, "east", &id).await.len(), 1);
 }
 
 /// Without permissions for Leases, deploying still works; a missing namespace is reported.
 #[tokio::test]
 async fn lock_needs_its_namespace_and_not_the_right() {
-    let stage = Stage::set_with("no-right", &["--lock-namespace", "not-there"]).await;
-    let draft = chain(&stage, &["east"], 1).design(&design());
-    let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    let testbed = Testbed::real_with("no-right", &["--lock-namespace", "not-there"]).await;
+    let draft = chain(&testbed, &["east"], 1).design(&design());
+    let status = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
     let why = &unusable(&status)["east"];
     assert!(why.contains("namespace not-there") && why.contains("--lock-namespace"), "{why}");
 
@@ -295,15 +299,15 @@ async fn lock_needs_its_namespace_and_not_the_right() {
         .await
         .unwrap();
     let access = || vec![client::kubeconfig("east", operator.to_string())];
-    let stage = Stage::set_with("no-right-either", &[]).await;
-    let draft = chain(&stage, &["east"], 1).design(&design());
+    let testbed = Testbed::real_with("no-right-either", &[]).await;
+    let draft = chain(&testbed, &["east"], 1).design(&design());
     eventually("the grant to take effect", async || {
-        let outcome = stage.try_run(&draft, access()).await.unwrap();
+        let outcome = testbed.try_run(&draft, access()).await.unwrap();
         // The missing rights are reported in the run, not only in the log.
         let warnings = &outcome.started().unwrap().warnings;
         let text = format!(
             "cluster east have no rights to Leases in namespace {} or kube-system",
-            stage.namespace
+            testbed.namespace
         );
         assert!(warnings.len() == 1 && warnings[0].contains(&text), "{warnings:?}");
         outcome.verdict() == Verdict::Succeeded
@@ -314,14 +318,14 @@ async fn lock_needs_its_namespace_and_not_the_right() {
 /// A lock that is held by another run, or may be, is respected even without permission to read it.
 #[tokio::test(start_paused = true)]
 async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let id = design();
-    left_behind(&stage, &id, 3600).await;
+    left_behind(&testbed, &id, 3600).await;
     let forbidden =
         Canned::refusal(403, "Forbidden", "User cannot get resource \"leases\"", Value::Null);
-    stage.east.add(Rule::get("/leases/", Fault::Respond(forbidden)));
-    let draft = chain(&stage, &["east"], 1).design(&id);
-    let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    testbed.east.add(Rule::get("/leases/", Fault::Respond(forbidden)));
+    let draft = chain(&testbed, &["east"], 1).design(&id);
+    let status = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
     let why = &unusable(&status)["east"];
     assert!(why.contains("another run may hold it"), "{why}");
 }
@@ -332,19 +336,19 @@ async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     let unavailable = Fault::Respond(Canned::status(503));
     for (name, fault) in [("lost", Fault::Lose(Loss::BeforeHeaders)), ("unavailable", unavailable)]
     {
-        let stage = Stage::in_memory_with(&[]).await;
+        let testbed = Testbed::in_memory_with(&[]).await;
         let id = design();
-        let draft = chain(&stage, &["east"], 1).design(&id);
+        let draft = chain(&testbed, &["east"], 1).design(&id);
         // One request creates it, and the other takes the existing one.
         for rule in [
             Rule::any("/kube-system/leases", fault.clone()).after(1).times(1),
             Rule::patch("/leases/", fault).times(1),
         ] {
-            stage.east.add(rule);
-            let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
+            testbed.east.add(rule);
+            let outcome = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap();
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{name}");
-            assert!(is_free(&stage, "east", &id).await, "{name}");
-            stage.east.clear();
+            assert!(is_free(&testbed, "east", &id).await, "{name}");
+            testbed.east.clear();
         }
     }
 }
@@ -353,52 +357,55 @@ async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
 /// renewed before it begins.
 #[tokio::test(start_paused = true)]
 async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let lock = "/kube-system/leases/";
-    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(26))).times(1));
+    testbed
+        .east
+        .add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(26))).times(1));
     let id = design();
-    let draft = chain(&stage, &["east", "west"], 1).design(&id);
+    let draft = chain(&testbed, &["east", "west"], 1).design(&id);
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
     let sent: Vec<_> =
-        stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
+        testbed.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
     assert!(sent[1].at - sent[0].at >= Duration::from_secs(26));
-    assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
+    assert!(is_free(&testbed, "east", &id).await && is_free(&testbed, "west", &id).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let id = design();
-    let draft = chain(&stage, &["east"], 1).design(&id);
-    assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
+    let draft = chain(&testbed, &["east"], 1).design(&id);
+    assert_eq!(testbed.run(&draft).await.verdict(), Verdict::Succeeded);
     // The first PATCH takes the Lease.
-    stage.east.add(
+    testbed.east.add(
         Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(429).retry_after(5)))
             .after(1)
             .times(1),
     );
 
-    assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
+    assert_eq!(testbed.run(&draft).await.verdict(), Verdict::Succeeded);
 
-    assert!(is_free(&stage, "east", &id).await);
+    assert!(is_free(&testbed, "east", &id).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_run_warns_of_left_overs_only_if_the_design_was_there_before() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let id = design();
     let fail = async |draft: Draft| {
-        stage.east.add(Rule::patch("/refused", Fault::Respond(Canned::status(403))));
-        let outcome = stage.run(&draft.apply("refused", &[], &stage.config_map("refused"))).await;
+        testbed.east.add(Rule::patch("/refused", Fault::Respond(Canned::status(403))));
+        let outcome =
+            testbed.run(&draft.apply("refused", &[], &testbed.config_map("refused"))).await;
         assert_eq!(outcome.verdict(), Verdict::Failed);
         outcome.summary.warnings.concat()
     };
     assert_eq!(fail(Draft::on(&["east"]).design(&design())).await, "");
 
-    stage.run(&chain(&stage, &["east"], 1).design(&id)).await;
+    testbed.run(&chain(&testbed, &["east"], 1).design(&id)).await;
     let warning = fail(Draft::on(&["east"]).design(&id)).await;
     assert!(warning.contains("before the search for left-overs"), "{warning}");
 }
@@ -411,14 +418,14 @@ struct Locked {
 }
 
 impl Locked {
-    async fn begin(stage: &Stage, client: &client::Client) -> Self {
+    async fn begin(testbed: &Testbed, client: &client::Client) -> Self {
         let gate = Gate::shut();
         let design = design();
-        stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
-        let draft = chain(stage, &["east"], 2).design(&design).step_timeout(600_000);
-        let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+        testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
+        let draft = chain(testbed, &["east"], 2).design(&design).step_timeout(600_000);
+        let mut execution = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
         run_id(&mut execution).await;
-        stage.east.wait_for(1, |seen| seen.path.contains("/map-0")).await.unwrap();
+        testbed.east.wait_for(1, |seen| seen.path.contains("/map-0")).await.unwrap();
         Self { execution, design, gate }
     }
 
@@ -448,7 +455,7 @@ impl Locked {
 
 /// Checks the outcome of a run that lost its lock while its first component was in flight.
 #[track_caller]
-fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
+fn assert_lost(testbed: &Testbed, outcome: &client::Outcome, why: &str) {
     assert_eq!(
         outcome.outcomes()["map-0"],
         Outcome::Succeeded,
@@ -459,59 +466,61 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
     assert!(because.contains(why), "{because}");
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
     assert!(outcome.result("map-1").unwrap().error.as_ref().unwrap().retryable);
-    assert_eq!(stage.east.applies("/map-1"), 0, "nothing more is started");
+    assert_eq!(testbed.east.applies("/map-1"), 0, "nothing more is started");
 }
 
 /// A run whose renewals fail while its writes succeed starts nothing more before its lock's term
 /// ends.
 #[tokio::test(start_paused = true)]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
-    let stage = Stage::in_memory_with(&[]).await;
-    stage
+    let testbed = Testbed::in_memory_with(&[]).await;
+    testbed
         .east
         .add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(503))).after(1));
     let began = Instant::now();
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let locked = Locked::begin(&testbed, &testbed.client).await;
     let design = locked.design.clone();
-    let outcome = locked.end_after(|| stage.east.clear()).await;
+    let outcome = locked.end_after(|| testbed.east.clear()).await;
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     assert_lost(
-        &stage,
+        &testbed,
         &outcome,
         "its Lease on cluster east was not renewed for 25 s (it answered 503",
     );
-    assert!(is_free(&stage, "east", &design).await, "it is let go of all the same");
+    assert!(is_free(&testbed, "east", &design).await, "it is let go of all the same");
 }
 
 /// A deleted Lease is not created again, since another run may have started and ended meanwhile.
 #[tokio::test(start_paused = true)]
 async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
-    let stage = Stage::in_memory_with(&[]).await;
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
+    let locked = Locked::begin(&testbed, &testbed.client).await;
     let design = locked.design.clone();
-    let name = leases(&stage, "east", &design).await.remove(0)["metadata"]["name"]
+    let name = leases(&testbed, "east", &design).await.remove(0)["metadata"]["name"]
         .as_str()
         .unwrap()
         .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    stage.east.api().remove(&path).await;
+    testbed.east.api().remove(&path).await;
     let outcome = locked.end().await;
-    assert_lost(&stage, &outcome, "its Lease on cluster east is gone");
-    assert!(leases(&stage, "east", &design).await.is_empty());
+    assert_lost(&testbed, &outcome, "its Lease on cluster east is gone");
+    assert!(leases(&testbed, "east", &design).await.is_empty());
 }
 
 /// A renewal whose response is lost affects neither the run nor the next one.
 #[tokio::test(start_paused = true)]
 async fn renewal_whose_response_is_lost_is_made_up_for() {
-    let stage = Stage::in_memory_with(&[]).await;
-    stage.east.add(
+    let testbed = Testbed::in_memory_with(&[]).await;
+    testbed.east.add(
         Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1),
     );
-    let locked = Locked::begin(&stage, &stage.client).await;
+    let locked = Locked::begin(&testbed, &testbed.client).await;
     let design = locked.design.clone();
     // Two requests create it.
     within(
-        stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/kube-system/leases")),
+        testbed
+            .east
+            .wait_for(3, |seen| seen.is_write() && seen.path.contains("/kube-system/leases")),
     )
     .await
     .unwrap();
@@ -519,7 +528,7 @@ async fn renewal_whose_response_is_lost_is_made_up_for() {
     let outcome = locked.end().await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(
-        is_free(&stage, "east", &design).await,
+        is_free(&testbed, "east", &design).await,
         "it is let go of, though it is newer than was seen"
     );
 }
@@ -528,14 +537,14 @@ async fn renewal_whose_response_is_lost_is_made_up_for() {
 /// whatever is left to do.
 #[tokio::test]
 async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
-    let stage = Stage::on_loopback_with(&[]).await;
+    let testbed = Testbed::on_loopback_with(&[]).await;
     let program = Program::Executor
         .prepare()
         .env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
         .env("SWITCHYARD_TEST_LEASE_HELD_FOR", "6");
     let mut program = program.start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let locked = Locked::begin(&stage, &client).await;
+    let locked = Locked::begin(&testbed, &client).await;
 
     program.process().signal(rustix::process::Signal::STOP);
     let pid = program.process().id();
@@ -545,10 +554,10 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     locked.gate.open();
     // Another executor can start when the term has ended by the cluster's clock. It is shortened
     // too, and still ends after the process has ceased to rely on it.
-    let second = chain(&stage, &["east"], 1).design(&locked.design);
+    let second = chain(&testbed, &["east"], 1).design(&locked.design);
     eventually("another executor to be let in", async || {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        stage.try_run(&second, stage.access_for(&second)).await.is_ok()
+        testbed.try_run(&second, testbed.access_for(&second)).await.is_ok()
     })
     .await;
     program.process().signal(rustix::process::Signal::CONT);
@@ -561,7 +570,7 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
         outcome.summary.rows[1].because.contains("Lease")
             || outcome.summary.rows[1].because.contains("lock")
     );
-    assert_eq!(stage.east.applies("/map-1"), 0);
+    assert_eq!(testbed.east.applies("/map-1"), 0);
 }
 
 /// Reports whether all threads of a process have stopped. Each goes on for a moment after SIGSTOP.
@@ -575,13 +584,15 @@ fn stands_still(pid: u32) -> bool {
 /// A dry run changes nothing, so it takes no locks.
 #[tokio::test(start_paused = true)]
 async fn dry_run_takes_no_lock() {
-    let stage = Stage::in_memory_with(&[]).await;
-    let draft: Draft = chain(&stage, &["east"], 1).design(&design()).dry_run();
-    let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
+    let testbed = Testbed::in_memory_with(&[]).await;
+    let draft: Draft = chain(&testbed, &["east"], 1).design(&design()).dry_run();
+    let outcome = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     // It reads which kinds the design has there.
     assert_eq!(
-        stage.east.count(|seen| seen.path.contains("/leases") && seen.method != http::Method::GET),
+        testbed
+            .east
+            .count(|seen| seen.path.contains("/leases") && seen.method != http::Method::GET),
         0
     );
 }

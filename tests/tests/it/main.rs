@@ -1,4 +1,5 @@
-//! End-to-end tests with real control planes.
+//! End-to-end tests, with one module for each feature. The helpers that several features need are
+//! in `switchyard_tests::harness`.
 
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 

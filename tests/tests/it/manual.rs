@@ -1,5 +1,4 @@
-//! The manual in `docs`: its examples, its generated pages, its names and its site. `readme` has
-//! the examples for the services.
+//! The manual in `docs` and the README: their examples, generated pages, names and links.
 
 mod examples;
 mod failure_table;

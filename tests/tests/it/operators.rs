@@ -11,7 +11,7 @@ use switchyard_tests::{
         objects::{CRD, image, in_shop, object, path, pod, with, workload},
         outcomes::warnings,
         request::{Request, manifests},
-        stage::{Stage, controlled_stage, define_widgets, exists},
+        testbed::{Testbed, define_widgets, exists},
         wait::eventually,
     },
 };
@@ -66,8 +66,8 @@ impl Version {
         manifests(&parts.into_iter().chain(&self.rest).collect::<Vec<_>>()).timeout(50)
     }
 
-    fn webhook_is_on(&self, stage: &Stage) -> bool {
-        let live = |object| stage.east.scripted().get(&path(object)).unwrap();
+    fn webhook_is_on(&self, testbed: &Testbed) -> bool {
+        let live = |object| testbed.east.scripted().get(&path(object)).unwrap();
         image(&live(&self.operator)) == image(&self.operator)
             && live(&self.configuration)["webhooks"] == self.configuration["webhooks"]
     }
@@ -75,17 +75,17 @@ impl Version {
 
 /// Lets the webhook accept everything once `repair` has been written. Until then, the application
 /// must not have moved on without its settings.
-async fn recover_with(stage: &Stage, repair: &Version) {
-    eventually("the repaired webhook", async || repair.webhook_is_on(stage)).await;
+async fn recover_with(testbed: &Testbed, repair: &Version) {
+    eventually("the repaired webhook", async || repair.webhook_is_on(testbed)).await;
     sleep(Duration::from_secs(1)).await;
 
-    let web = stage.east.scripted().get(&path(&repair.web)).unwrap();
+    let web = testbed.east.scripted().get(&path(&repair.web)).unwrap();
     assert_ne!(image(&web), image(&repair.web));
-    stage.east.clear();
+    testbed.east.clear();
 }
 
 async fn run_beside(
-    stage: &Stage,
+    testbed: &Testbed,
     request: Request,
     other: impl Future<Output = ()>,
 ) -> client::Outcome {
@@ -94,7 +94,7 @@ async fn run_beside(
         std::future::pending().await
     };
     tokio::select! {
-        outcome = stage.run_design(request.0) => outcome,
+        outcome = testbed.run_design(request.0) => outcome,
         never = other => never,
     }
 }
@@ -105,35 +105,35 @@ async fn refused_write_lets_the_parts_of_the_webhook_pass_and_nothing_else() {
     let hook = with(&in_shop("ServiceAccount", "after"), "metadata annotations", hook);
 
     for (message, waits) in [(DOWN, false), (DOWN, true), (DENIED, false), (DENIED, true)] {
-        let stage = controlled_stage().await;
-        stage.run_design(Version::new(1).request().0).await;
-        stage.east.add(Rule::patch("/configmaps/", refusal(message)));
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(Version::new(1).request().0).await;
+        testbed.east.add(Rule::patch("/configmaps/", refusal(message)));
         let mut repair = Version::new(2);
         repair.rest.push(hook.clone());
 
-        let preview = stage.run_design(repair.request().dry()).await;
+        let preview = testbed.run_design(repair.request().dry()).await;
         let outcomes: Vec<_> = preview.outcomes().into_values().collect();
         assert!(outcomes.contains(&Outcome::Indeterminate) && !outcomes.contains(&Outcome::Failed));
 
         let request = repair.request().options(|options| options.require_ready = waits);
         let webhook = async {
-            recover_with(&stage, &repair).await;
-            assert!(!exists(&stage, &hook));
+            recover_with(&testbed, &repair).await;
+            assert!(!exists(&testbed, &hook));
         };
-        let outcome = run_beside(&stage, request, webhook).await;
+        let outcome = run_beside(&testbed, request, webhook).await;
 
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         assert!(warnings(&outcome).contains("so operator, which may serve that webhook"));
-        assert!(exists(&stage, &hook));
+        assert!(exists(&testbed, &hook));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn automatic_rollback_restores_the_webhook_that_refuses_it() {
     for message in [DOWN, DENIED] {
-        let stage = controlled_stage().await;
+        let testbed = Testbed::with_controllers().await;
         let former = Version::new(1);
-        stage.run_design(former.request().0).await;
+        testbed.run_design(former.request().0).await;
         let mut broken = Version::new(2);
         broken.operator = workload(&broken.operator, "never", &[&broken.rest[0]]);
         let atomic = broken.request().timeout(20).options(|options| {
@@ -142,41 +142,41 @@ async fn automatic_rollback_restores_the_webhook_that_refuses_it() {
         });
         let webhook = async {
             sleep(Duration::from_secs(1)).await;
-            stage.east.add(Rule::patch("/configmaps/", refusal(message)));
-            recover_with(&stage, &former).await;
+            testbed.east.add(Rule::patch("/configmaps/", refusal(message)));
+            recover_with(&testbed, &former).await;
         };
 
-        let outcome = run_beside(&stage, atomic, webhook).await;
+        let outcome = run_beside(&testbed, atomic, webhook).await;
 
         assert_eq!(outcome.summary.state(), DeploymentState::RolledBack);
-        let settings = stage.east.scripted().get(&path(&former.rest[0])).unwrap();
+        let settings = testbed.east.scripted().get(&path(&former.rest[0])).unwrap();
         assert_eq!(settings["data"]["version"], "v1");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn denial_is_final_at_once_if_the_webhook_stays_as_it_is() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let mut version = Version::new(1);
-    stage.run_design(version.request().0).await;
-    stage.east.add(Rule::patch("/configmaps/", refusal(DENIED)));
+    testbed.run_design(version.request().0).await;
+    testbed.east.add(Rule::patch("/configmaps/", refusal(DENIED)));
     version.rest[0]["data"]["size"] = "wrong".into();
 
     for request in [version.request().dry(), version.request().0] {
-        stage.east.forget();
-        let outcome = stage.run_design(request).await;
+        testbed.east.forget();
+        let outcome = testbed.run_design(request).await;
         assert_eq!(outcome.outcomes()["settings"], Outcome::Failed);
-        assert_eq!(stage.east.applies("/configmaps/settings"), 1);
+        assert_eq!(testbed.east.applies("/configmaps/settings"), 1);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn timeout_after_a_silent_webhook_names_it() {
-    let stage = controlled_stage().await;
-    stage.east.add(Rule::patch("/configmaps/", refusal(DOWN)).times(1));
-    stage.east.add(Rule::patch("/configmaps/", Fault::Ignore));
+    let testbed = Testbed::with_controllers().await;
+    testbed.east.add(Rule::patch("/configmaps/", refusal(DOWN)).times(1));
+    testbed.east.add(Rule::patch("/configmaps/", Fault::Ignore));
 
-    let outcome = stage.run_design(Version::new(1).request().0).await;
+    let outcome = testbed.run_design(Version::new(1).request().0).await;
 
     let failure = outcome.target("settings", "east").unwrap().error.as_ref().unwrap();
     assert!(failure.message.contains("check.example.com"), "{failure:?}");
@@ -191,10 +191,10 @@ async fn kind_gets_the_timeout_only_if_a_dependency_may_register_it() {
     let later_wave = json!({"argocd.argoproj.io/sync-wave": "1"});
 
     for (annotations, waits) in [(depends, true), (later_wave, true), (json!({}), false)] {
-        let stage = controlled_stage().await;
+        let testbed = Testbed::with_controllers().await;
         let request =
             || manifests(&[&operator, &with(&widget, "metadata annotations", annotations.clone())]);
-        let preview = stage.run_design(request().dry()).await;
+        let preview = testbed.run_design(request().dry()).await;
         assert_eq!(
             preview.outcomes()["one"],
             if waits { Outcome::Indeterminate } else { Outcome::Failed }
@@ -203,9 +203,9 @@ async fn kind_gets_the_timeout_only_if_a_dependency_may_register_it() {
         let began = Instant::now();
         let registers = async {
             sleep(Duration::from_secs(35)).await;
-            define_widgets(&stage);
+            define_widgets(&testbed);
         };
-        let outcome = run_beside(&stage, request().timeout(50), registers).await;
+        let outcome = run_beside(&testbed, request().timeout(50), registers).await;
 
         assert_eq!(outcome.verdict() == Verdict::Succeeded, waits);
         assert_eq!(began.elapsed() > Duration::from_secs(10), waits);
@@ -214,21 +214,21 @@ async fn kind_gets_the_timeout_only_if_a_dependency_may_register_it() {
 
 #[tokio::test(start_paused = true)]
 async fn kind_whose_conversion_fails_is_not_ready() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let webhook = json!({"clientConfig": {"url": "https://127.0.0.1:1/"}, "conversionReviewVersions": ["v1"]});
     let conversion = json!({"strategy": "Webhook", "webhook": webhook});
     let crd = with(&object(CRD, "shop", "shop"), "spec conversion", conversion);
     let request = || manifests(&[&crd]).timeout(10).options(|options| options.require_ready = true);
-    assert_eq!(stage.run_design(request().0).await.verdict(), Verdict::Succeeded);
+    assert_eq!(testbed.run_design(request().0).await.verdict(), Verdict::Succeeded);
 
     let failure = "conversion webhook for shop/v2, Kind=Widget failed: connection refused";
-    stage.east.scripted().create(&in_shop("Widget", "one"));
+    testbed.east.scripted().create(&in_shop("Widget", "one"));
 
     // The API server may answer a list from its cache, so that only the read of an object fails.
     for path in ["/v1/widgets", "/widgets/one"] {
-        stage.east.clear();
-        stage.east.add(Rule::get(path, refusal(failure)));
-        let outcome = stage.run_design(request().0).await;
+        testbed.east.clear();
+        testbed.east.add(Rule::get(path, refusal(failure)));
+        let outcome = testbed.run_design(request().0).await;
 
         assert_eq!(outcome.verdict(), Verdict::Partial, "{path}");
         assert!(outcome.summary.rows[0].because.contains(failure), "{:#?}", outcome.summary);
@@ -239,29 +239,32 @@ async fn kind_whose_conversion_fails_is_not_ready() {
 /// Until that pod has ended, no list of pods succeeds.
 #[tokio::test(start_paused = true)]
 async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollback() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let webhook = json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"]}});
     let crd = with(&object(CRD, "shop", "shop"), "spec conversion", webhook);
     let [former, broken] =
         ["v1", "v2"].map(|tag| workload(&in_shop("Deployment", "web"), tag, &[]));
-    stage.run_design(manifests(&[&crd, &former]).0).await;
+    testbed.run_design(manifests(&[&crd, &former]).0).await;
 
     let pod = with(&pod(), "metadata finalizers", json!(["example.com/grace-period"]));
-    stage.east.scripted().create(&pod);
-    stage.east.api().remove(&path(&pod)).await;
+    testbed.east.scripted().create(&pod);
+    testbed.east.api().remove(&path(&pod)).await;
     let is_healed = Cell::new(false);
-    stage.east.add(Rule::get("/pods", Fault::Respond(Canned::status(500))));
+    testbed.east.add(Rule::get("/pods", Fault::Respond(Canned::status(500))));
     let cluster = async {
         sleep(Duration::from_secs(10)).await;
-        stage.east.clear();
-        stage.east.add(Rule::get("/v1/widgets", refusal("conversion webhook for shop failed")));
-        stage.east.scripted().edit(&path(&pod), |pod| pod["status"]["phase"] = "Succeeded".into());
+        testbed.east.clear();
+        testbed.east.add(Rule::get("/v1/widgets", refusal("conversion webhook for shop failed")));
+        testbed
+            .east
+            .scripted()
+            .edit(&path(&pod), |pod| pod["status"]["phase"] = "Succeeded".into());
 
         let is_reverted =
-            async || image(&stage.east.scripted().get(&path(&former)).unwrap()) == image(&former);
+            async || image(&testbed.east.scripted().get(&path(&former)).unwrap()) == image(&former);
         eventually("the former image", is_reverted).await;
         sleep(Duration::from_secs(10)).await;
-        stage.east.clear();
+        testbed.east.clear();
         is_healed.set(true);
     };
     let atomic = manifests(&[&crd, &broken]).timeout(20).options(|options| {
@@ -269,7 +272,7 @@ async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollba
         options.set_on_failure(OnFailure::RollBack);
     });
 
-    let outcome = run_beside(&stage, atomic, cluster).await;
+    let outcome = run_beside(&testbed, atomic, cluster).await;
 
     assert_eq!(outcome.summary.state(), DeploymentState::RolledBack);
     assert!(is_healed.get());
@@ -277,28 +280,28 @@ async fn conversion_is_checked_after_the_former_pod_has_ended_and_after_a_rollba
 
 #[tokio::test(start_paused = true)]
 async fn resource_that_is_not_ready_gets_its_cause_from_what_it_owns_and_from_its_webhook() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let mut crd = object(CRD, "shop", "shop");
     crd["spec"]["versions"][0]["subresources"] = json!({"status": {}});
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-preserve-unknown-fields"] =
         true.into();
-    stage.east.scripted().create(&crd);
+    testbed.east.scripted().create(&crd);
     let widget = in_shop("Widget", "one");
     let not_ready =
         |why| json!({"conditions": [{"type": "Ready", "status": "False", "message": why}]});
     let operator = async {
         sleep(Duration::from_secs(1)).await;
-        stage
+        testbed
             .east
             .scripted()
             .edit(&path(&widget), |live| live["status"] = not_ready("it is ordered"));
         let request = with(&in_shop("Widget", "request"), "status", not_ready("no such issuer"));
-        switchyard_tests::harness::stage::create_owned(&stage, &widget, &request);
-        stage.east.add(Rule::patch("/widgets/", refusal(DENIED)));
+        switchyard_tests::harness::testbed::create_owned(&testbed, &widget, &request);
+        testbed.east.add(Rule::patch("/widgets/", refusal(DENIED)));
     };
     let request = manifests(&[&widget]).timeout(10).options(|options| options.require_ready = true);
 
-    let outcome = run_beside(&stage, request, operator).await;
+    let outcome = run_beside(&testbed, request, operator).await;
 
     let because = &outcome.summary.rows[0].because;
     assert_eq!(because.matches("it is ordered").count(), 1, "{because}");

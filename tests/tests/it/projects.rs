@@ -20,18 +20,19 @@ use switchyard_tests::{
     harness::{
         api::ClusterApi,
         clusters::{cluster_with_controllers, scripted},
-        user::{Going, Ran, User},
+        user::{CommandOutput, RunningCommand, User},
     },
     sandbox::{Cluster, Kubeconfig, Sandbox, Tool},
 };
 
-/// An object that every API server refuses, and so do the scripted clusters of a [`Team`].
+/// An object that every API server refuses, and so do the scripted clusters of a
+/// [`ProjectFixture`].
 const INVALID: &str =
     "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n";
 
 /// A user with a namespace. In files and commands, `ID` stands for the name of that, and so keeps
 /// the names of deployments apart from those of other tests.
-struct Team {
+struct ProjectFixture {
     user: User,
     id: String,
     /// The keys of its environment.
@@ -41,7 +42,7 @@ struct Team {
     proxies: Vec<Proxy>,
 }
 
-impl Team {
+impl ProjectFixture {
     /// Has one cluster, with controllers.
     async fn new(test: &str) -> Self {
         let cluster = cluster_with_controllers().await;
@@ -60,9 +61,9 @@ impl Team {
     /// Has scripted clusters with these names, each with the label `region`. They have the
     /// namespace, since only a real cluster lets two deployments create it at once.
     async fn scripted(test: &str, names: &[&str]) -> Self {
-        let team = Self::scripted_without_namespace(test, names).await;
-        team.add_namespace();
-        team
+        let fixture = Self::scripted_without_namespace(test, names).await;
+        fixture.add_namespace();
+        fixture
     }
 
     async fn scripted_without_namespace(test: &str, names: &[&str]) -> Self {
@@ -129,7 +130,7 @@ impl Team {
         std::fs::write(path, text.replacen("environments: {", &both, 1)).unwrap();
     }
 
-    async fn run(&self, arguments: &str) -> Ran {
+    async fn run(&self, arguments: &str) -> CommandOutput {
         self.as_written(
             self.user.run(&format!("switchyard {}", arguments.replace("ID", &self.id))).await,
         )
@@ -140,12 +141,16 @@ impl Team {
         self.user.run(&line.replace("ID", &self.id)).await.ends(0, &[]);
     }
 
-    async fn on_terminal(&self, arguments: &str) -> Going {
+    async fn on_terminal(&self, arguments: &str) -> RunningCommand {
         self.user.on_terminal(&format!("NO_COLOR=1 exec switchyard {arguments}")).await
     }
 
-    fn as_written(&self, ran: Ran) -> Ran {
-        Ran { out: ran.out.replace(&self.id, "ID"), err: ran.err.replace(&self.id, "ID"), ..ran }
+    fn as_written(&self, output: CommandOutput) -> CommandOutput {
+        CommandOutput {
+            out: output.out.replace(&self.id, "ID"),
+            err: output.err.replace(&self.id, "ID"),
+            ..output
+        }
     }
 
     async fn config_map(&self, cluster: usize, name: &str) -> Option<serde_json::Value> {

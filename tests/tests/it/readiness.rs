@@ -21,7 +21,7 @@ use switchyard_tests::{
     client::{self, Execution},
     fault::{Canned, Fault, Rule, Seen},
     harness::{
-        controllers::reconcile, design::Design, services::Services, stage::Stage, wait::within,
+        controllers::reconcile, design::Design, services::Services, testbed::Testbed, wait::within,
     },
     sandbox::Cluster,
 };
@@ -44,16 +44,16 @@ fn requiring(design: &Design, seconds: i64) -> PlanRequest {
     request
 }
 
-/// Starts a run whose cluster `main` is the stage's cluster east.
-async fn start(stage: &Stage, request: PlanRequest) -> Execution {
+/// Starts a run whose cluster `main` is the testbed's cluster east.
+async fn start(testbed: &Testbed, request: PlanRequest) -> Execution {
     let plan = client::plan_in_process(request).await.unwrap();
-    let access = vec![client::kubeconfig("main", stage.east.kubeconfig().to_string())];
-    stage.client.execute(plan, access).await.unwrap()
+    let access = vec![client::kubeconfig("main", testbed.east.kubeconfig().to_string())];
+    testbed.client.execute(plan, access).await.unwrap()
 }
 
 /// Does the same, and reads all events.
-async fn run(stage: &Stage, request: PlanRequest) -> client::Outcome {
-    within(start(stage, request).await.finish()).await.unwrap()
+async fn run(testbed: &Testbed, request: PlanRequest) -> client::Outcome {
+    within(start(testbed, request).await.finish()).await.unwrap()
 }
 
 /// A Service that is not ready until a load balancer gives it an address.
@@ -202,10 +202,10 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
 /// A wait that times out is reported beside the outcome, and withholds nothing.
 #[tokio::test(start_paused = true)]
 async fn wait_that_runs_out_withholds_nothing() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let began = Instant::now();
 
-    let outcome = run(&stage, waiting(&never_ready(), 30)).await;
+    let outcome = run(&testbed, waiting(&never_ready(), 30)).await;
 
     assert_eq!(began.elapsed().as_secs(), 30);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -224,7 +224,7 @@ async fn wait_that_runs_out_withholds_nothing() {
 /// The component counts as applied, and what depends on it is withheld. Others are not affected.
 #[tokio::test(start_paused = true)]
 async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let design = Design::new()
         .component("db", ("v1", "Service"), &[], BALANCED)
         .config_map("config", "shop", &[])
@@ -234,7 +234,7 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     let options = request.options.get_or_insert_default();
     options.wait_until_ready = false;
     options.require_ready = true;
-    let outcome = run(&stage, request.clone()).await;
+    let outcome = run(&testbed, request.clone()).await;
 
     let outcomes = ["db", "config", "api", "page"].map(|name| outcome.outcomes()[name]);
     assert_eq!(
@@ -254,7 +254,7 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     changed =
         changed.component("db", ("v1", "Service"), &[], &BALANCED.replace("port: 80", "port: 81"));
     request.design = client::deploy(changed.text(), &["main"]).design;
-    let outcome = run(&stage, request).await;
+    let outcome = run(&testbed, request).await;
     assert_eq!(outcome.outcomes()["db"], Outcome::RolledBack, "{:#?}", outcome.results);
     let because = &outcome.summary.rows[0].because;
     assert!(because.starts_with("on cluster main: not ready after"), "{because}");
@@ -266,7 +266,7 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
         (outcome.verdict(), outcome.summary.cancelled_by()),
         (Verdict::Failed, CancelledBy::Failure)
     );
-    let service = stage.object("v1/services", "db").await.unwrap();
+    let service = testbed.object("v1/services", "db").await.unwrap();
     assert_eq!(service["spec"]["ports"][0]["port"], 80);
 }
 
@@ -274,8 +274,8 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
 /// ready.
 #[tokio::test(start_paused = true)]
 async fn wait_for_readiness_is_reported_while_it_lasts() {
-    let stage = Stage::in_memory().await;
-    let outcome = run(&stage, waiting(&never_ready(), 14)).await;
+    let testbed = Testbed::in_memory().await;
+    let outcome = run(&testbed, waiting(&never_ready(), 14)).await;
 
     let progress: Vec<_> = outcome
         .events
@@ -330,9 +330,9 @@ async fn lost_cause_ends_the_wait() {
 /// A cancel ends the wait, and the write counts.
 #[tokio::test(start_paused = true)]
 async fn cancel_interrupts_the_wait_and_not_the_write() {
-    let stage = Stage::in_memory().await;
-    let mut execution = start(&stage, waiting(&never_ready(), 600)).await;
-    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+    let testbed = Testbed::in_memory().await;
+    let mut execution = start(&testbed, waiting(&never_ready(), 600)).await;
+    testbed.east.wait_for(1, Seen::is_watch).await.unwrap();
     execution.cancel("enough").await;
     let outcome = within(execution.finish()).await.unwrap();
 
@@ -350,8 +350,8 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
 /// Watches that are closed, silent or never answered are opened again, without a busy loop.
 #[tokio::test(start_paused = true)]
 async fn watch_that_died_is_opened_again() {
-    let stage = Stage::in_memory().await;
-    let proxy = &stage.east;
+    let testbed = Testbed::in_memory().await;
+    let proxy = &testbed.east;
     proxy.scripted().control(reconcile);
     let expired = Canned::refusal(410, "Expired", "too old resource version", Value::Null);
     // Closed at once three times, refused as expired, never answered, and opened without an event.
@@ -367,7 +367,7 @@ async fn watch_that_died_is_opened_again() {
     let design =
         Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload("shop", ""));
     let began = Instant::now();
-    let outcome = run(&stage, waiting(&design, 110)).await;
+    let outcome = run(&testbed, waiting(&design, 110)).await;
 
     let watches: Vec<_> =
         proxy.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.at - began).collect();
@@ -389,18 +389,18 @@ async fn watch_that_died_is_opened_again() {
 /// Without permission to watch, the object is polled.
 #[tokio::test(start_paused = true)]
 async fn without_the_right_to_watch_objects_are_read() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let forbidden = Fault::Respond(Canned::recorded("right is missing"));
     for collection in ["/apis/apps/v1/deployments", "/apis/apps/v1/namespaces/shop/deployments"] {
-        stage.east.add(Rule::get(collection, forbidden.clone()).whole());
+        testbed.east.add(Rule::get(collection, forbidden.clone()).whole());
     }
     let design =
         Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload("shop", ""));
 
-    let execution = start(&stage, waiting(&design, 110)).await;
-    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+    let execution = start(&testbed, waiting(&design, 110)).await;
+    testbed.east.wait_for(1, Seen::is_watch).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    stage.east.scripted().edit(&stage.path("apps/v1/deployments", "web"), reconcile);
+    testbed.east.scripted().edit(&testbed.path("apps/v1/deployments", "web"), reconcile);
     let outcome = within(execution.finish()).await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -417,7 +417,7 @@ const IN_SHOP: &str = "{metadata: {namespace: shop}}";
 /// A custom resource that its controller has not processed yet is not ready.
 #[tokio::test(start_paused = true)]
 async fn custom_resource_is_ready_when_its_controller_says_so() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let crd_manifest = |kind: &str, subresources: &str| {
         let plural = format!("{}s", kind.to_lowercase());
         let text = format!(
@@ -439,9 +439,9 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
         .component("reported", (&version, "Engine"), &[], IN_SHOP)
         .component("silent", (&version, "Engine"), &[], IN_SHOP)
         .component("plain", (&version, "Plain"), &[], IN_SHOP);
-    let execution = start(&stage, waiting(&design, 110)).await;
-    report(&stage, "reported", "False", "Starting").await;
-    report(&stage, "reported", "True", "Started").await;
+    let execution = start(&testbed, waiting(&design, 110)).await;
+    report(&testbed, "reported", "False", "Starting").await;
+    report(&testbed, "reported", "True", "Started").await;
     let outcome = within(execution.finish()).await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -457,7 +457,7 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
 /// A condition from before a change does not count for the changed object.
 #[tokio::test(start_paused = true)]
 async fn ready_counts_only_for_what_was_written() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let crd = format!(
         "{{spec: {{group: {GROUP}, scope: Namespaced, names: {{plural: engines, singular: engine, \
          kind: Engine}}, versions: [{{name: v1, served: true, storage: true, subresources: \
@@ -480,15 +480,15 @@ async fn ready_counts_only_for_what_was_written() {
             .component("busy", (&version, "Engine"), &[], &own)
     };
     let first = async {
-        report(&stage, "quiet", "True", "Started").await;
-        report(&stage, "busy", "True", "Started").await;
+        report(&testbed, "quiet", "True", "Started").await;
+        report(&testbed, "busy", "True", "Started").await;
     };
-    let (outcome, ()) = tokio::join!(run(&stage, waiting(&design(1), 110)), first);
+    let (outcome, ()) = tokio::join!(run(&testbed, waiting(&design(1), 110)), first);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Ready, "{:#?}", outcome.results);
 
     // One controller notices the change after the write, the other never updates the status again.
-    let changed = report(&stage, "busy", "True", "Resized");
-    let (outcome, ()) = tokio::join!(run(&stage, waiting(&design(2), 110)), changed);
+    let changed = report(&testbed, "busy", "True", "Resized");
+    let (outcome, ()) = tokio::join!(run(&testbed, waiting(&design(2), 110)), changed);
     assert_eq!(target(&outcome, "busy").change(), Change::Configured);
     assert_eq!(readiness(&outcome, "busy"), Readiness::Ready, "{:#?}", outcome.results);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Unknown, "{:#?}", outcome.results);
@@ -500,18 +500,18 @@ async fn ready_counts_only_for_what_was_written() {
 }
 
 /// Sets the condition of an Engine as a controller would that takes a second.
-async fn report(stage: &Stage, name: &str, status: &str, reason: &str) {
+async fn report(testbed: &Testbed, name: &str, status: &str, reason: &str) {
     sleep(Duration::from_secs(1)).await;
 
     let condition =
         json!({"type": "Ready", "status": status, "reason": reason, "message": "as the test says"});
-    set_status(stage, "engines", name, json!({"conditions": [condition]}));
+    set_status(testbed, "engines", name, json!({"conditions": [condition]}));
 }
 
 /// Replaces the status of a custom resource on the cluster east.
-fn set_status(stage: &Stage, plural: &str, name: &str, status: Value) {
-    let path = stage.path(&format!("{GROUP}/v1/{plural}"), name);
-    stage.east.scripted().edit(&path, |object| object["status"] = status);
+fn set_status(testbed: &Testbed, plural: &str, name: &str, status: Value) {
+    let path = testbed.path(&format!("{GROUP}/v1/{plural}"), name);
+    testbed.east.scripted().edit(&path, |object| object["status"] = status);
 }
 
 async fn api(cluster: &Cluster, group: &str, kind: &str, namespace: &str) -> Api<DynamicObject> {
@@ -554,14 +554,14 @@ async fn what_waits_for_others_by_design_is_ready() {
 
 #[tokio::test(start_paused = true)]
 async fn claim_is_ready_once_its_class_comes_and_binds_it_later() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let claim = "{metadata: {namespace: shop}, spec: {storageClassName: late, accessModes: \
                  [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
     let design = Design::new().component("claim", ("v1", "PersistentVolumeClaim"), &[], claim);
-    let execution = start(&stage, requiring(&design, 110)).await;
+    let execution = start(&testbed, requiring(&design, 110)).await;
 
     sleep(Duration::from_secs(20)).await;
-    stage.east.scripted().create(&json!({
+    testbed.east.scripted().create(&json!({
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
         "metadata": {"name": "late"},

@@ -10,7 +10,7 @@ use switchyard_proto::v1::{Change, Evidence, Existing, Outcome, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
-    harness::{outcomes::assert_applied, stage::Stage},
+    harness::{objects::CRDS, outcomes::assert_applied, testbed::Testbed},
     plan::Draft,
 };
 
@@ -25,36 +25,36 @@ fn is_list(seen: &Seen) -> bool {
 
 /// The objects of one design, with the planner's ownership metadata.
 struct Deployed {
-    stage: Stage,
+    testbed: Testbed,
     objects: Vec<Value>,
     version: &'static str,
 }
 
 impl Deployed {
-    async fn set(test: &str, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
-        Self::on(Stage::set_with(test, &[]).await, objects)
+    async fn set(test: &str, objects: impl Fn(&Testbed) -> Vec<Value>) -> Self {
+        Self::on(Testbed::real_with(test, &[]).await, objects)
     }
 
-    fn on(stage: Stage, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
-        let objects = objects(&stage);
-        Self { stage, objects, version: "0.0.1" }
+    fn on(testbed: Testbed, objects: impl Fn(&Testbed) -> Vec<Value>) -> Self {
+        let objects = objects(&testbed);
+        Self { testbed, objects, version: "0.0.1" }
     }
 
     /// Returns the objects after their first deployment to a real cluster.
-    async fn first(test: &str, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
+    async fn first(test: &str, objects: impl Fn(&Testbed) -> Vec<Value>) -> Self {
         Self::set(test, objects).await.deploy_first().await
     }
 
     /// Does the same with a scripted cluster.
-    async fn in_memory(objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
-        Self::on(Stage::in_memory_with(&[]).await, objects).deploy_first().await
+    async fn in_memory(objects: impl Fn(&Testbed) -> Vec<Value>) -> Self {
+        Self::on(Testbed::in_memory_with(&[]).await, objects).deploy_first().await
     }
 
     /// Deploys for the first time: nothing is listed, and everything is written.
     async fn deploy_first(self) -> Self {
         let outcome = self.run(self.draft()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-        let east = &self.stage.east;
+        let east = &self.testbed.east;
         assert_eq!((east.count(is_patch), east.count(is_list)), (self.objects.len(), 0));
         assert!(outcome.targets().all(|target| target.evidence() == Evidence::Written));
         self
@@ -63,33 +63,33 @@ impl Deployed {
     fn draft(&self) -> Draft {
         let add = |draft: Draft, (ix, object): (usize, &Value)| {
             let component = format!("component-{ix}");
-            let mut object = self.stage.with_ownership_metadata(object.clone(), &component);
+            let mut object = self.testbed.with_ownership_metadata(object.clone(), &component);
             object["metadata"]["annotations"]["design.meshery.io/version"] = json!(self.version);
             draft.apply(&component, &[], &object)
         };
         self.objects
             .iter()
             .enumerate()
-            .fold(Draft::on(&["east"]).design(&self.stage.design_id()), add)
+            .fold(Draft::on(&["east"]).design(&self.testbed.design_id()), add)
     }
 
     /// Resets the counters and runs the plan.
     async fn run(&self, draft: Draft) -> client::Outcome {
-        self.stage.east.forget();
-        self.stage.run(&draft).await
+        self.testbed.east.forget();
+        self.testbed.run(&draft).await
     }
 
     /// Deploys again, and returns the numbers of lists and PATCHes.
     async fn again(&self) -> (client::Outcome, usize, usize) {
         let outcome = self.run(self.draft()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-        let east = &self.stage.east;
+        let east = &self.testbed.east;
         (outcome, east.count(is_list), east.count(is_patch))
     }
 }
 
-fn maps(number: usize) -> impl Fn(&Stage) -> Vec<Value> {
-    move |stage| (0..number).map(|ix| stage.config_map(&format!("map-{ix}"))).collect()
+fn maps(number: usize) -> impl Fn(&Testbed) -> Vec<Value> {
+    move |testbed| (0..number).map(|ix| testbed.config_map(&format!("map-{ix}"))).collect()
 }
 
 #[track_caller]
@@ -114,7 +114,7 @@ async fn design_that_is_as_it_was_costs_lists_and_no_write_and_one_change_costs_
     (0..200).for_each(|ix| assert_left(&outcome, &format!("component-{ix}")));
     // In addition to the lists: the check of the cluster, one request for the kinds' schemas, and
     // the two Leases.
-    let seen = deployed.stage.east.seen();
+    let seen = deployed.testbed.east.seen();
     let of_a_run = |seen: &Seen| {
         let asked =
             ["/version", "/api", "/api/v1", "/api/v1/replicationcontrollers", "/openapi/v3"];
@@ -137,7 +137,7 @@ async fn more_than_a_page_is_listed_to_the_last() {
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (2, 0));
     assert_left(&outcome, "component-500");
-    let lists: Vec<_> = deployed.stage.east.seen().into_iter().filter(is_list).collect();
+    let lists: Vec<_> = deployed.testbed.east.seen().into_iter().filter(is_list).collect();
     assert!(
         lists.iter().all(
             |list| list.query.contains("limit=500") && !list.query.contains("resourceVersion")
@@ -150,7 +150,7 @@ async fn more_than_a_page_is_listed_to_the_last() {
 async fn next_page_is_requested_while_one_still_arrives() {
     let deployed = Deployed::in_memory(maps(1)).await;
     let page = r#"{"kind":"ConfigMapList","apiVersion":"v1","metadata":{"continue":"ahead","resourceVersion":"1"},"items":["#;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     east.add(Rule::get("/configmaps", Fault::Begin(Canned::status(200).text(page))).times(1));
     let outcome = deployed.run(deployed.draft().step_timeout(30_000)).await;
     // What no list shows in time is written.
@@ -175,7 +175,7 @@ async fn another_version_of_the_design_is_no_reason_to_write() {
     assert_applied(&outcome, "component-1", Change::Configured);
     let mut versions = Vec::new();
     for name in ["map-0", "map-1"] {
-        let object = deployed.stage.object("v1/configmaps", name).await.unwrap();
+        let object = deployed.testbed.object("v1/configmaps", name).await.unwrap();
         versions.push(object["metadata"]["annotations"]["design.meshery.io/version"].clone());
     }
     assert_eq!(versions, ["0.0.1", "0.0.2"]);
@@ -184,8 +184,8 @@ async fn another_version_of_the_design_is_no_reason_to_write() {
 #[tokio::test]
 async fn what_somebody_edited_is_written_and_nothing_else() {
     let deployed = Deployed::first("edited", maps(3)).await;
-    let stage = &deployed.stage;
-    let mut edited = stage.object("v1/configmaps", "map-1").await.unwrap();
+    let testbed = &deployed.testbed;
+    let mut edited = testbed.object("v1/configmaps", "map-1").await.unwrap();
     edited["metadata"]["managedFields"] = Value::Null;
     edited["data"]["key"] = json!("by hand");
     edited = json!({
@@ -194,9 +194,9 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
         "metadata": {"name": "map-1"},
         "data": edited["data"],
     });
-    stage.seize_as("kubectl-edit", &stage.path("v1/configmaps", "map-1"), &edited).await;
+    testbed.seize_as("kubectl-edit", &testbed.path("v1/configmaps", "map-1"), &edited).await;
     let outcome = deployed.run(deployed.draft()).await;
-    assert_eq!(stage.east.count(is_patch), 1);
+    assert_eq!(testbed.east.count(is_patch), 1);
     assert_left(&outcome, "component-0");
     assert_eq!(
         outcome.target("component-1", "east").unwrap().error.as_ref().unwrap().reason,
@@ -206,7 +206,7 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
     let forced =
         deployed.run(deployed.draft().options(|options| options.force_conflicts = true)).await;
     assert_applied(&forced, "component-1", Change::Configured);
-    let repaired = stage.object("v1/configmaps", "map-1").await.unwrap();
+    let repaired = testbed.object("v1/configmaps", "map-1").await.unwrap();
     assert_eq!(repaired["data"]["key"], "value");
     assert_eq!(deployed.again().await.2, 0);
 }
@@ -214,8 +214,8 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
 #[tokio::test]
 async fn what_is_gone_is_made_anew() {
     let deployed = Deployed::first("gone", maps(2)).await;
-    let stage = &deployed.stage;
-    stage.east.api().remove(&stage.path("v1/configmaps", "map-0")).await;
+    let testbed = &deployed.testbed;
+    testbed.east.api().remove(&testbed.path("v1/configmaps", "map-0")).await;
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 1));
     assert_applied(&outcome, "component-0", Change::Created);
@@ -227,7 +227,7 @@ async fn everything_is_written_when_that_is_asked_for() {
     let deployed = Deployed::first("write-always", maps(3)).await;
     let outcome =
         deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     // Listed only to find left-over objects.
     assert_eq!((east.count(is_list), east.count(is_patch)), (1, 3));
     assert_applied(&outcome, "component-0", Change::Unchanged);
@@ -240,7 +240,7 @@ async fn everything_is_written_when_that_is_asked_for() {
 #[tokio::test(start_paused = true)]
 async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
     let deployed = Deployed::in_memory(maps(3)).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     let forbidden = || {
         Fault::Respond(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null))
     };
@@ -249,7 +249,7 @@ async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
     assert_eq!((lists, patches), (2, 0));
     assert_left(&outcome, "component-0");
 
-    let in_namespace = format!("/api/v1/namespaces/{}/configmaps", deployed.stage.namespace);
+    let in_namespace = format!("/api/v1/namespaces/{}/configmaps", deployed.testbed.namespace);
     east.add(Rule::get(&in_namespace, forbidden()).whole());
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (2, 3));
@@ -260,7 +260,7 @@ async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
 #[tokio::test(start_paused = true)]
 async fn lists_that_fail_cost_writes_and_no_failure() {
     let deployed = Deployed::in_memory(maps(3)).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     let html = Canned::status(200).text("<html>welcome</html>");
     for response in [Canned::status(503), Canned::status(404), html] {
         east.add(Rule::get("/api/v1/configmaps", Fault::Respond(response)).whole().times(1));
@@ -278,7 +278,7 @@ async fn what_depends_on_something_that_was_changed_is_written() {
     let drafts = |deployed: &Deployed| {
         let add = |draft: Draft, (ix, object): (usize, &Value)| {
             let component = format!("component-{ix}");
-            let object = deployed.stage.with_ownership_metadata(object.clone(), &component);
+            let object = deployed.testbed.with_ownership_metadata(object.clone(), &component);
             let before: &[&str] = match ix {
                 1 => &["component-0"],
                 _ => &[],
@@ -290,12 +290,12 @@ async fn what_depends_on_something_that_was_changed_is_written() {
             .objects
             .iter()
             .enumerate()
-            .fold(Draft::on(&["east"]).design(&deployed.stage.design_id()), add)
+            .fold(Draft::on(&["east"]).design(&deployed.testbed.design_id()), add)
     };
     deployed.run(drafts(&deployed)).await;
     deployed.objects[0]["data"]["key"] = json!("changed");
     let outcome = deployed.run(drafts(&deployed)).await;
-    assert_eq!(deployed.stage.east.count(is_patch), 3);
+    assert_eq!(deployed.testbed.east.count(is_patch), 3);
     assert_applied(&outcome, "component-0", Change::Configured);
     for component in ["component-1", "component-2"] {
         assert_applied(&outcome, component, Change::Unchanged);
@@ -303,7 +303,7 @@ async fn what_depends_on_something_that_was_changed_is_written() {
     }
     assert_left(&outcome, "component-3");
     deployed.run(drafts(&deployed)).await;
-    assert_eq!(deployed.stage.east.count(is_patch), 0);
+    assert_eq!(deployed.testbed.east.count(is_patch), 0);
 }
 
 /// Objects from a list by label have the ownership label, and need not be read to check it.
@@ -315,7 +315,10 @@ async fn objects_that_are_listed_are_not_read_for_their_ownership_label() {
     let outcome = deployed.run(draft).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(
-        deployed.stage.east.count(|seen| seen.method == Method::GET && seen.path.contains("/map-")),
+        deployed
+            .testbed
+            .east
+            .count(|seen| seen.method == Method::GET && seen.path.contains("/map-")),
         0
     );
 }
@@ -323,8 +326,6 @@ async fn objects_that_are_listed_are_not_read_for_their_ownership_label() {
 fn new_group() -> String {
     format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
 }
-
-const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 fn gadgets(group: &str) -> Value {
     let size = json!({"type": "integer", "description": "<size> & more"});
@@ -368,7 +369,7 @@ async fn large_crd_is_read_only_once_discovery_has_its_kind() {
     large["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] =
         json!("a".repeat(40_000));
     let deployed = Deployed::first("large-definition", |_| vec![large.clone()]).await;
-    let seen = deployed.stage.east.seen();
+    let seen = deployed.testbed.east.seen();
     let mut reads = seen
         .iter()
         .skip_while(|seen| !is_patch(seen))
@@ -383,7 +384,7 @@ async fn large_crd_is_read_only_once_discovery_has_its_kind() {
 #[tokio::test]
 async fn crd_is_written_if_its_schema_differs_and_read_if_it_is_not_established() {
     let deployed = Deployed::first("other-schema", |_| vec![gadgets(&new_group())]).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     east.add(Rule::get(CRDS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
     let (_, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 1));
@@ -396,7 +397,7 @@ async fn crd_is_written_if_its_schema_differs_and_read_if_it_is_not_established(
 #[tokio::test(start_paused = true)]
 async fn crds_that_were_listed_ahead_are_listed_again_if_another_run_came_in_between() {
     let deployed = Deployed::in_memory(|_| vec![gadgets(&new_group())]).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     // What is read before the lock is the state after another run than the last.
     east.add(Rule::get("/leases/", replacing("SUCCEEDED", "PARTIAL")).times(1));
     east.add(Rule::get(CRDS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
@@ -405,11 +406,11 @@ async fn crds_that_were_listed_ahead_are_listed_again_if_another_run_came_in_bet
 }
 
 /// Returns objects with values that an API server drops, completes or respells.
-fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
+fn stored_in_another_form(testbed: &Testbed) -> Vec<Value> {
     let object = |api_version: &str, kind: &str, mut rest: Value| {
         rest["apiVersion"] = json!(api_version);
         rest["kind"] = json!(kind);
-        rest["metadata"] = json!({"name": "converted", "namespace": stage.namespace});
+        rest["metadata"] = json!({"name": "converted", "namespace": testbed.namespace});
         rest
     };
     let workload = |kind: &str, pod: Value, mut spec: Value| {
@@ -536,7 +537,7 @@ async fn values_that_are_stored_in_another_form_cost_no_write() {
     let deployed = Deployed::first("stored-form", stored_in_another_form).await;
     let (_, _, patches) = deployed.again().await;
     let written: Vec<_> =
-        deployed.stage.east.seen().into_iter().filter(is_patch).map(|seen| seen.path).collect();
+        deployed.testbed.east.seen().into_iter().filter(is_patch).map(|seen| seen.path).collect();
     assert_eq!(patches, 0, "{written:?}");
     // The API server agrees.
     let outcome =
@@ -550,13 +551,13 @@ async fn values_that_are_stored_in_another_form_cost_no_write() {
 #[tokio::test]
 async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     let group = new_group();
-    let deployed = Deployed::set("definition", |stage| {
+    let deployed = Deployed::set("definition", |testbed| {
         vec![
             gadgets(&group),
             json!({
                 "apiVersion": format!("{group}/v1"),
                 "kind": "Gadget",
-                "metadata": {"name": "gadget", "namespace": stage.namespace},
+                "metadata": {"name": "gadget", "namespace": testbed.namespace},
                 "spec": {"size": 1, "tags": []},
             }),
         ]
@@ -566,7 +567,7 @@ async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     let outcome = deployed.run(draft()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let outcome = deployed.run(draft()).await;
-    let east = &deployed.stage.east;
+    let east = &deployed.testbed.east;
     assert_eq!((east.count(is_list), east.count(is_patch)), (2, 0), "{:#?}", outcome.results);
     for component in ["component-0", "component-1"] {
         assert_applied(&outcome, component, Change::Unchanged);
@@ -583,7 +584,7 @@ async fn annotation_that_a_plan_brings_along_does_not_get_through() {
     deployed.objects[0]["metadata"]["annotations"]["switchyard.dev/applied"] = json!("forged");
     let outcome = deployed.run(deployed.draft()).await;
     assert_eq!(outcome.outcomes()["component-0"], Outcome::Succeeded);
-    let object = deployed.stage.object("v1/configmaps", "map-0").await.unwrap();
+    let object = deployed.testbed.object("v1/configmaps", "map-0").await.unwrap();
     let applied = object["metadata"]["annotations"]["switchyard.dev/applied"].as_str().unwrap();
     assert!(applied.len() == 32 && applied.chars().all(|c| c.is_ascii_hexdigit()), "{applied}");
     assert_eq!(deployed.again().await.2, 0);

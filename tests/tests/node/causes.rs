@@ -6,7 +6,7 @@ use switchyard_tests::sandbox::Node;
 
 use crate::{
     objects::*,
-    team::{Team, has_all},
+    team::{NodeTeam, has_all},
 };
 
 /// All that kubectl tells about the pods of a namespace, and about why there are none.
@@ -244,7 +244,7 @@ fn of_updates() -> Vec<Failure> {
 
 /// Returns what is wrong with the three places that report a failure.
 async fn complaints(node: &Node, failure: Failure) -> Vec<String> {
-    let team = Team::new(node, &format!("cause-{}", failure.name)).await;
+    let team = NodeTeam::new(node, &format!("cause-{}", failure.name)).await;
     if let Some((former, sign)) = failure.former {
         team.deploy(&[former], "").await.ends(0, &[]);
         team.until(KUBECTL, &[sign]).await;

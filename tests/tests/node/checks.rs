@@ -9,7 +9,7 @@ use switchyard_tests::{
     sandbox::{ControlPlane, Image, Node, Prometheus},
 };
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 const NAME: &str = "checked";
 const IMAGE: &str = "localhost:5000/prometheus:1";
@@ -56,7 +56,7 @@ fn service(name: &str, port: u16) -> Value {
 
 /// Starts a Prometheus that scrapes the pods `app=web`, and gives the user `ci` all rights but that
 /// to its proxy.
-async fn monitor(admin: &Team) {
+async fn monitor(admin: &NodeTeam) {
     admin.write("services.yaml", &manifests(&[service("web", 8080), service("prometheus", 9090)]));
     admin.run("kubectl apply -f services.yaml").await.ends(0, &[]);
     let address =
@@ -98,12 +98,13 @@ async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_st
     let Some(node) = Node::shared().await else { return };
     let Ok(program) = Prometheus::program() else { return Prerequisite::Prometheus.skip() };
     node.import(&Image::of_program(IMAGE, program, "0").unwrap()).unwrap();
-    let admin = Team::new(node, NAME).await;
+    let admin = NodeTeam::new(node, NAME).await;
     monitor(&admin).await;
     let plane =
         ControlPlane::builder().cluster("second").controller_manager().start().await.unwrap();
     let ci =
-        Team::with(&node.kubeconfig_for("ci", &[]).unwrap().merge(plane.kubeconfig()), NAME).await;
+        NodeTeam::with(&node.kubeconfig_for("ci", &[]).unwrap().merge(plane.kubeconfig()), NAME)
+            .await;
     ci.run(&format!("kubectl --context second create namespace {NAME}")).await.ends(0, &[]);
     let _kubelet = tokio::spawn(pods::simulate(Api::namespaced(
         plane.clusters()[0].client().await.unwrap(),
@@ -140,9 +141,12 @@ async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_st
     // This version starts no pod, so the short timeout limits only the wait for Prometheus.
     ci.write("fleet.yaml", &FLEET.replace("soak: 8s", "soak: 2m"));
     let next = [shop("good", "200"), config_map_with("new", json!({}))];
-    let mut going = ci.start(&ci.deploy_line(&next, &flags("15s"))).await;
-    going.until("node soaking").await;
+    let mut running = ci.start(&ci.deploy_line(&next, &flags("15s"))).await;
+    running.until("node soaking").await;
     admin.run("kubectl scale deployment prometheus --replicas 0").await.ends(0, &[]);
-    going.end().await.ends(4, &["paused", "check errors cannot be evaluated", "1 waiting second"]);
+    running
+        .end()
+        .await
+        .ends(4, &["paused", "check errors cannot be evaluated", "1 waiting second"]);
     admin.run("kubectl get configmap new").await.ends(0, &[]);
 }

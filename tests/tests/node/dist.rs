@@ -6,7 +6,7 @@ use std::{env, path::Path};
 use serde_json::json;
 use switchyard_tests::sandbox::{Image, Node};
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 #[tokio::test]
 #[ignore = "needs the static command, at the path in SWITCHYARD_STATIC_COMMAND"]
@@ -16,7 +16,7 @@ async fn static_command_deploys_from_a_busybox_pod() {
     let node = Node::shared().await.expect("this test needs the real node");
     let image = "localhost:5000/busybox-with-switchyard:1";
     node.import(&Image::busybox_with(image, Path::new(&command)).unwrap()).unwrap();
-    let team = Team::new(node, "static").await;
+    let team = NodeTeam::new(node, "static").await;
     let rights = "kubectl create rolebinding deployer --clusterrole cluster-admin \
                   --serviceaccount static:default";
     team.run(rights).await.ends(0, &[]);
@@ -28,9 +28,9 @@ async fn static_command_deploys_from_a_busybox_pod() {
     );
     let deployer = job(pod(with(container(&script), json!({"image": image}))));
 
-    let ran = team.deploy(&[deployer], "--wait --logs --timeout 4m").await;
+    let output = team.deploy(&[deployer], "--wait --logs --timeout 4m").await;
 
-    ran.ends(0, &[]).notes(&[
+    output.ends(0, &[]).notes(&[
         "| switchyard 0.",
         "created Deployment static/slow",
         "healthy: 1 ready",

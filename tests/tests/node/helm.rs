@@ -4,12 +4,12 @@ use futures::future::{join, join_all};
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Node;
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 /// Returns whether a line succeeds that upgrades the chart in `chart` from a version that works to
 /// these objects.
 async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line: &str) -> bool {
-    let team = Team::new(node, namespace).await;
+    let team = NodeTeam::new(node, namespace).await;
     team.run("mkdir -p chart/templates").await.ends(0, &[]);
     team.write("chart/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}");
     team.write(
@@ -25,10 +25,10 @@ async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line:
         })
         .collect();
     team.write("chart/templates/all.yaml", &manifests(&objects));
-    let ran = team.run(line).await;
-    println!("{namespace}: {}{}", ran.out, ran.err);
+    let output = team.run(line).await;
+    println!("{namespace}: {}{}", output.out, output.err);
     team.run(&format!("kubectl delete namespace {namespace} --wait=false")).await.ends(0, &[]);
-    ran.code == 0
+    output.code == 0
 }
 
 #[tokio::test]

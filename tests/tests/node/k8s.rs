@@ -6,12 +6,12 @@ use serde_json::json;
 use switchyard_proto::v1::{DeployRequest, Verdict};
 use switchyard_tests::{
     client::{self, Client},
-    harness::{user::Going, wait::wait_for},
+    harness::{user::RunningCommand, wait::wait_for},
     programs::Program,
     sandbox::{Image, Node, Postgres},
 };
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 
@@ -21,7 +21,8 @@ const K8S: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../k8s");
 async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let Some(node) = Node::shared().await else { return };
     // This test takes longest, so it asks for its places on the node before it does anything else.
-    let (operator, team) = tokio::join!(Team::new(node, "switchyard"), Team::new(node, "apps"));
+    let (operator, team) =
+        tokio::join!(NodeTeam::new(node, "switchyard"), NodeTeam::new(node, "apps"));
     import_images(node).await;
     chart_is_deployed_and_takes_a_call(&operator, &team).await;
 
@@ -68,15 +69,15 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let migrate = job(pod(container(&format!("echo migrating; {HOLD}; echo migrated"))));
     let objects = [annotated(migrate, json!({"helm.sh/hook": "pre-upgrade"})), slow(1)];
     let flags = format!("{services} --wait --logs --on-disconnect continue --timeout 10m");
-    let mut going = team.start(&team.deploy_line(&objects, &flags)).await;
-    going.until("| migrating").await;
+    let mut running = team.start(&team.deploy_line(&objects, &flags)).await;
+    running.until("| migrating").await;
 
     operator.run("kubectl rollout restart deployment").await.ends(0, &[]);
     rolled_out(&operator).await;
-    going.until("another process has taken over the run").await;
+    running.until("another process has taken over the run").await;
     team.release("job-name=task").await;
 
-    going.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
+    running.end().await.ends(0, &["| migrated", "configured", "succeeded"]);
     let pods_of_the_hook = team.run("kubectl get pods -l job-name=task -o name").await;
     assert_eq!(pods_of_the_hook.ends(0, &[]).out.lines().count(), 1, "the hook has run once");
     let restarts = "kubectl get pods -o jsonpath='{..restartCount}' | tr -d '0 '";
@@ -92,7 +93,7 @@ async fn import_images(node: &Node) {
 }
 
 /// Ends with an undeploy, so that the forms for kustomize find none of its objects.
-async fn chart_is_deployed_and_takes_a_call(operator: &Team, team: &Team) {
+async fn chart_is_deployed_and_takes_a_call(operator: &NodeTeam, team: &NodeTeam) {
     // The node has no DNS, so the executor is told the fixed address of the planner's Service.
     operator.write(
         "no-dns.yaml",
@@ -127,14 +128,14 @@ async fn chart_is_deployed_and_takes_a_call(operator: &Team, team: &Team) {
 }
 
 /// Returns an address at which the test reaches the Service of the planner or of the executor.
-async fn forward(node: &Node, operator: &Team, service: &str) -> SocketAddr {
+async fn forward(node: &Node, operator: &NodeTeam, service: &str) -> SocketAddr {
     let path = "{.spec.clusterIP}:{.spec.ports[0].port}";
     let line = format!("kubectl get service switchyard-{service} -o jsonpath='{path}'");
     node.forward(operator.run(&line).await.ends(0, &[]).out.parse().unwrap()).unwrap()
 }
 
 /// Reports whether a pod of the team can connect to a pod of the planner or of the executor.
-async fn pod_reaches(operator: &Team, team: &Team, service: &str) -> bool {
+async fn pod_reaches(operator: &NodeTeam, team: &NodeTeam, service: &str) -> bool {
     let path = "{.items[0].status.podIP} {.items[0].spec.containers[0].ports[?(@.name==\"grpc\")].containerPort}";
     let line = format!(
         "kubectl get pods -l app.kubernetes.io/name=switchyard-{service} -o jsonpath='{path}'"
@@ -151,7 +152,7 @@ async fn pod_reaches(operator: &Team, team: &Team, service: &str) -> bool {
 }
 
 /// Returns the address of a port-forward to the executor, which lasts as long as its process.
-async fn port_forward(operator: &Team) -> (SocketAddr, Going) {
+async fn port_forward(operator: &NodeTeam) -> (SocketAddr, RunningCommand) {
     let mut kubectl = operator
         .start("kubectl port-forward --address 127.0.0.1 service/switchyard-executor :7002")
         .await;
@@ -161,21 +162,21 @@ async fn port_forward(operator: &Team) -> (SocketAddr, Going) {
 }
 
 /// Applies a folder of `k8s/`. Returns the flags with which the command uses the services.
-async fn install(node: &Node, operator: &Team, form: &str) -> (String, Going) {
+async fn install(node: &Node, operator: &NodeTeam, form: &str) -> (String, RunningCommand) {
     operator.run(&format!("kubectl apply -k {K8S}/{form}")).await.ends(0, &[]);
     rolled_out(operator).await;
     let (executor, kubectl) = port_forward(operator).await;
     (flags(node, operator, executor).await, kubectl)
 }
 
-async fn flags(node: &Node, operator: &Team, executor: SocketAddr) -> String {
+async fn flags(node: &Node, operator: &NodeTeam, executor: SocketAddr) -> String {
     let planner = forward(node, operator, "planner").await;
     format!("--executor http://{executor} --planner http://{planner} --context in-cluster -n apps")
 }
 
 /// Waits until both Deployments have only pods of their present versions, and all of those are
 /// available.
-async fn rolled_out(operator: &Team) {
+async fn rolled_out(operator: &NodeTeam) {
     let statuses =
         "kubectl rollout status deployment --watch=false | grep -c 'successfully rolled out'";
     operator.until(statuses, &["2"]).await;

@@ -8,7 +8,7 @@ pub(crate) const IDLE: &str = "trap exit TERM; while :; do sleep 1000 & wait; do
 /// A script that answers on the port of [`probed`].
 pub(crate) const SERVE: &str = "exec httpd -f -p 8080";
 
-/// A script that waits for `Team::release`.
+/// A script that waits for `NodeTeam::release`.
 pub(crate) const HOLD: &str = "until [ -e /tmp/go ]; do sleep 0.2; done";
 
 /// Returns `base` with the members of `more` added.

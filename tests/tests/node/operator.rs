@@ -13,7 +13,7 @@ use std::{cell::RefCell, fmt::Write as _, panic::AssertUnwindSafe};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use switchyard_tests::{
-    harness::{seeds::seeds, user::Ran},
+    harness::{seeds::seeds, user::CommandOutput},
     sandbox::{Image, Node, Tool, Toolbox},
 };
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use self::{
     history::{API_VERSIONS, BadDay, Fault, History, Layout, Repair, Upgrade},
     version::{IMAGE, Version, group},
 };
-use crate::{objects::manifests, team::Team};
+use crate::{objects::manifests, team::NodeTeam};
 
 /// Number of histories that share the node at a time.
 const AT_ONCE: usize = 4;
@@ -31,7 +31,7 @@ const PATIENTLY: &str = "--wait --timeout 3m";
 
 /// One history in a namespace of its own.
 struct Play {
-    team: Team,
+    team: NodeTeam,
     history: History,
     /// The commands so far, with their output.
     transcript: RefCell<String>,
@@ -148,7 +148,7 @@ impl Play {
         }
     }
 
-    async fn deploy(&self, flags: &str) -> Ran {
+    async fn deploy(&self, flags: &str) -> CommandOutput {
         let input = match self.history.layout {
             Layout::OneDeployment => {
                 format!("{}-all -f operator.yaml -f application.yaml", self.team.namespace)
@@ -158,7 +158,7 @@ impl Play {
         self.run(&format!("switchyard deploy {input} -y {flags}")).await
     }
 
-    async fn undeploy(&self) -> Ran {
+    async fn undeploy(&self) -> CommandOutput {
         let name = match self.history.layout {
             Layout::OneDeployment => format!("{}-all", self.team.namespace),
             Layout::Project => String::new(),
@@ -227,15 +227,15 @@ impl Play {
         self.run(line).await.ends(0, &[]).out.clone()
     }
 
-    async fn run(&self, line: &str) -> Ran {
+    async fn run(&self, line: &str) -> CommandOutput {
         let began = Instant::now();
-        let ran = self.team.run(line).await;
+        let output = self.team.run(line).await;
 
-        let Ran { code, out, err } = &ran;
+        let CommandOutput { code, out, err } = &output;
         let seconds = began.elapsed().as_secs();
         let mut transcript = self.transcript.borrow_mut();
         writeln!(transcript, "$ {line}\n{out}{err}(exit code {code} after {seconds} s)").unwrap();
-        ran
+        output
     }
 }
 
@@ -247,7 +247,7 @@ impl Deployed {
 
 /// Plays a history, and returns its seed if it breaks a law.
 async fn play(node: &Node, seed: u64) -> Option<u64> {
-    let team = Team::new(node, &format!("seed-{seed}")).await;
+    let team = NodeTeam::new(node, &format!("seed-{seed}")).await;
     let play = Play { team, history: History::of(seed), transcript: RefCell::default() };
 
     let result = AssertUnwindSafe(play.whole_history()).catch_unwind().await;

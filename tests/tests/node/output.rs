@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Node;
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 fn hook(name: &str, script: &str, annotations: Value) -> Value {
     let mut hook = annotated(job(pod(container(script))), annotations);
@@ -14,7 +14,7 @@ fn hook(name: &str, script: &str, annotations: Value) -> Value {
 #[tokio::test]
 async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "migration").await;
+    let team = NodeTeam::new(node, "migration").await;
     team.run("kubectl create secret generic login --from-literal PW=correct-horse")
         .await
         .ends(0, &[]);
@@ -22,15 +22,15 @@ async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
         format!(r"echo first; echo with $PW >&2; printf '\033[2Jcleared\n'; {HOLD}; printf last");
     let migrate = with(container(&script), json!({"envFrom": [{"secretRef": {"name": "login"}}]}));
     let migrate = annotated(job(pod(migrate)), json!({"helm.sh/hook": "pre-install"}));
-    let mut going = team
+    let mut running = team
         .on_terminal(&team.deploy_line(&[migrate, web(pod(container(IDLE)))], "--timeout 3m"))
         .await;
 
-    going.until("cleared").await;
+    running.until("cleared").await;
     team.release("job-name=task").await;
 
-    let ran = going.end().await;
-    let said = anstream::adapter::strip_str(&ran.ends(0, &[]).out).to_string();
+    let output = running.end().await;
+    let said = anstream::adapter::strip_str(&output.ends(0, &[]).out).to_string();
     for line in
         ["/app | first", "/app | with [redacted]", r"/app | \u{1b}[2Jcleared", "/app | last"]
     {
@@ -42,7 +42,7 @@ async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn annotation_asks_for_the_output_of_a_hook_and_the_flag_overrules_it() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "log-policy").await;
+    let team = NodeTeam::new(node, "log-policy").await;
     let with_policy = |name: &str, event: &str, policy: &str| {
         let annotations = json!({"helm.sh/hook": event, "helm.sh/hook-output-log-policy": policy});
         hook(name, &format!("echo {name} speaks"), annotations)
@@ -66,17 +66,17 @@ async fn annotation_asks_for_the_output_of_a_hook_and_the_flag_overrules_it() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn job_shows_each_attempt_up_to_a_limit_and_nothing_of_an_earlier_run() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "talkative").await;
+    let team = NodeTeam::new(node, "talkative").await;
     let fails = format!("echo first attempt; {HOLD}; exit 1");
     let task = job(pod_that_first(&fails, "echo second attempt; seq 120000", container));
     let mut task = with_spec(task, json!({"backoffLimit": 3}));
     task["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
     let line = team.deploy_line(&[task], "--wait --logs --timeout 5m");
 
-    let mut going = team.start(&line).await;
-    going.until("| first attempt").await;
+    let mut running = team.start(&line).await;
+    running.until("| first attempt").await;
     team.release("job-name=task").await;
-    let first = going.end().await;
+    let first = running.end().await;
     let again = team.run(&line).await;
 
     let cut = "is not shown, since it is too long; see kubectl logs -n talkative task-";

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use switchyard_tests::{
     harness::{
-        user::{Ran, User},
+        user::{CommandOutput, User},
         wait::wait_for,
     },
     sandbox::{Kubeconfig, Node, Tool},
@@ -20,7 +20,7 @@ use crate::objects::manifests;
 /// to tell.
 static PLACES: Semaphore = Semaphore::const_new(12);
 
-pub(crate) struct Team {
+pub(crate) struct NodeTeam {
     user: User,
     /// Absent in a further user of a team's namespace.
     _place: Option<SemaphorePermit<'static>>,
@@ -28,7 +28,7 @@ pub(crate) struct Team {
     pub(crate) namespace: String,
 }
 
-impl Team {
+impl NodeTeam {
     /// Returns an administrator in a new namespace, as soon as the node has room for another team.
     pub(crate) async fn new(node: &Node, namespace: &str) -> Self {
         let place = PLACES.acquire().await.unwrap();
@@ -54,7 +54,7 @@ impl Team {
         format!("switchyard deploy -f app.yaml --name {} --yes {flags}", self.namespace)
     }
 
-    pub(crate) async fn deploy(&self, objects: &[Value], flags: &str) -> Ran {
+    pub(crate) async fn deploy(&self, objects: &[Value], flags: &str) -> CommandOutput {
         self.run(&self.deploy_line(objects, flags)).await
     }
 
@@ -63,7 +63,7 @@ impl Team {
         self.deploy(objects, "--wait --timeout 4m").await.ends(0, &[]);
     }
 
-    pub(crate) async fn status(&self) -> Ran {
+    pub(crate) async fn status(&self) -> CommandOutput {
         self.run(&format!("switchyard status {}", self.namespace)).await
     }
 
@@ -104,7 +104,7 @@ impl Team {
     }
 }
 
-impl Deref for Team {
+impl Deref for NodeTeam {
     type Target = User;
 
     fn deref(&self) -> &User {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::sandbox::Node;
 
-use crate::{objects::*, team::Team};
+use crate::{objects::*, team::NodeTeam};
 
 fn secret(value: &str) -> Value {
     json!({
@@ -18,7 +18,7 @@ fn with_login(container: Value) -> Value {
     with(container, json!({"envFrom": [{"secretRef": {"name": "login"}}]}))
 }
 
-async fn until_web_is_ready_after_a_restart(team: &Team) {
+async fn until_web_is_ready_after_a_restart(team: &NodeTeam) {
     team.until_pod_is("web", "1/1 Running 1 (").await;
     team.until("kubectl get deployment web --no-headers", &["1/1"]).await;
 }
@@ -27,7 +27,7 @@ async fn until_web_is_ready_after_a_restart(team: &Team) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_runs_again() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "crashed-once").await;
+    let team = NodeTeam::new(node, "crashed-once").await;
     // A container without a probe that ends within seconds has only failed to start, and gets
     // another chance.
     let crashes = web(pod_that_first(
@@ -39,15 +39,15 @@ async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_ru
         &[crashes, job(pod(container(HOLD)))],
         "--atomic --timeout 5m --report report.html",
     );
-    let mut going = team.start(&line).await;
+    let mut running = team.start(&line).await;
 
-    going.until("created     Deployment").await;
+    running.until("created     Deployment").await;
     team.release("app=web").await;
     until_web_is_ready_after_a_restart(&team).await;
     team.release("job-name=task").await;
 
-    let ran = going.end().await;
-    ran.ends(
+    let output = running.end().await;
+    output.ends(
         4,
         &["has restarted once after exit code 7", "| lost the database", "failed, rolled back in"],
     );
@@ -60,18 +60,18 @@ async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_ru
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_while() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "started-late").await;
+    let team = NodeTeam::new(node, "started-late").await;
     let without_probe = web(pod_that_first("exit 1", IDLE, container));
     let with_probe =
         pod_that_first("exit 1", &format!("{HOLD}; {SERVE}"), |script| probed(script, 0));
     let objects = [without_probe, workload("Deployment", "api", with_probe)];
-    let mut going = team.start(&team.deploy_line(&objects, "--atomic --timeout 5m")).await;
+    let mut running = team.start(&team.deploy_line(&objects, "--atomic --timeout 5m")).await;
 
-    going.until("has restarted once after exit code 1").await;
+    running.until("has restarted once after exit code 1").await;
     until_web_is_ready_after_a_restart(&team).await;
     team.release("app=api").await;
 
-    going.end().await.ends(0, &[]);
+    running.end().await.ends(0, &[]);
     let last_start =
         "kubectl get pods -o jsonpath='{..state.running.startedAt}' | xargs -n 1 | sort | tail -1";
     let since =
@@ -85,7 +85,7 @@ async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_whi
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn status_knows_a_crash_loop_between_two_crashes() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "between-crashes").await;
+    let team = NodeTeam::new(node, "between-crashes").await;
     let crashes = web(pod_that_first("sleep 30; echo out of luck; exit 1", IDLE, container));
     // Its pod is ready while it is not, as in any workload whose controller has not yet seen the
     // restart.
@@ -111,12 +111,12 @@ async fn status_knows_a_crash_loop_between_two_crashes() {
 async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
     let Some(node) = Node::shared().await else { return };
     let deploy = async |namespace, object, flags| {
-        Team::new(node, namespace).await.deploy(&[object], flags).await
+        NodeTeam::new(node, namespace).await.deploy(&[object], flags).await
     };
     // A run that times out begins with a container that runs, so that the time of its start does
     // not matter.
     let deploy_again = async |namespace, pod, flags| {
-        let team = Team::new(node, namespace).await;
+        let team = NodeTeam::new(node, namespace).await;
         let objects = [web(pod)];
         team.deploy(&objects, "").await.ends(0, &[]);
         team.until_pod_is("web", "0/1 Running").await;
@@ -153,7 +153,7 @@ async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_starts_the_former_version_with_the_former_settings() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "former-settings").await;
+    let team = NodeTeam::new(node, "former-settings").await;
     let settings = |mode| {
         json!({
             "apiVersion": "v1",
@@ -172,7 +172,7 @@ async fn rollback_starts_the_former_version_with_the_former_settings() {
 
     let next =
         [settings("bad"), version(2), slow_to_go, job(pod(container(&format!("{HOLD}; exit 1"))))];
-    let going = team.start(&team.deploy_line(&next, "--atomic --timeout 5m")).await;
+    let running = team.start(&team.deploy_line(&next, "--atomic --timeout 5m")).await;
     // A pod of the former version that is still there would keep the settings with which it has
     // started.
     team.until(
@@ -182,7 +182,7 @@ async fn rollback_starts_the_former_version_with_the_former_settings() {
     .await;
     team.release("job-name=task").await;
 
-    going.end().await.ends(4, &["failed, rolled back in"]);
+    running.end().await.ends(4, &["failed, rolled back in"]);
     team.until("kubectl logs -l app=web", &["version=1 mode=good"]).await;
 }
 
@@ -190,12 +190,12 @@ async fn rollback_starts_the_former_version_with_the_former_settings() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked() {
     let Some(node) = Node::shared().await else { return };
-    let admin = Team::new(node, "unreadable-secret").await;
+    let admin = NodeTeam::new(node, "unreadable-secret").await;
     let setup = "kubectl create secret generic login --from-literal=PW=planted-value && kubectl \
                  create role ci --verb='*' --resource=deployments,pods,pods/log,events,leases && \
                  kubectl create rolebinding ci --role=ci --user=ci";
     admin.run(setup).await.ends(0, &[]);
-    let ci = Team::with(&node.kubeconfig_for("ci", &[]).unwrap(), &admin.namespace).await;
+    let ci = NodeTeam::with(&node.kubeconfig_for("ci", &[]).unwrap(), &admin.namespace).await;
     let leaks = [web(pod(with_login(probed(
         "echo no login with $PW | tee /dev/termination-log; exit 1",
         0,
@@ -205,8 +205,8 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
 
     let deployed = ci.deploy(&leaks, "--history-max 0 --wait --timeout 10s").await;
 
-    for ran in [deployed, ci.status().await] {
-        ran.ends(
+    for output in [deployed, ci.status().await] {
+        output.ends(
             4,
             &[
                 "exit code 1",
@@ -214,7 +214,7 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
                  credentials",
             ],
         );
-        assert!(!ran.out.contains("planted"), "{}", ran.out);
+        assert!(!output.out.contains("planted"), "{}", output.out);
     }
     admin
         .status()
@@ -226,7 +226,7 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withheld_afterwards() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "rotated-secret").await;
+    let team = NodeTeam::new(node, "rotated-secret").await;
     let web = web(pod(with_login(probed(&format!("sleep 2; echo login with $PW; {IDLE}"), 0))));
     team.deploy(&[secret("first"), web.clone()], "").await.ends(0, &[]);
     team.until("kubectl logs -l app=web", &["login with first"]).await;
@@ -245,7 +245,7 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_gives_the_last_words_of_a_container_that_crashes_in_the_soak() {
     let Some(node) = Node::shared().await else { return };
-    let team = Team::new(node, "soak-log").await;
+    let team = NodeTeam::new(node, "soak-log").await;
     team.write(
         "fleet.yaml",
         "{clusters: [{name: node}], stages: [{name: one, soak: 5m}], onFailure: rollBackAll}",
@@ -253,10 +253,10 @@ async fn rollout_gives_the_last_words_of_a_container_that_crashes_in_the_soak() 
     team.install(&[web(pod(container(IDLE)))]).await;
 
     let crashes = web(pod(container(&format!("{HOLD}; echo lost the database; exit 9"))));
-    let mut going =
+    let mut running =
         team.start(&team.deploy_line(&[crashes], "--fleet fleet.yaml --timeout 3m")).await;
-    going.until("node soaking").await;
+    running.until("node soaking").await;
     team.release("app=web").await;
 
-    going.end().await.ends(4, &["in the soak", "exit code 9", "lost the database"]);
+    running.end().await.ends(4, &["in the soak", "exit code 9", "lost the database"]);
 }

@@ -1,4 +1,5 @@
-//! A run of fixed size whose instructions are counted (`tests/tests/it/benchmarks/instructions.rs`).
+//! A run of fixed size whose instructions are counted
+//! (`tests/tests/it/benchmarks/instructions.rs`).
 
 use super::*;
 use crate::plan::{Node, target::ClusterIx};

@@ -16,7 +16,7 @@ use switchyard_tests::{
         design::{Design, config_map},
         request::with_step_timeout,
         services::{Services, log_with},
-        wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
+        wait::{LIMIT, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, eventually},
     },
     prerequisites::Prerequisite,
     sandbox::{Collector, Trace},
@@ -131,10 +131,12 @@ async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     // Without the step's timeout it would take ten minutes.
-    let outcome =
-        tokio::time::timeout(LIMIT, services.run(with_step_timeout(request.clone(), RUNS_OUT)))
-            .await
-            .expect("the run ends");
+    let outcome = tokio::time::timeout(
+        LIMIT,
+        services.run(with_step_timeout(request.clone(), SHORT_TIMEOUT)),
+    )
+    .await
+    .expect("the run ends");
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
@@ -148,12 +150,12 @@ async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     let adapter = super::adapter(&["--hang"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    let outcome = services.run(with_step_timeout(request.clone(), RUNS_OUT)).await;
+    let outcome = services.run(with_step_timeout(request.clone(), SHORT_TIMEOUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(failure(&outcome, "routes").0, "ADAPTER_TIMEOUT");
     let end = adapter.wait_for(LIMIT, |entry| entry.event == "end").await.unwrap();
     assert!(end.left);
-    assert!(adapter.calls()[0].deadline.is_some_and(|left| left < RUNS_OUT_MS));
+    assert!(adapter.calls()[0].deadline.is_some_and(|left| left < SHORT_TIMEOUT_MS));
     scripted_up_and_down(&services, &request).await;
 }
 
@@ -394,7 +396,7 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
         // The connection is closed at once, so that the run need not wait for its timeout.
         let dialled = eventually("the adapter is dialled", async || listener.accept().is_ok());
         let (outcome, ()) = tokio::join!(
-            client.run(with_step_timeout(request.clone(), RUNS_OUT), sent.into()),
+            client.run(with_step_timeout(request.clone(), SHORT_TIMEOUT), sent.into()),
             dialled
         );
         outcome.unwrap();

@@ -16,7 +16,7 @@ use switchyard_tests::{
         clusters::namespace_on_both,
         design::{Design, config_map},
         request::{undeploy, with_step_timeout},
-        wait::RUNS_OUT,
+        wait::SHORT_TIMEOUT,
     },
     sandbox::{Cluster, Sandbox},
 };
@@ -176,7 +176,7 @@ async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
     let request = deploy(&design, of(&adapter));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
     delete(sandbox.west(), &namespace, "routes").await;
-    let outcome = run(with_step_timeout(request.clone(), RUNS_OUT)).await;
+    let outcome = run(with_step_timeout(request.clone(), SHORT_TIMEOUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{:#?}", outcome.results);
     assert_eq!(failure(&outcome, "routes").0, "BEING_DELETED");
     assert_eq!(adapter.calls().len(), 1, "the deployment's");

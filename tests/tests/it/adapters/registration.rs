@@ -16,7 +16,7 @@ use switchyard_tests::{
         clusters::{SHOP, scripted_cluster},
         design::Design,
         user::User,
-        wait::RUNS_OUT,
+        wait::SHORT_TIMEOUT,
     },
     programs::{Preparation, Program, Running},
     registration::{ROUTE, body, listed, register, send, server},
@@ -86,7 +86,7 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
         .ends(0, &[&format!("ConfigMap {SHOP}/one mesh adapter {address} succeeded")]);
     assert!(!adapter.calls().is_empty());
     adapter.kill();
-    run(&format!("{deploy} --timeout {RUNS_OUT}s"))
+    run(&format!("{deploy} --timeout {SHORT_TIMEOUT}s"))
         .await
         .ends(4, &[&format!("mesh adapter {address} failed")]);
 }

@@ -8,10 +8,11 @@ use switchyard_tests::{
     harness::{
         clusters::{SHOP, namespace_on_both, scripted_cluster},
         design::{Design, config_map},
+        objects::CRDS,
         request::{undeploy, with_step_timeout},
         services::Services,
         user::User,
-        wait::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
+        wait::{LIMIT, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, eventually},
     },
     sandbox::Cluster,
 };
@@ -83,16 +84,19 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let services = Services::scripted().await;
-    let adapter = adapter(&[&format!("--write-late={}s", RUNS_OUT + 2)]).await;
+    let adapter = adapter(&[&format!("--write-late={}s", SHORT_TIMEOUT + 2)]).await;
     let request = deploy(&routes_and_front(SHOP), of(&adapter));
-    let outcome = services.run(with_step_timeout(request.clone(), RUNS_OUT)).await;
+    let outcome = services.run(with_step_timeout(request.clone(), SHORT_TIMEOUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_TIMEOUT");
     assert!(message.contains("may still act"), "{message}");
     let call = &adapter.calls()[0];
-    assert!(call.deadline.is_some_and(|left| (1_000..RUNS_OUT_MS).contains(&left)), "{call:#?}");
+    assert!(
+        call.deadline.is_some_and(|left| (1_000..SHORT_TIMEOUT_MS).contains(&left)),
+        "{call:#?}"
+    );
     let written = adapter.wait_for(LIMIT, |entry| entry.event == "written").await.unwrap();
     assert!(written.left);
     assert!(stored(services.west(), "routes").is_some(), "as the message said");
@@ -480,7 +484,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         .mesh("front", ("v1", "Service"), &[], &balanced)
         .config_map("behind", SHOP, &["front"]);
     let plain = deploy(&design, of(&adapter));
-    let mut request = with_step_timeout(plain.clone(), RUNS_OUT);
+    let mut request = with_step_timeout(plain.clone(), SHORT_TIMEOUT);
     request.options.as_mut().unwrap().wait_until_ready = true;
     let outcome = services.run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
@@ -556,8 +560,6 @@ async fn removal_that_left_an_object_of_another_version_failed() {
     assert_eq!(adapter.calls().last().map(|call| call.delete_op), Some(true));
     up_and_down(&request).await;
 }
-
-const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
     let api = cluster.api().await;

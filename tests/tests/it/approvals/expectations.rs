@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Expectation, Verdict};
 use switchyard_tests::{
     client,
     fault::{Fault, Rule, Seen},
-    harness::{outcomes::assert_failed, stage::Stage, wait::within},
+    harness::{outcomes::assert_failed, testbed::Testbed, wait::within},
     plan::Draft,
 };
 use tonic::{Code, Status};
@@ -22,15 +22,15 @@ fn observed(outcome: &client::Outcome) -> Vec<Expectation> {
 }
 
 async fn run_if(
-    stage: &Stage,
+    testbed: &Testbed,
     expected: Vec<Expectation>,
     draft: &Draft,
 ) -> Result<client::Outcome, Status> {
-    stage.east.forget();
+    testbed.east.forget();
     let run = async {
-        stage
+        testbed
             .client
-            .execute_if(expected, draft.seal(), stage.access_for(draft))
+            .execute_if(expected, draft.seal(), testbed.access_for(draft))
             .await?
             .finish()
             .await
@@ -44,10 +44,10 @@ fn writes(seen: &Seen) -> bool {
         && !seen.query.contains("dryRun")
 }
 
-fn plan(stage: &Stage, value: &str) -> Draft {
-    ["a", "b"].iter().fold(Draft::on(&["east"]).design(&stage.namespace), |draft, name| {
-        let mut object = stage.config_map(name);
-        object["metadata"]["labels"]["design.meshery.io/id"] = json!(stage.namespace);
+fn plan(testbed: &Testbed, value: &str) -> Draft {
+    ["a", "b"].iter().fold(Draft::on(&["east"]).design(&testbed.namespace), |draft, name| {
+        let mut object = testbed.config_map(name);
+        object["metadata"]["labels"]["design.meshery.io/id"] = json!(testbed.namespace);
         object["data"]["key"] = json!(value);
         draft.apply(name, &[], &object)
     })
@@ -55,36 +55,36 @@ fn plan(stage: &Stage, value: &str) -> Draft {
 
 #[tokio::test]
 async fn run_is_refused_if_anything_changed_since_the_dry_run() {
-    let stage = Stage::set_with("expected", &[]).await;
-    let draft = plan(&stage, "1");
-    let approved = observed(&stage.run(&draft.clone().dry_run()).await);
+    let testbed = Testbed::real_with("expected", &[]).await;
+    let draft = plan(&testbed, "1");
+    let approved = observed(&testbed.run(&draft.clone().dry_run()).await);
     assert_eq!(approved.len(), 2);
     assert_eq!(
-        run_if(&stage, approved.clone(), &draft).await.unwrap().verdict(),
+        run_if(&testbed, approved.clone(), &draft).await.unwrap().verdict(),
         Verdict::Succeeded
     );
     // They exist now.
-    let refused = run_if(&stage, approved, &draft).await.unwrap_err();
+    let refused = run_if(&testbed, approved, &draft).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
 
-    let draft = plan(&stage, "2");
-    let approved = observed(&stage.run(&draft.clone().dry_run()).await);
+    let draft = plan(&testbed, "2");
+    let approved = observed(&testbed.run(&draft.clone().dry_run()).await);
     let edited = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": {"name": "b"},
         "data": {"key": "by hand"},
     });
-    stage.seize_as("kubectl-edit", &stage.path("v1/configmaps", "b"), &edited).await;
-    let refused = run_if(&stage, approved.clone(), &draft).await.unwrap_err();
-    assert_eq!(stage.east.count(writes), 0);
+    testbed.seize_as("kubectl-edit", &testbed.path("v1/configmaps", "b"), &edited).await;
+    let refused = run_if(&testbed, approved.clone(), &draft).await.unwrap_err();
+    assert_eq!(testbed.east.count(writes), 0);
     let text = format!("{} {}", refused.message(), String::from_utf8_lossy(refused.details()));
     for wanted in ["STATE_CHANGED", "by hand", "kubectl-edit", "east"] {
         assert!(text.contains(wanted), "{wanted} is missing: {text}");
     }
     // The other component alone is as it was.
     let of_a = approved.into_iter().filter(|expectation| expectation.step_id == "a").collect();
-    let outcome = run_if(&stage, of_a, &draft).await.unwrap();
+    let outcome = run_if(&testbed, of_a, &draft).await.unwrap();
     assert_eq!(
         outcome.target("a", "east").unwrap().outcome(),
         switchyard_proto::v1::Outcome::Succeeded
@@ -94,11 +94,11 @@ async fn run_is_refused_if_anything_changed_since_the_dry_run() {
 /// Changes that would not change the result of the dry run do not matter.
 #[tokio::test]
 async fn what_controllers_write_elsewhere_does_not_matter() {
-    let stage = Stage::set_with("expected-other", &[]).await;
-    let draft = plan(&stage, "1");
-    stage.run(&draft).await;
+    let testbed = Testbed::real_with("expected-other", &[]).await;
+    let draft = plan(&testbed, "1");
+    testbed.run(&draft).await;
     let approved = observed(
-        &within(stage.client.compare(draft.seal(), stage.access_for(&draft))).await.unwrap(),
+        &within(testbed.client.compare(draft.seal(), testbed.access_for(&draft))).await.unwrap(),
     );
     let other = json!({
         "apiVersion": "v1",
@@ -106,40 +106,40 @@ async fn what_controllers_write_elsewhere_does_not_matter() {
         "metadata": {"name": "a"},
         "data": {"other": "x"},
     });
-    stage.apply_as("somebody", &stage.path("v1/configmaps", "a"), &other).await;
-    assert_eq!(run_if(&stage, approved, &draft).await.unwrap().verdict(), Verdict::Succeeded);
+    testbed.apply_as("somebody", &testbed.path("v1/configmaps", "a"), &other).await;
+    assert_eq!(run_if(&testbed, approved, &draft).await.unwrap().verdict(), Verdict::Succeeded);
 }
 
 /// An object that is replaced between the check and the write is not touched.
 #[tokio::test]
 async fn successor_of_an_object_is_not_written() {
-    let stage = Stage::set_with("successor", &[]).await;
-    stage.run(&plan(&stage, "1")).await;
-    let draft = plan(&stage, "2");
-    let approved = observed(&stage.run(&draft.clone().dry_run()).await);
-    let path = stage.path("v1/configmaps", "a");
+    let testbed = Testbed::real_with("successor", &[]).await;
+    testbed.run(&plan(&testbed, "1")).await;
+    let draft = plan(&testbed, "2");
+    let approved = observed(&testbed.run(&draft.clone().dry_run()).await);
+    let path = testbed.path("v1/configmaps", "a");
 
     // The first write of `a` is lost on its way, and meanwhile the object is replaced.
-    stage.east.add(Rule::patch("/configmaps/a", Fault::Ignore).times(1));
-    stage.east.forget();
+    testbed.east.add(Rule::patch("/configmaps/a", Fault::Ignore).times(1));
+    testbed.east.forget();
     let replace = async {
-        stage.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/a")).await.unwrap();
-        stage.east.api().remove(&path).await;
+        testbed.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/a")).await.unwrap();
+        testbed.east.api().remove(&path).await;
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}});
-        stage.east.api().create(path.trim_end_matches("/a"), &object).await;
-        stage.east.cut();
+        testbed.east.api().create(path.trim_end_matches("/a"), &object).await;
+        testbed.east.cut();
     };
-    let (outcome, ()) = tokio::join!(run_if(&stage, approved, &draft), replace);
+    let (outcome, ()) = tokio::join!(run_if(&testbed, approved, &draft), replace);
 
     assert_failed(&outcome.unwrap(), "a", "STALE", &["a"]);
-    let successor = stage.object("v1/configmaps", "a").await.unwrap();
+    let successor = testbed.object("v1/configmaps", "a").await.unwrap();
     assert_eq!(successor["data"], serde_json::Value::Null);
 }
 
 #[tokio::test(start_paused = true)]
 async fn expectations_that_fit_no_step_are_refused() {
-    let stage = Stage::in_memory_with(&[]).await;
-    let draft = plan(&stage, "1");
+    let testbed = Testbed::in_memory_with(&[]).await;
+    let draft = plan(&testbed, "1");
     let expected = |step_id: &str, cluster: &str| Expectation {
         step_id: step_id.into(),
         cluster: cluster.into(),
@@ -148,7 +148,7 @@ async fn expectations_that_fit_no_step_are_refused() {
     for wrong in
         [vec![expected("c", "east")], vec![expected("a", "west")], vec![expected("a", "east"); 2]]
     {
-        let refused = run_if(&stage, wrong, &draft).await.unwrap_err();
+        let refused = run_if(&testbed, wrong, &draft).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     }
 }

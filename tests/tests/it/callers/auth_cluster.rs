@@ -10,19 +10,19 @@ use switchyard_tests::{
     tenants,
 };
 
-use super::fixture::{DENIED, Stage, connect, parts, refused, run};
+use super::fixture::{AuthFixture, DENIED, connect, parts, refused, run};
 
 /// Starts an executor whose contexts `c0`, `c1` and so on all lead to the auth cluster at `url`.
-async fn start(stage: &Stage, url: &str, contexts: usize, cache: &str) -> Running {
+async fn start(fixture: &AuthFixture, url: &str, contexts: usize, cache: &str) -> Running {
     let add = |all: Kubeconfig, number| {
         all.context(
             &format!("c{number}"),
             url,
-            stage.home.authority(),
+            fixture.home.authority(),
             Credential::Token("any".into()),
         )
     };
-    let file = stage
+    let file = fixture
         .folder
         .write("contexts", &(0..contexts).fold(Kubeconfig::new(), add).to_string())
         .unwrap();
@@ -36,11 +36,11 @@ async fn start(stage: &Stage, url: &str, contexts: usize, cache: &str) -> Runnin
 
 #[tokio::test]
 async fn lists_reuse_their_denials() {
-    let stage = Stage::set().await;
-    let executor = start(&stage, &stage.home.url(), 20, "1h").await;
-    let client = connect(&executor, &stage.tenant("team", &["deploy"], &["c7"]).await).await;
+    let fixture = AuthFixture::new().await;
+    let executor = start(&fixture, &fixture.home.url(), 20, "1h").await;
+    let client = connect(&executor, &fixture.tenant("team", &["deploy"], &["c7"]).await).await;
     let reviews = async || {
-        stage.home.forget();
+        fixture.home.forget();
         let found = client
             .executor()
             .get_capabilities(ExecutorServiceGetCapabilitiesRequest {})
@@ -48,16 +48,16 @@ async fn lists_reuse_their_denials() {
             .unwrap();
         assert_eq!(found.into_inner().contexts, ["c7"]);
         client.executor().list_runs(ListRunsRequest::default()).await.unwrap();
-        stage.home.seen().len()
+        fixture.home.seen().len()
     };
     assert!(reviews().await > 20);
 
     // The denial of a call is reused for a shorter time. This one is newer than those of the lists.
-    let stranger = connect(&executor, &stage.tenant("stranger", &[], &[]).await).await;
+    let stranger = connect(&executor, &fixture.tenant("stranger", &[], &[]).await).await;
     let denied_call_is_reviewed = async || {
-        stage.home.forget();
-        refused(run(&stranger, parts("", &stage.draft(&["c0"]))).await, DENIED);
-        !stage.home.seen().is_empty()
+        fixture.home.forget();
+        refused(run(&stranger, parts("", &fixture.draft(&["c0"]))).await, DENIED);
+        !fixture.home.seen().is_empty()
     };
     assert!(denied_call_is_reviewed().await);
     eventually("the denial of the call to expire", denied_call_is_reviewed).await;
@@ -67,12 +67,12 @@ async fn lists_reuse_their_denials() {
 
 #[tokio::test]
 async fn no_caller_is_refused_when_connections_fall_silent() {
-    let stage = Stage::set().await;
-    let relay = Relay::before(stage.home.url().trim_start_matches("https://").parse().unwrap())
+    let fixture = AuthFixture::new().await;
+    let relay = Relay::before(fixture.home.url().trim_start_matches("https://").parse().unwrap())
         .await
         .unwrap();
-    let executor = start(&stage, &format!("https://{}", relay.address()), 8, "0s").await;
-    let client = connect(&executor, &stage.tenant("team", &["deploy"], &[]).await).await;
+    let executor = start(&fixture, &format!("https://{}", relay.address()), 8, "0s").await;
+    let client = connect(&executor, &fixture.tenant("team", &["deploy"], &[]).await).await;
     for _ in 0..2 {
         let calls = (0..4).map(async |_| {
             client.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await

@@ -14,36 +14,36 @@ use switchyard_tests::{
     tenants::Tenant,
 };
 
-use super::fixture::{Stage, connect, parts, run};
+use super::fixture::{AuthFixture, connect, parts, run};
 
 const PROXY: &str = "https://console.example";
 
 #[tokio::test]
 async fn user_sees_and_does_what_their_token_allows() {
-    let stage = Stage::set().await;
-    let serve = programs::serve(stage.folder.path()).arg("--console").arg("--allow-actions");
-    let mut server = stage.start(serve.arg("--console-listen=127.0.0.1:0")).await;
+    let fixture = AuthFixture::new().await;
+    let serve = programs::serve(fixture.folder.path()).arg("--console").arg("--allow-actions");
+    let mut server = fixture.start(serve.arg("--console-listen=127.0.0.1:0")).await;
     let own_url = console::printed_url(server.process()).await.unwrap();
 
-    let author = stage.tenant("author", &["deploy", "get", "approve"], &[]).await;
-    let lead = stage.tenant("lead", &["get", "approve"], &["east"]).await;
-    let of_west = stage.tenant("of-west", &[], &[]).await;
-    let grant = stage.tenants.grant(&of_west.name, &["get"], &["west"]).await.unwrap();
+    let author = fixture.tenant("author", &["deploy", "get", "approve"], &[]).await;
+    let lead = fixture.tenant("lead", &["get", "approve"], &["east"]).await;
+    let of_west = fixture.tenant("of-west", &[], &[]).await;
+    let grant = fixture.tenants.grant(&of_west.name, &["get"], &["west"]).await.unwrap();
     let client = connect(&server, &author).await;
     let mut runs = Vec::new();
     for cluster in ["east", "west"] {
-        let draft = stage.draft(&[cluster]);
+        let draft = fixture.draft(&[cluster]);
         let run_id = run(&client, parts("", &draft)).await.unwrap().summary.run_id;
         runs.push((format!("/?q={}", draft.design_id()), format!("/runs/{run_id}")));
     }
-    let mut rollout = Rollout::start(&client, stage.rollout("east")).await.unwrap();
+    let mut rollout = Rollout::start(&client, fixture.rollout("east")).await.unwrap();
     within(rollout.rest()).await.unwrap();
     let path = format!("/rollouts/{}", rollout.id);
 
     let mut beside = Command::new(programs::command().await.unwrap());
     beside.args(["console", "--allow-actions", "--proxy-url", PROXY, "--listen=127.0.0.1:0"]);
     beside.arg("--executor").arg(server.url());
-    let (beside, _) = console::start(&beside, &stage.folder.path().join("log")).await.unwrap();
+    let (beside, _) = console::start(&beside, &fixture.folder.path().join("log")).await.unwrap();
     let log = beside.log();
     let address = log.split_whitespace().find(|word| word.starts_with("127.")).unwrap();
     let through_proxy = Visitor::stranger(&format!("http://{address}"))
@@ -98,7 +98,7 @@ async fn user_sees_and_does_what_their_token_allows() {
         (RolloutState::Succeeded, &lead.name)
     );
 
-    stage.tenants.revoke(grant).await.unwrap();
+    fixture.tenants.revoke(grant).await.unwrap();
     eventually_refused(&with_token(&through_proxy, &of_west), &runs[1].1).await;
     assert!(!server.log().contains(&lead.token));
 }

@@ -1,5 +1,5 @@
-//! The environment of these tests: tenants, and the contexts `home`, `east` and `west`, each behind
-//! its own proxy.
+//! The fixture of these tests: tenants, and the contexts `home`, `east` and `west`, each behind its
+//! own proxy.
 
 use std::path::PathBuf;
 
@@ -31,7 +31,7 @@ pub(super) const UNAUTHENTICATED: Refusal = (Code::Unauthenticated, "UNAUTHENTIC
 pub(super) const DENIED: Refusal = (Code::PermissionDenied, "PERMISSION_DENIED");
 pub(super) const UNKNOWN: Refusal = (Code::NotFound, "RUN_UNKNOWN");
 
-pub(super) struct Stage {
+pub(super) struct AuthFixture {
     pub(super) tenants: Tenants<'static>,
     /// The auth cluster. It is the API server of east, so this proxy sees the reviews and nothing
     /// else.
@@ -42,8 +42,8 @@ pub(super) struct Stage {
     kubeconfig: PathBuf,
 }
 
-impl Stage {
-    pub(super) async fn set() -> Self {
+impl AuthFixture {
+    pub(super) async fn new() -> Self {
         let sandbox = Sandbox::shared().await.unwrap();
         let tenants = Tenants::on(sandbox.east()).await.unwrap();
         sandbox.west().api().await.create_namespace(tenants.namespace()).await;
@@ -98,9 +98,9 @@ impl Stage {
 
     /// Returns a rollout of a new design to one cluster, which somebody else has to approve.
     pub(super) fn rollout(&self, cluster: &str) -> Vec<start_rollout_request::Part> {
-        let stage =
+        let planned =
             v1::PlannedStage { approval: true, separate_approver: true, ..Default::default() };
-        rollout_of(&self.draft(&[cluster]), stage)
+        rollout_of(&self.draft(&[cluster]), planned)
     }
 
     pub(super) fn config_map(&self, design: &str, name: &str) -> Value {
@@ -149,9 +149,9 @@ pub(super) fn rollout_of(
     draft: &Draft,
     settings: v1::PlannedStage,
 ) -> Vec<start_rollout_request::Part> {
-    let stage =
+    let planned =
         v1::PlannedStage { name: "all".into(), clusters: draft.clusters().to_vec(), ..settings };
-    let strategy = v1::Strategy { stages: vec![stage], ..Default::default() };
+    let strategy = v1::Strategy { stages: vec![planned], ..Default::default() };
     let encoded = draft
         .seal()
         .into_parts()

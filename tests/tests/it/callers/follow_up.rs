@@ -3,36 +3,36 @@
 use switchyard_proto::v1::{self, Verdict, execute_request::Part, follow_up::Action};
 use switchyard_tests::{client, programs::Program};
 
-use super::fixture::{DENIED, Stage, UNKNOWN, connect, missing, parts, refused, run};
+use super::fixture::{AuthFixture, DENIED, UNKNOWN, connect, missing, parts, refused, run};
 
 #[tokio::test]
 async fn follow_up_needs_the_permissions_of_the_same_deployment() {
-    let stage = Stage::set().await;
-    let executor = stage.start(stage.storing(Program::Executor.prepare())).await;
-    let author = stage.tenant("author", &["deploy"], &[]).await;
-    let draft = stage.draft(&["east", "west"]);
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(fixture.storing(Program::Executor.prepare())).await;
+    let author = fixture.tenant("author", &["deploy"], &[]).await;
+    let draft = fixture.draft(&["east", "west"]);
     let deployed = run(&connect(&executor, &author).await, parts("", &draft)).await.unwrap();
     let follow_up = vec![Part::FollowUp(v1::FollowUp {
         run_id: deployed.summary.run_id,
         action: Some(Action::Prune(v1::FollowUpPrune::default())),
     })];
 
-    let blind = stage.tenant("blind", &["deploy"], &[]).await;
+    let blind = fixture.tenant("blind", &["deploy"], &[]).await;
     refused(run(&connect(&executor, &blind).await, follow_up.clone()).await, UNKNOWN);
 
-    let half = stage.tenant("half", &["get", "cancel", "rollback"], &[]).await;
-    stage.tenants.grant(&half.name, &["deploy"], &["east"]).await.unwrap();
+    let half = fixture.tenant("half", &["get", "cancel", "rollback"], &[]).await;
+    fixture.tenants.grant(&half.name, &["deploy"], &["east"]).await.unwrap();
     let lacks = missing(run(&connect(&executor, &half).await, follow_up.clone()).await);
     assert!(
         matches!(&lacks[..], [only] if only.contains("deploy") && only.contains("west")),
         "{lacks:?}"
     );
 
-    let colleague = stage.tenant("colleague", &["get", "deploy"], &[]).await;
+    let colleague = fixture.tenant("colleague", &["get", "deploy"], &[]).await;
     let client = connect(&executor, &colleague).await;
     assert_eq!(run(&client, follow_up).await.unwrap().verdict(), Verdict::Succeeded);
 
-    let access = vec![client::kubeconfig("own", stage.west.kubeconfig().to_string())];
+    let access = vec![client::kubeconfig("own", fixture.west.kubeconfig().to_string())];
     let request = v1::ListDeploymentsRequest { filter: None, access };
     refused(client.deployments().list_deployments(request).await, DENIED);
 }

@@ -1,5 +1,5 @@
-//! Each guarantee holds behind each door: the command, the command with `--executor`, grpcurl, a
-//! client that drops unknown fields, and Deploy.
+//! Each guarantee holds through each interface: the command, the command with `--executor`,
+//! grpcurl, a client that drops unknown fields, and Deploy.
 
 mod interfaces;
 
@@ -16,11 +16,16 @@ use switchyard_tests::{
     sandbox::{Credential, Kubeconfig, Sandbox},
 };
 
-use self::interfaces::{Answer, Door, Order, Visitor};
-use super::fixture::Stage;
+use self::interfaces::{Answer, Caller, Interface, Order};
+use super::fixture::AuthFixture;
 
-const DOORS: [Door; 5] =
-    [Door::Command, Door::CommandWithExecutor, Door::Grpcurl, Door::RustClient, Door::Deploy];
+const INTERFACES: [Interface; 5] = [
+    Interface::Command,
+    Interface::CommandWithExecutor,
+    Interface::Grpcurl,
+    Interface::RustClient,
+    Interface::Deploy,
+];
 
 struct Guarantee {
     name: &'static str,
@@ -121,16 +126,16 @@ const WITHOUT_GUARANTEE: [(&str, &[&str]); 3] = [
     ),
 ];
 
-/// One guarantee at one door.
+/// One guarantee through one interface.
 struct Case<'a> {
-    stage: &'a Stage,
+    fixture: &'a AuthFixture,
     /// Name of its deployment, with which the names of its objects begin.
     name: String,
-    visitor: Visitor<'a>,
+    caller: Caller<'a>,
     /// A caller of the API with the same permissions.
-    colleague: Visitor<'a>,
-    /// A visitor at the same door without any permission.
-    stranger: Visitor<'a>,
+    colleague: Caller<'a>,
+    /// A caller who uses the same interface and has no permission.
+    stranger: Caller<'a>,
 }
 
 impl Case<'_> {
@@ -149,7 +154,7 @@ impl Case<'_> {
     }
 
     async fn value_on(&self, cluster: &Proxy, object: &str) -> Option<String> {
-        let namespace = self.visitor.namespace;
+        let namespace = self.caller.namespace;
         let path = format!("/api/v1/namespaces/{namespace}/configmaps/{}-{object}", self.name);
         let map = cluster.api().read(&path).await?;
         map["data"]["v"].as_str().map(String::from)
@@ -157,7 +162,7 @@ impl Case<'_> {
 
     /// Asserts the values of some objects on both clusters; `None` for one that does not exist.
     async fn expect(&self, objects: &[(&str, Option<&str>)]) {
-        for cluster in [&self.stage.east, &self.stage.west] {
+        for cluster in [&self.fixture.east, &self.fixture.west] {
             for (object, value) in objects {
                 let found = self.value_on(cluster, object).await;
                 assert_eq!(found.as_deref(), *value, "{}-{object}", self.name);
@@ -170,29 +175,29 @@ impl Case<'_> {
         let upgrade = Order { prunes: true, ..self.deploy("2", &["app"]) };
         let preview = Order { is_preview: true, ..upgrade.clone() };
 
-        let approved = Some(self.visitor.send(&preview).await);
+        let approved = Some(self.caller.send(&preview).await);
         self.given(&self.deploy("1", &["app", "old", "added"])).await;
-        let refused = failed(self.visitor.send(&Order { approved, ..upgrade.clone() }).await);
+        let refused = failed(self.caller.send(&Order { approved, ..upgrade.clone() }).await);
 
         assert!(refused.text.contains(&format!("{}-added", self.name)), "{refused:?}");
         self.expect(&[("app", Some("1")), ("old", Some("1")), ("added", Some("1"))]).await;
 
-        let approved = Some(self.visitor.send(&preview).await);
-        succeeded(self.visitor.send(&Order { approved, ..upgrade }).await);
+        let approved = Some(self.caller.send(&preview).await);
+        succeeded(self.caller.send(&Order { approved, ..upgrade }).await);
         self.expect(&[("app", Some("2")), ("old", None), ("added", None)]).await;
     }
 
     async fn stages(&self) {
         let order = Order { has_stages: true, ..self.deploy("1", &["app"]) };
 
-        failed(self.visitor.send(&order).await);
-        if self.visitor.relays_plans() {
+        failed(self.caller.send(&order).await);
+        if self.caller.relays_plans() {
             self.expect(&[("app", None)]).await;
-            self.visitor.roll_out(&order).await;
+            self.caller.roll_out(&order).await;
         }
 
-        assert_eq!(self.value_on(&self.stage.east, "app").await.as_deref(), Some("1"));
-        assert_eq!(self.value_on(&self.stage.west, "app").await, None);
+        assert_eq!(self.value_on(&self.fixture.east, "app").await.as_deref(), Some("1"));
+        assert_eq!(self.value_on(&self.fixture.west, "app").await, None);
     }
 
     async fn prune_limits(&self) {
@@ -200,7 +205,7 @@ impl Case<'_> {
 
         // The limit counts the objects of both clusters.
         let order = Order { prunes: true, prune_at_most: 1, ..self.deploy("2", &["app"]) };
-        failed(self.visitor.send(&order).await);
+        failed(self.caller.send(&order).await);
 
         self.expect(&[("app", Some("2")), ("old", Some("1"))]).await;
     }
@@ -209,8 +214,8 @@ impl Case<'_> {
         let name = format!("{}-owner", self.name);
         self.given(&Order { name, ..self.deploy("1", &["app"]) }).await;
 
-        failed(self.visitor.send(&self.deploy("2", &["app"])).await);
-        self.visitor.send(&Order { name: self.name.clone(), ..Order::default() }).await;
+        failed(self.caller.send(&self.deploy("2", &["app"])).await);
+        self.caller.send(&Order { name: self.name.clone(), ..Order::default() }).await;
 
         self.expect(&[("app", Some("1"))]).await;
     }
@@ -218,16 +223,16 @@ impl Case<'_> {
     async fn undeploy(&self) {
         for name in [self.name.clone(), derived::id(&self.name, "")] {
             self.given(&self.deploy("1", &["app"])).await;
-            succeeded(self.visitor.send(&Order { name, ..Order::default() }).await);
+            succeeded(self.caller.send(&Order { name, ..Order::default() }).await);
             self.expect(&[("app", None)]).await;
         }
     }
 
     async fn revert(&self) {
-        let first = succeeded(self.visitor.send(&self.deploy("1", &["app"])).await);
-        let second = succeeded(self.visitor.send(&self.deploy("2", &["app"])).await);
+        let first = succeeded(self.caller.send(&self.deploy("1", &["app"])).await);
+        let second = succeeded(self.caller.send(&self.deploy("2", &["app"])).await);
 
-        succeeded(self.visitor.go_back(&self.name, &first, &second).await);
+        succeeded(self.caller.go_back(&self.name, &first, &second).await);
 
         self.expect(&[("app", Some("1"))]).await;
     }
@@ -250,13 +255,17 @@ impl Case<'_> {
         self.given(&order(secret("login", passwords[0]))).await;
 
         let upgrade = order(secret("login", passwords[1]) + &secret("added", passwords[2]));
-        let preview = self.visitor.send(&Order { is_preview: true, ..upgrade }).await;
+        let preview = self.caller.send(&Order { is_preview: true, ..upgrade }).await;
         let other = order(secret("login", passwords[2]) + &secret("added", passwords[1]));
-        let approved = self.visitor.send(&Order { approved: Some(preview.clone()), ..other }).await;
+        let approved = self.caller.send(&Order { approved: Some(preview.clone()), ..other }).await;
 
         assert!(preview.text.contains("password"), "{preview:?}");
         // Tokens stand only for the state of the clusters.
-        assert_eq!(approved.has_succeeded, self.visitor.door == Door::RustClient, "{approved:?}");
+        assert_eq!(
+            approved.has_succeeded,
+            self.caller.interface == Interface::RustClient,
+            "{approved:?}"
+        );
         for text in passwords.into_iter().flat_map(|text| [text.into(), STANDARD.encode(text)]) {
             assert!(!preview.text.contains(&text) && !approved.text.contains(&text));
         }
@@ -308,15 +317,15 @@ fn every_rpc_and_part_has_a_row() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn each_guarantee_holds_behind_each_door() {
-    let stage = &Stage::set().await;
-    let planner = &stage.start(Program::Planner.prepare()).await;
+async fn each_guarantee_holds_through_each_interface() {
+    let fixture = &AuthFixture::new().await;
+    let planner = &fixture.start(Program::Planner.prepare()).await;
     let executor = Program::Executor.prepare().arg("--planner").arg(planner.url());
-    let executor = &stage.start(stage.storing(executor)).await;
-    let member = stage.tenant("member", &["deploy", "undeploy", "compare", "get"], &[]).await;
-    let stranger = stage.tenant("stranger", &[], &[]).await;
+    let executor = &fixture.start(fixture.storing(executor)).await;
+    let member = fixture.tenant("member", &["deploy", "undeploy", "compare", "get"], &[]).await;
+    let stranger = fixture.tenant("stranger", &[], &[]).await;
 
-    let of_member = stage.east.kubeconfig().merge(stage.west.kubeconfig()).to_string();
+    let of_member = fixture.east.kubeconfig().merge(fixture.west.kubeconfig()).to_string();
     let sandbox = Sandbox::shared().await.unwrap();
     let mut of_stranger = Kubeconfig::new();
     for cluster in [sandbox.east(), sandbox.west()] {
@@ -333,9 +342,9 @@ async fn each_guarantee_holds_behind_each_door() {
 
     for guarantee in GUARANTEES {
         let used = &Mutex::default();
-        let namespace = stage.tenants.namespace();
-        let visitor = |door, token, kubeconfig| Visitor {
-            door,
+        let namespace = fixture.tenants.namespace();
+        let caller = |interface, token, kubeconfig| Caller {
+            interface,
             planner,
             executor,
             token,
@@ -343,12 +352,12 @@ async fn each_guarantee_holds_behind_each_door() {
             namespace,
             used,
         };
-        let cases = DOORS.map(|door| Case {
-            stage,
-            name: format!("{}-{door:?}", guarantee.name).to_lowercase(),
-            visitor: visitor(door, &member.token, &of_member),
-            colleague: visitor(Door::RustClient, &member.token, &of_member),
-            stranger: visitor(door, &stranger.token, &of_stranger),
+        let cases = INTERFACES.map(|interface| Case {
+            fixture,
+            name: format!("{}-{interface:?}", guarantee.name).to_lowercase(),
+            caller: caller(interface, &member.token, &of_member),
+            colleague: caller(Interface::RustClient, &member.token, &of_member),
+            stranger: caller(interface, &stranger.token, &of_stranger),
         });
 
         for case in &cases {

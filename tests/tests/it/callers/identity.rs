@@ -22,7 +22,7 @@ use tonic_types::StatusExt as _;
 
 use super::{
     fixture::{
-        DENIED, Refusal, Stage, UNAUTHENTICATED, connect, get, missing, parts, refused, run,
+        AuthFixture, DENIED, Refusal, UNAUTHENTICATED, connect, get, missing, parts, refused, run,
     },
     raw_calls::{Call, Protocol, WEB},
 };
@@ -31,10 +31,10 @@ const UNAVAILABLE: Refusal = (Code::Unavailable, "AUTH_UNAVAILABLE");
 
 #[tokio::test]
 async fn bad_tokens_are_refused_before_the_body_is_sent() {
-    let stage = Stage::set().await;
-    let tenant = stage.tenant("team", &["deploy"], &[]).await;
+    let fixture = AuthFixture::new().await;
+    let tenant = fixture.tenant("team", &["deploy"], &[]).await;
     let bearer = |token: String| Some(format!("Bearer {token}"));
-    let aged = |seconds| stage.tenants.aged_token(&tenant, seconds).unwrap();
+    let aged = |seconds| fixture.tenants.aged_token(&tenant, seconds).unwrap();
     let cases = [
         ("missing", None),
         ("empty", Some("Bearer".to_owned())),
@@ -46,8 +46,11 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
         ("long", bearer("a".repeat(15_000))),
         ("oversized", bearer("a".repeat(60_000))),
         ("expired", bearer(aged(2 * 3600))),
-        ("for another audience", bearer(stage.tenants.token(&tenant, &["another"]).await.unwrap())),
-        ("for the API server", bearer(stage.tenants.token(&tenant, &[]).await.unwrap())),
+        (
+            "for another audience",
+            bearer(fixture.tenants.token(&tenant, &["another"]).await.unwrap()),
+        ),
+        ("for the API server", bearer(fixture.tenants.token(&tenant, &[]).await.unwrap())),
         ("without an audience", bearer(Sandbox::OPERATOR_TOKEN.to_owned())),
     ];
     let services = [
@@ -55,7 +58,7 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
         (Program::Executor, "ExecutorService", "Execute"),
     ];
     for (program, service, method) in services {
-        let running = stage.start(program.prepare().arg(WEB)).await;
+        let running = fixture.start(program.prepare().arg(WEB)).await;
         let method = &format!("switchyard.v1.{service}/{method}");
         for protocol in [Protocol::Grpc, Protocol::Web] {
             let call = Call { address: running.address(), protocol, method, authorization: None };
@@ -79,22 +82,22 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
 
 #[tokio::test]
 async fn repeated_calls_make_no_review_and_fill_the_cache_for_nobody_else() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=10m")).await;
-    let team = connect(&executor, &stage.tenant("team", &["compare"], &["east"]).await).await;
-    let other = connect(&executor, &stage.tenant("other", &["compare"], &["west"]).await).await;
-    let dry_run = |cluster| parts("", &stage.draft(&[cluster]).dry_run());
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare().arg("--auth-cache=10m")).await;
+    let team = connect(&executor, &fixture.tenant("team", &["compare"], &["east"]).await).await;
+    let other = connect(&executor, &fixture.tenant("other", &["compare"], &["west"]).await).await;
+    let dry_run = |cluster| parts("", &fixture.draft(&[cluster]).dry_run());
     for _ in 0..3 {
         let outcome = run(&team, dry_run("east")).await.unwrap();
         get(&team, &outcome.summary.run_id).await.unwrap();
         let reviews = ["/tokenreviews", "/subjectaccessreviews"]
-            .map(|end| stage.home.count(|request| request.path.ends_with(end)));
-        assert_eq!((reviews, stage.home.seen().len()), ([1, 1], 2));
+            .map(|end| fixture.home.count(|request| request.path.ends_with(end)));
+        assert_eq!((reviews, fixture.home.seen().len()), ([1, 1], 2));
     }
     assert_eq!(missing(run(&other, dry_run("east")).await), ["compare clusters/east"]);
     assert_eq!(missing(run(&team, dry_run("west")).await), ["compare clusters/west"]);
     assert_eq!(
-        missing(run(&team, parts("", &stage.draft(&["east"]))).await),
+        missing(run(&team, parts("", &fixture.draft(&["east"]))).await),
         ["deploy clusters/east"]
     );
     run(&other, dry_run("west")).await.unwrap();
@@ -102,41 +105,41 @@ async fn repeated_calls_make_no_review_and_fill_the_cache_for_nobody_else() {
 
 #[tokio::test]
 async fn nothing_is_relied_on_after_the_cache_time() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
     let cache_time = || tokio::time::sleep(Duration::from_secs(1));
-    let tenant = stage.tenant("team", &[], &[]).await;
-    let grant = stage.tenants.grant(&tenant.name, &["compare"], &["east"]).await.unwrap();
+    let tenant = fixture.tenant("team", &[], &[]).await;
+    let grant = fixture.tenants.grant(&tenant.name, &["compare"], &["east"]).await.unwrap();
     let team = connect(&executor, &tenant).await;
-    let dry_run = async || run(&team, parts("", &stage.draft(&["east"]).dry_run())).await;
+    let dry_run = async || run(&team, parts("", &fixture.draft(&["east"]).dry_run())).await;
     dry_run().await.unwrap();
 
-    stage.home.slam();
-    stage.home.cut();
+    fixture.home.slam();
+    fixture.home.cut();
     cache_time().await;
     assert!(refused(dry_run().await, UNAVAILABLE).get_details_retry_info().is_some());
-    stage.home.open();
+    fixture.home.open();
     // 401 and 403 are about the service's own credentials, and say nothing about the caller.
     for (review, code) in
         [("/tokenreviews", 401), ("/tokenreviews", 500), ("/subjectaccessreviews", 403)]
     {
-        stage.home.add(Rule::any(review, Fault::Respond(Canned::status(code))));
+        fixture.home.add(Rule::any(review, Fault::Respond(Canned::status(code))));
         refused(dry_run().await, UNAVAILABLE);
-        stage.home.clear();
+        fixture.home.clear();
     }
     dry_run().await.unwrap();
 
-    stage.tenants.revoke(grant).await.unwrap();
+    fixture.tenants.revoke(grant).await.unwrap();
     cache_time().await;
     refused(dry_run().await, DENIED);
-    stage.tenants.remove(&tenant).await.unwrap();
+    fixture.tenants.remove(&tenant).await.unwrap();
     cache_time().await;
     refused(team.executor().list_runs(ListRunsRequest::default()).await, UNAUTHENTICATED);
 }
 
 #[tokio::test]
 async fn client_certificate_names_the_user_and_its_group() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let authority = Authority::new("callers-ca").unwrap();
     let server = authority.server(&["127.0.0.1"]).unwrap();
     let files = [
@@ -145,9 +148,9 @@ async fn client_certificate_names_the_user_and_its_group() {
         ("--tls-client-ca", authority.certificate()),
     ];
     let executor = files.into_iter().fold(Program::Executor.prepare(), |executor, (flag, text)| {
-        executor.arg(flag).arg(stage.folder.write(&flag[2..], text).unwrap())
+        executor.arg(flag).arg(fixture.folder.write(&flag[2..], text).unwrap())
     });
-    let executor = stage.start(executor).await;
+    let executor = fixture.start(executor).await;
     let deploy = async |group: &str| {
         let user = authority.client("pipeline", &[group]).unwrap();
         let tls =
@@ -155,10 +158,10 @@ async fn client_certificate_names_the_user_and_its_group() {
         let tls = tls.identity(Identity::from_pem(user.certificate, user.key));
         let endpoint = Channel::from_shared(format!("https://{}", executor.address())).unwrap();
         let channel = endpoint.tls_config(tls).unwrap().connect().await.unwrap();
-        run(&Client::over(channel.clone(), channel), parts("", &stage.draft(&["east"]))).await
+        run(&Client::over(channel.clone(), channel), parts("", &fixture.draft(&["east"]))).await
     };
-    let group = stage.tenants.namespace();
-    stage.tenants.grant_group(group, &["deploy"], &["east"]).await.unwrap();
+    let group = fixture.tenants.namespace();
+    fixture.tenants.grant_group(group, &["deploy"], &["east"]).await.unwrap();
 
     let outcome = deploy(group).await.unwrap();
     assert_eq!(
@@ -170,23 +173,23 @@ async fn client_certificate_names_the_user_and_its_group() {
 
 #[tokio::test]
 async fn caller_is_recorded_and_its_token_is_not() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let key = KeyFile::random().unwrap();
     let collector = Sandbox::shared().await.unwrap().collector();
     let executor =
-        fleet::executor(&format!("sqlite://{}/runs.db", stage.folder.path().display()), &key);
-    let executor = stage.start(executor.arg("--log=trace").traced(&collector.otlp_url())).await;
-    let planner = stage
+        fleet::executor(&format!("sqlite://{}/runs.db", fixture.folder.path().display()), &key);
+    let executor = fixture.start(executor.arg("--log=trace").traced(&collector.otlp_url())).await;
+    let planner = fixture
         .start(Program::Planner.prepare().arg("--log=trace").traced(&collector.otlp_url()))
         .await;
-    let tenant = stage.tenant("team", &["deploy"], &["east"]).await;
-    let rejected = stage.tenants.token(&tenant, &["another"]).await.unwrap();
+    let tenant = fixture.tenant("team", &["deploy"], &["east"]).await;
+    let rejected = fixture.tenants.token(&tenant, &["another"]).await.unwrap();
     let parent = TraceParent::random();
     let anonymous =
         Client::connect(&planner.url(), &executor.url()).await.unwrap().traced(parent.clone());
     let team = anonymous.with_token(&tenant.token);
     let work =
-        Work { namespace: stage.tenants.namespace().to_owned(), objects: 1, shape: Shape::Fan };
+        Work { namespace: fixture.tenants.namespace().to_owned(), objects: 1, shape: Shape::Fan };
 
     let deploy = |cluster| client::deploy(work.design(), &[cluster]);
     let refusals = [
@@ -216,7 +219,7 @@ async fn caller_is_recorded_and_its_token_is_not() {
         lines("run started") == 1 && lines("deploy clusters/west") >= 1,
         "the log names the caller"
     );
-    let files = std::fs::read_dir(stage.folder.path()).unwrap();
+    let files = std::fs::read_dir(fixture.folder.path()).unwrap();
     let stored: Vec<u8> =
         files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     let stored = String::from_utf8_lossy(&stored).into_owned();
@@ -228,7 +231,7 @@ async fn caller_is_recorded_and_its_token_is_not() {
         ("the trace", collector.trace_text(parent.trace_id()).await.unwrap()),
         ("the responses", format!("{:?} {refusals:?}", outcome.events)),
         ("the store", stored),
-        ("the requests to the cluster", format!("{:?}", stage.east.seen())),
+        ("the requests to the cluster", format!("{:?}", fixture.east.seen())),
     ];
     for (place, text) in &places {
         assert!(

@@ -25,7 +25,7 @@ use switchyard_tests::{
 const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
 /// A ServiceAccount with rights to ConfigMaps and Secrets in one namespace.
-struct Team {
+struct ImpersonatedTeam {
     name: String,
     namespace: String,
     client: Client,
@@ -115,7 +115,7 @@ async fn executor_acts_as_the_caller() {
             .await
             .unwrap();
         let client = client.with_token(&tenants.token(&tenant, &[]).await.unwrap());
-        Team { name: tenant.name, namespace, client }
+        ImpersonatedTeam { name: tenant.name, namespace, client }
     };
     let shop = team("shop").await;
     let bank = team("bank").await;
@@ -137,7 +137,7 @@ async fn executor_acts_as_the_caller() {
 async fn audit_log_names_the_caller_and_for_leases_the_executor(
     cluster: &Cluster,
     executor: &str,
-    team: &Team,
+    team: &ImpersonatedTeam,
     charts: &Authority,
 ) {
     let host = Host::start(charts).await.unwrap();
@@ -194,8 +194,8 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(
 
 async fn missing_right_fails_the_step_and_the_chart(
     cluster: &Cluster,
-    team: &Team,
-    other: &Team,
+    team: &ImpersonatedTeam,
+    other: &ImpersonatedTeam,
     charts: &Authority,
 ) {
     for context in ["main", "posing"] {
@@ -220,7 +220,11 @@ async fn missing_right_fails_the_step_and_the_chart(
     assert_eq!(there.list(&Default::default()).await.unwrap().items, []);
 }
 
-async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Team, other: &Team) {
+async fn team_gets_nothing_of_what_another_has_read(
+    cluster: &Cluster,
+    team: &ImpersonatedTeam,
+    other: &ImpersonatedTeam,
+) {
     let object = |owner| {
         let metadata =
             json!({"name": "keys", "namespace": team.namespace, "annotations": {"owner": owner}});
@@ -293,7 +297,7 @@ async fn privileged_names_are_not_passed_on(
     );
 }
 
-async fn executor_that_may_not_impersonate_says_what_to_grant(team: &Team) {
+async fn executor_that_may_not_impersonate_says_what_to_grant(team: &ImpersonatedTeam) {
     let status = team.client.run(config_map(&team.namespace, "bare"), vec![]).await.unwrap_err();
     let (reason, message) = reason_and_message(&status);
     assert_eq!(reason, "CLUSTER_UNUSABLE");
@@ -303,7 +307,7 @@ async fn executor_that_may_not_impersonate_says_what_to_grant(team: &Team) {
     );
 }
 
-async fn adapter_is_refused_although_it_is_allowed(team: &Team) {
+async fn adapter_is_refused_although_it_is_allowed(team: &ImpersonatedTeam) {
     let design = Design::new().of_model("mesh", "mesh", ("mesh.example/v1", "Mesh"), &[], "{}");
     let registry = Some(adapter::registry(adapter::free_address().unwrap(), AdapterProtocol::Auto));
     let request = PlanRequest { registry, ..client::deploy(design.text(), &["main"]) };

@@ -11,19 +11,20 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::fixture::{Stage, UNKNOWN, connect, get, missing, parts, refused, run};
+use super::fixture::{AuthFixture, UNKNOWN, connect, get, missing, parts, refused, run};
 
 #[tokio::test]
 async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare()).await;
-    let team = connect(&executor, &stage.tenant("team", &["deploy", "get"], &["east"]).await).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare()).await;
+    let team =
+        connect(&executor, &fixture.tenant("team", &["deploy", "get"], &["east"]).await).await;
     let deploy = async |client: &Client, clusters: &[&str], access: Vec<ClusterAccess>| {
-        let mut parts = parts("", &stage.draft(clusters));
+        let mut parts = parts("", &fixture.draft(clusters));
         parts.splice(1..1, access.into_iter().map(Part::Cluster));
         run(client, parts).await
     };
-    let kubeconfig = |name| client::kubeconfig(name, stage.west.kubeconfig().to_string());
+    let kubeconfig = |name| client::kubeconfig(name, fixture.west.kubeconfig().to_string());
 
     assert_eq!(
         missing(deploy(&team, &["east"], vec![client::context("east", "west")]).await),
@@ -37,12 +38,12 @@ async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {
     // contexts.
     let all = deploy(&team, &["east", "west", "north", "own"], vec![kubeconfig("own")]).await;
     assert_eq!(missing(all), ["deploy clusters/north", "deploy clusters/west", "use kubeconfigs"]);
-    assert_eq!((stage.east.dials(), stage.west.dials()), (0, 0));
+    assert_eq!((fixture.east.dials(), fixture.west.dials()), (0, 0));
 
     let renamed = deploy(&team, &["west"], vec![client::context("west", "east")]).await.unwrap();
-    assert_eq!((renamed.verdict(), stage.west.dials()), (Verdict::Succeeded, 0));
-    let guest = stage.tenant("guest", &["get"], &["west"]).await;
-    stage.tenants.grant_kubeconfigs(&guest.name).await.unwrap();
+    assert_eq!((renamed.verdict(), fixture.west.dials()), (Verdict::Succeeded, 0));
+    let guest = fixture.tenant("guest", &["get"], &["west"]).await;
+    fixture.tenants.grant_kubeconfigs(&guest.name).await.unwrap();
     let guest = connect(&executor, &guest).await;
     let brought = deploy(&guest, &["east"], vec![kubeconfig("east")]).await.unwrap();
     assert_eq!(brought.verdict(), Verdict::Succeeded);
@@ -50,14 +51,14 @@ async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {
     // The names in a plan do not decide who sees its run, either.
     refused(get(&guest, &renamed.summary.run_id).await, UNKNOWN);
     refused(get(&team, &brought.summary.run_id).await, UNKNOWN);
-    let auditor = connect(&executor, &stage.tenant("auditor", &["get"], &[]).await).await;
+    let auditor = connect(&executor, &fixture.tenant("auditor", &["get"], &[]).await).await;
     get(&auditor, &brought.summary.run_id).await.unwrap();
 }
 
 #[tokio::test]
 async fn capabilities_list_the_contexts_of_the_caller() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare()).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare()).await;
     let cases = [
         ("admin", &["deploy"][..], &[][..], &["east", "home", "west"][..]),
         ("team", &["deploy"], &["east"], &["east"]),
@@ -65,7 +66,7 @@ async fn capabilities_list_the_contexts_of_the_caller() {
         ("nobody", &[], &[], &[]),
     ];
     for (account, verbs, contexts, expected) in cases {
-        let client = connect(&executor, &stage.tenant(account, verbs, contexts).await).await;
+        let client = connect(&executor, &fixture.tenant(account, verbs, contexts).await).await;
         let response = client
             .executor()
             .get_capabilities(ExecutorServiceGetCapabilitiesRequest {})
@@ -78,21 +79,21 @@ async fn capabilities_list_the_contexts_of_the_caller() {
 
 #[tokio::test]
 async fn caller_at_its_limit_gets_no_other_refused() {
-    let stage = Stage::set().await;
-    let executor = stage
+    let fixture = AuthFixture::new().await;
+    let executor = fixture
         .start(Program::Executor.prepare().arg("--max-runs=3").arg("--max-runs-per-caller=2"))
         .await;
-    let tenant = stage.tenant("busy", &["deploy"], &["east"]).await;
+    let tenant = fixture.tenant("busy", &["deploy"], &["east"]).await;
     let busy = connect(&executor, &tenant).await;
-    let other = connect(&executor, &stage.tenant("other", &["deploy"], &["east"]).await).await;
+    let other = connect(&executor, &fixture.tenant("other", &["deploy"], &["east"]).await).await;
     let gate = Gate::shut();
-    let drafts = [(); 3].map(|()| stage.draft(&["east"]));
-    let first = stage.hold(&busy, "first", &drafts[0], &gate).await;
-    let second = stage.hold(&busy, "second", &drafts[1], &gate).await;
+    let drafts = [(); 3].map(|()| fixture.draft(&["east"]));
+    let first = fixture.hold(&busy, "first", &drafts[0], &gate).await;
+    let second = fixture.hold(&busy, "second", &drafts[1], &gate).await;
 
     // The limit is the caller's, not the token's.
     let again = busy.with_token(
-        &stage.tenants.token(&tenant, &[switchyard_tests::tenants::AUDIENCE]).await.unwrap(),
+        &fixture.tenants.token(&tenant, &[switchyard_tests::tenants::AUDIENCE]).await.unwrap(),
     );
     for client in [&busy, &again] {
         refused(
@@ -110,7 +111,7 @@ async fn caller_at_its_limit_gets_no_other_refused() {
         assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
     }
     assert_eq!(
-        run(&busy, parts("", &stage.draft(&["east"]))).await.unwrap().verdict(),
+        run(&busy, parts("", &fixture.draft(&["east"]))).await.unwrap().verdict(),
         Verdict::Succeeded
     );
 }

@@ -14,7 +14,7 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::fixture::{Refusal, Stage, connect, parts, refused, rollout_of, run};
+use super::fixture::{AuthFixture, Refusal, connect, parts, refused, rollout_of, run};
 
 const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");
 const REVIEWS: &str = "/selfsubjectaccessreviews";
@@ -22,8 +22,8 @@ const REVIEWS: &str = "/selfsubjectaccessreviews";
 /// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one
 /// namespace, and write PriorityClasses. On west the caller may write all ConfigMaps and
 /// PriorityClasses.
-async fn team(stage: &Stage, executor: &Running, account: &str, namespace: &str) -> Client {
-    let tenant = stage.tenant(account, &["deploy"], &[]).await;
+async fn team(fixture: &AuthFixture, executor: &Running, account: &str, namespace: &str) -> Client {
+    let tenant = fixture.tenant(account, &["deploy"], &[]).await;
     let east = Sandbox::shared().await.unwrap().east();
     let verbs = ["get", "list", "watch", "create", "patch", "delete"];
     east.grant_in(namespace, &tenant.name, &verbs, "", &["configmaps"]).await.unwrap();
@@ -36,8 +36,8 @@ async fn team(stage: &Stage, executor: &Running, account: &str, namespace: &str)
 
 /// Returns a rollout that pauses after its dry run.
 fn paused(draft: &Draft, max_failures: u32) -> Vec<Part> {
-    let stage = v1::PlannedStage { max_failures, ..Default::default() };
-    [rollout_of(draft, stage), vec![Part::Paused(true)]].concat()
+    let settings = v1::PlannedStage { max_failures, ..Default::default() };
+    [rollout_of(draft, settings), vec![Part::Paused(true)]].concat()
 }
 
 async fn at_rest(rollout: &mut Rollout) -> v1::GetRolloutResponse {
@@ -55,18 +55,18 @@ async fn deploys(caller: &Client, draft: &Draft) {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 }
 
-async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store: &str) {
+async fn others_are_kept_out_only_where_the_author_may_write(fixture: AuthFixture, store: &str) {
     let key = KeyFile::random().unwrap();
-    let executor = stage.start(fleet::executor(store, &key).arg("--impersonate")).await;
-    let home = stage.tenants.namespace();
+    let executor = fixture.start(fleet::executor(store, &key).arg("--impersonate")).await;
+    let home = fixture.tenants.namespace();
     let elsewhere =
         Sandbox::shared().await.unwrap().east().namespace_for("stranger").await.unwrap();
-    let owner = team(&stage, &executor, "owner", home).await;
-    let colleague = team(&stage, &executor, "colleague", home).await;
-    let stranger = team(&stage, &executor, "stranger", &elsewhere).await;
+    let owner = team(&fixture, &executor, "owner", home).await;
+    let colleague = team(&fixture, &executor, "colleague", home).await;
+    let stranger = team(&fixture, &executor, "stranger", &elsewhere).await;
     let design = uuid::Uuid::new_v4().to_string();
     let draft = |clusters: &[&str], default_namespace: &str, of_object: &str| {
-        let mut object = stage.config_map(&design, "settings");
+        let mut object = fixture.config_map(&design, "settings");
         object["metadata"]["namespace"] = json!(of_object);
         let draft = Draft::on(clusters).design(&design).apply("settings", &[], &object);
         draft.options(|options| options.default_namespace = default_namespace.into())
@@ -118,10 +118,10 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
 
     // Two rollouts start before the cluster has answered for either.
     let gate = Gate::shut();
-    stage.east.forget();
-    stage.east.add(Rule::any(REVIEWS, Fault::Hold(gate.clone())).times(1));
+    fixture.east.forget();
+    fixture.east.add(Rule::any(REVIEWS, Fault::Hold(gate.clone())).times(1));
     let mut slower = Rollout::start(&owner, paused(&of_owner, 0)).await.unwrap();
-    stage.east.wait_for(1, |seen| seen.path.ends_with(REVIEWS)).await.unwrap();
+    fixture.east.wait_for(1, |seen| seen.path.ends_with(REVIEWS)).await.unwrap();
     let mut faster = Rollout::start(&colleague, paused(&of_owner, 0)).await.unwrap();
     assert_eq!(at_rest(&mut faster).await.rollout.unwrap().state(), RolloutState::Paused);
     gate.open();
@@ -132,9 +132,9 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
 
 #[tokio::test]
 async fn rollout_in_sqlite_keeps_others_out_only_where_its_author_may_write() {
-    let stage = Stage::set().await;
-    let store = format!("sqlite://{}/rollouts.db", stage.folder.path().display());
-    others_are_kept_out_only_where_the_author_may_write(stage, &store).await;
+    let fixture = AuthFixture::new().await;
+    let store = format!("sqlite://{}/rollouts.db", fixture.folder.path().display());
+    others_are_kept_out_only_where_the_author_may_write(fixture, &store).await;
 }
 
 #[tokio::test]
@@ -142,7 +142,7 @@ async fn rollout_in_sqlite_keeps_others_out_only_where_its_author_may_write() {
 async fn rollout_in_postgresql_keeps_others_out_only_where_its_author_may_write() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
     others_are_kept_out_only_where_the_author_may_write(
-        Stage::set().await,
+        AuthFixture::new().await,
         &postgres.database().await.unwrap(),
     )
     .await;

@@ -14,22 +14,22 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    fixture::{DENIED, Stage, connect, get, parts, refused, rollout_of},
+    fixture::{AuthFixture, DENIED, connect, get, parts, refused, rollout_of},
     raw_calls::{Call, Protocol, WEB},
 };
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
-    let stage = Stage::set().await;
-    let executor = stage.start(stage.storing(Program::Executor.prepare())).await;
-    let tenant = stage.tenant("author", &["approve"], &[]).await;
-    let grant = stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
-    let lead = stage.tenant("lead", &["approve"], &["east"]).await;
-    let viewer = stage.tenant("viewer", &["get", "deploy"], &[]).await;
-    let on_call = stage.tenant("on-call", &["cancel", "deploy"], &["east"]).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(fixture.storing(Program::Executor.prepare())).await;
+    let tenant = fixture.tenant("author", &["approve"], &[]).await;
+    let grant = fixture.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
+    let lead = fixture.tenant("lead", &["approve"], &["east"]).await;
+    let viewer = fixture.tenant("viewer", &["get", "deploy"], &[]).await;
+    let on_call = fixture.tenant("on-call", &["cancel", "deploy"], &["east"]).await;
     let author = connect(&executor, &tenant).await;
-    let mut rollout = Rollout::start(&author, stage.rollout("east")).await.unwrap();
+    let mut rollout = Rollout::start(&author, fixture.rollout("east")).await.unwrap();
     let digest = within(rollout.rest()).await.unwrap().stages.remove(0).digest;
     let request = v1::ApproveRolloutRequest { rollout_id: rollout.id.clone(), digest };
     let approve =
@@ -47,7 +47,7 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     assert!(refused(resume_as(&viewer).await, DENIED).message().contains("cancel"));
     resume_as(&on_call).await.unwrap();
 
-    stage.tenants.revoke(grant).await.unwrap();
+    fixture.tenants.revoke(grant).await.unwrap();
     eventually("the loss of the right", async || {
         author.rollouts().resume_rollout(resume.clone()).await.is_err()
     })
@@ -56,11 +56,11 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     let info = within(rollout.rest()).await.unwrap().rollout.unwrap();
     assert!(info.state() == RolloutState::Paused && info.message.contains("deploy"), "{info:?}");
     assert_eq!(
-        stage.east.count(|request| request.is_write() && !request.query.contains("dryRun")),
+        fixture.east.count(|request| request.is_write() && !request.query.contains("dryRun")),
         0
     );
 
-    stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
+    fixture.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
     eventually("the right", async || {
         author.rollouts().resume_rollout(resume.clone()).await.is_ok()
     })
@@ -83,10 +83,10 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
 
 #[tokio::test]
 async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_clusters() {
-    let stage = Stage::set().await;
-    let executor = stage.start(stage.storing(Program::Executor.prepare())).await;
-    let author = connect(&executor, &stage.tenant("author", &["deploy"], &[]).await).await;
-    let mut parts = rollout_of(&stage.draft(&["east", "west"]), v1::PlannedStage::default());
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(fixture.storing(Program::Executor.prepare())).await;
+    let author = connect(&executor, &fixture.tenant("author", &["deploy"], &[]).await).await;
+    let mut parts = rollout_of(&fixture.draft(&["east", "west"]), v1::PlannedStage::default());
     let on = |name: &str, approval| v1::PlannedStage {
         name: name.into(),
         clusters: vec![name.into()],
@@ -106,7 +106,7 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
     for (account, verbs, context) in
         [("reader", &["get"][..], "west"), ("other", &["approve", "get"], "east")]
     {
-        let client = connect(&executor, &stage.tenant(account, verbs, &[context]).await).await;
+        let client = connect(&executor, &fixture.tenant(account, verbs, &[context]).await).await;
         refused(
             client.rollouts().get_rollout(request.clone()).await,
             (Code::NotFound, "ROLLOUT_UNKNOWN"),
@@ -116,9 +116,10 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
             (Code::NotFound, "ROLLOUT_UNKNOWN"),
         );
     }
-    let mut lead = connect(&executor, &stage.tenant("lead", &["approve", "get"], &["west"]).await)
-        .await
-        .rollouts();
+    let mut lead =
+        connect(&executor, &fixture.tenant("lead", &["approve", "get"], &["west"]).await)
+            .await
+            .rollouts();
     let seen = lead.get_rollout(request).await.unwrap().into_inner();
     assert_eq!(
         Vec::from_iter(seen.clusters.iter().map(|cluster| cluster.runs.is_empty())),
@@ -152,19 +153,19 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn tasks_that_wait_for_their_callers_limit_leave_room_for_other_rollouts() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     // Rollouts get two of these runs.
     let limited = Program::Executor.prepare().arg("--max-runs=4").arg("--max-runs-per-caller=1");
-    let executor = stage.start(stage.storing(limited)).await;
-    let busy = connect(&executor, &stage.tenant("busy", &["deploy"], &[]).await).await;
-    let other = connect(&executor, &stage.tenant("other", &["deploy"], &[]).await).await;
+    let executor = fixture.start(fixture.storing(limited)).await;
+    let busy = connect(&executor, &fixture.tenant("busy", &["deploy"], &[]).await).await;
+    let other = connect(&executor, &fixture.tenant("other", &["deploy"], &[]).await).await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
+    fixture.east.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
     let mut held = Vec::new();
     for _ in 0..3 {
-        held.push(Rollout::start(&busy, stage.rollout("east")).await.unwrap());
+        held.push(Rollout::start(&busy, fixture.rollout("east")).await.unwrap());
     }
-    let mut rollout = Rollout::start(&other, stage.rollout("west")).await.unwrap();
+    let mut rollout = Rollout::start(&other, fixture.rollout("west")).await.unwrap();
     assert_eq!(
         within(rollout.rest()).await.unwrap().rollout.unwrap().state(),
         RolloutState::AwaitingApproval
@@ -181,9 +182,9 @@ async fn tasks_that_wait_for_their_callers_limit_leave_room_for_other_rollouts()
 /// A browser cannot stream a request, but it can send all its messages as one body.
 #[tokio::test]
 async fn page_of_a_named_origin_deploys_and_starts_a_rollout() {
-    let stage = Stage::set().await;
-    let executor = stage.start(stage.storing(Program::Executor.prepare().arg(WEB))).await;
-    let tenant = stage.tenant("page", &["deploy"], &[]).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(fixture.storing(Program::Executor.prepare().arg(WEB))).await;
+    let tenant = fixture.tenant("page", &["deploy"], &[]).await;
     let authorization = format!("Bearer {}", tenant.token);
     let call = |method| Call {
         address: executor.address(),
@@ -192,7 +193,7 @@ async fn page_of_a_named_origin_deploys_and_starts_a_rollout() {
         authorization: Some(&authorization),
     };
 
-    let plan = parts("", &stage.draft(&["east"])).into_iter();
+    let plan = parts("", &fixture.draft(&["east"])).into_iter();
     let plan = plan.map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
     let events = call("switchyard.v1.ExecutorService/Execute").send(plan.collect()).await.unwrap();
     // Of messages in a row, the last event remains.
@@ -200,7 +201,7 @@ async fn page_of_a_named_origin_deploys_and_starts_a_rollout() {
     let Some(v1::execute_response::Event::Summary(summary)) = last else { panic!("{last:?}") };
     assert_eq!(summary.state(), v1::DeploymentState::Deployed);
 
-    let plan = stage.rollout("west").into_iter();
+    let plan = fixture.rollout("west").into_iter();
     let plan = plan.map(|part| v1::StartRolloutRequest { part: Some(part) }.encode_to_vec());
     let started = call("switchyard.v1.RolloutService/StartRollout").send(plan.collect()).await;
     let started = v1::StartRolloutResponse::decode(&*started.unwrap()).unwrap().rollout.unwrap();

@@ -22,7 +22,7 @@ use tonic::Status;
 
 use self::Gets::{Allowed, Denied, HasEnded, LeftOut, NoRevision, NotFound, Unauthenticated};
 use super::{
-    fixture::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
+    fixture::{AuthFixture, DENIED, UNAUTHENTICATED, UNKNOWN, connect, is, parts, run},
     raw_calls::{Call, Protocol, WEB},
 };
 
@@ -301,7 +301,7 @@ enum Ask {
 }
 
 impl Ask {
-    fn messages(self, stage: &Stage, cluster: &str, run_id: &str) -> Vec<Vec<u8>> {
+    fn messages(self, fixture: &AuthFixture, cluster: &str, run_id: &str) -> Vec<Vec<u8>> {
         let execute = |draft: Draft| {
             draft
                 .seal()
@@ -319,16 +319,16 @@ impl Ask {
         vec![match self {
             Self::PlanAndDeploy => {
                 let name = uuid::Uuid::new_v4().to_string();
-                let design = Design::new().config_map(&name, stage.tenants.namespace(), &[]);
+                let design = Design::new().config_map(&name, fixture.tenants.namespace(), &[]);
                 let plan = Some(client::deploy(design.text(), &[cluster]));
                 DeployRequest { plan, ..Default::default() }.encode_to_vec()
             }
             Self::Content => GetRevisionRequest { revision, ..Default::default() }.encode_to_vec(),
-            Self::Deploy => return execute(stage.draft(&[cluster])),
-            Self::Undeploy => return execute(stage.draft(&[cluster]).undeploy()),
-            Self::DryRun => return execute(stage.draft(&[cluster]).dry_run()),
+            Self::Deploy => return execute(fixture.draft(&[cluster])),
+            Self::Undeploy => return execute(fixture.draft(&[cluster]).undeploy()),
+            Self::DryRun => return execute(fixture.draft(&[cluster]).dry_run()),
             Self::Rollout => {
-                return stage
+                return fixture
                     .rollout(cluster)
                     .into_iter()
                     .map(|part| StartRolloutRequest { part: Some(part) }.encode_to_vec())
@@ -394,23 +394,23 @@ fn every_method_has_a_row() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_caller_gets_what_rbac_allows() {
-    let stage = Stage::set().await;
-    let planner = stage.start(Program::Planner.prepare().arg(WEB)).await;
+    let fixture = AuthFixture::new().await;
+    let planner = fixture.start(Program::Planner.prepare().arg(WEB)).await;
     let executor = Program::Executor.prepare().arg(WEB).arg("--planner").arg(planner.url());
-    let executor = stage.start(executor).await;
+    let executor = fixture.start(executor).await;
     // Both services in one process, which has to check the calls of both.
-    let serve = programs::serve(stage.folder.path());
-    let with_store = stage.start(stage.storing(serve.arg(WEB))).await;
+    let serve = programs::serve(fixture.folder.path());
+    let with_store = fixture.start(fixture.storing(serve.arg(WEB))).await;
     let mut tenants = Vec::new();
     let mut callers = vec![(None, None)];
     for (account, verbs, contexts) in TENANTS {
-        let tenant = stage.tenant(account, verbs, contexts).await;
+        let tenant = fixture.tenant(account, verbs, contexts).await;
         callers.push((Some(account), Some(format!("Bearer {}", tenant.token))));
         tenants.push(tenant);
     }
     let mut wrong = Vec::new();
     for (cluster, team) in [("east", &tenants[1]), ("west", &tenants[2])] {
-        let outcome = run(&connect(&executor, team).await, parts("", &stage.draft(&[cluster])))
+        let outcome = run(&connect(&executor, team).await, parts("", &fixture.draft(&[cluster])))
             .await
             .unwrap();
         assert_eq!(
@@ -418,7 +418,7 @@ async fn each_caller_gets_what_rbac_allows() {
             (Verdict::Succeeded, &team.name)
         );
         let client = connect(&with_store, team).await;
-        let mut rollout = Rollout::start(&client, stage.rollout(cluster)).await.unwrap();
+        let mut rollout = Rollout::start(&client, fixture.rollout(cluster)).await.unwrap();
         client
             .rollouts()
             .abort_rollout(AbortRolloutRequest {
@@ -451,7 +451,7 @@ async fn each_caller_gets_what_rbac_allows() {
                             authorization: header.as_deref(),
                         };
                         let got = classify(
-                            call.send(row.ask.messages(&stage, cluster, run_id)).await,
+                            call.send(row.ask.messages(&fixture, cluster, run_id)).await,
                             row.ask,
                             run_id,
                         );

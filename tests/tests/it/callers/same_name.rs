@@ -14,10 +14,10 @@ use switchyard_tests::{
 };
 use tonic::Code;
 
-use super::fixture::{Stage, connect, ended, parts, refused, run};
+use super::fixture::{AuthFixture, connect, ended, parts, refused, run};
 
 struct Teams {
-    stage: Stage,
+    fixture: AuthFixture,
     /// An executor without a store.
     executor: Running,
     tenant: Tenant,
@@ -27,21 +27,21 @@ struct Teams {
 
 impl Teams {
     async fn new() -> Self {
-        let stage = Stage::set().await;
+        let fixture = AuthFixture::new().await;
         let east = Sandbox::shared().await.unwrap().east();
-        let executor = stage.start(Program::Executor.prepare()).await;
-        let tenant = stage.tenant("ci", &["deploy", "undeploy"], &[]).await;
+        let executor = fixture.start(Program::Executor.prepare()).await;
+        let tenant = fixture.tenant("ci", &["deploy", "undeploy"], &[]).await;
         let namespaces =
             [east.namespace_for("a").await.unwrap(), east.namespace_for("b").await.unwrap()];
-        Self { client: connect(&executor, &tenant).await, stage, executor, tenant, namespaces }
+        Self { client: connect(&executor, &tenant).await, fixture, executor, tenant, namespaces }
     }
 
     fn id(&self) -> &str {
-        self.stage.tenants.namespace()
+        self.fixture.tenants.namespace()
     }
 
     fn draft(&self, team: usize, value: &str) -> Draft {
-        let mut object = self.stage.config_map(self.id(), "settings");
+        let mut object = self.fixture.config_map(self.id(), "settings");
         object["metadata"]["namespace"] = json!(self.namespaces[team]);
         object["data"] = json!({"key": value});
         Draft::on(&["east"])
@@ -65,8 +65,8 @@ impl Teams {
     /// Starts a run of a team, and holds its write. Returns its id.
     async fn hold(&self, executor: &Running, team: usize, value: &str, gate: &Gate) -> String {
         let path = format!("/{}/configmaps/settings", self.namespaces[team]);
-        self.stage.east.forget();
-        self.stage.east.add(Rule::patch(&path, Fault::Hold(gate.clone())).times(1));
+        self.fixture.east.forget();
+        self.fixture.east.add(Rule::patch(&path, Fault::Hold(gate.clone())).times(1));
         let mut execution = connect(executor, &self.tenant)
             .await
             .open(parts("", &self.draft(team, value)))
@@ -74,12 +74,12 @@ impl Teams {
             .unwrap();
         let mut outcome = switchyard_tests::client::Outcome::default();
         outcome.take(within(execution.next()).await.unwrap().unwrap());
-        self.stage.east.wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+        self.fixture.east.wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
         outcome.started().unwrap().run_id.clone()
     }
 
     async fn history(&self, team: usize) -> String {
-        let user = User::new(&self.stage.east.kubeconfig().to_string());
+        let user = User::new(&self.fixture.east.kubeconfig().to_string());
         user.run(&format!(
             "switchyard history {} -n {} --context east",
             self.id(),
@@ -140,9 +140,9 @@ async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
 async fn only_a_run_of_the_same_team_ends_a_run_at_a_handover() {
     let teams = Teams::new().await;
     let key = KeyFile::random().unwrap();
-    let url = format!("sqlite://{}/runs.db", teams.stage.folder.path().display());
+    let url = format!("sqlite://{}/runs.db", teams.fixture.folder.path().display());
     let mut fleet =
-        Fleet::start(1, teams.stage.checking(fleet::executor(&url, &key))).await.unwrap();
+        Fleet::start(1, teams.fixture.checking(fleet::executor(&url, &key))).await.unwrap();
     for (number, other) in
         ["deploys", "holds the lock", "has the lock first", "undeploys", "follows the same team"]
             .into_iter()

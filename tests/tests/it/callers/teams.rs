@@ -16,58 +16,58 @@ use switchyard_tests::{
 };
 
 use super::{
-    fixture::{Stage, UNKNOWN, connect, ended, get, missing, parts, refused, run},
+    fixture::{AuthFixture, UNKNOWN, connect, ended, get, missing, parts, refused, run},
     identity::has_token,
 };
 
 #[tokio::test]
 async fn teams_are_apart_without_a_store() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare()).await;
-    keep_apart(&stage, [&executor; 2]).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare()).await;
+    keep_apart(&fixture, [&executor; 2]).await;
 }
 
 #[tokio::test]
 async fn teams_are_apart_on_sqlite() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let key = KeyFile::random().unwrap();
-    let executor = stage.start(fleet::executor(&sqlite(&stage), &key)).await;
-    let (teams, run_id) = keep_apart(&stage, [&executor; 2]).await;
-    roll_back(&stage, &executor, &teams, &run_id).await;
+    let executor = fixture.start(fleet::executor(&sqlite(&fixture), &key)).await;
+    let (teams, run_id) = keep_apart(&fixture, [&executor; 2]).await;
+    roll_back(&fixture, &executor, &teams, &run_id).await;
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn teams_are_apart_across_executors_on_postgres() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
-    let one = stage.start(fleet::executor(&url, &key)).await;
-    let two = stage.start(fleet::executor(&url, &key)).await;
-    let (teams, run_id) = keep_apart(&stage, [&one, &two]).await;
-    roll_back(&stage, &two, &teams, &run_id).await;
+    let one = fixture.start(fleet::executor(&url, &key)).await;
+    let two = fixture.start(fleet::executor(&url, &key)).await;
+    let (teams, run_id) = keep_apart(&fixture, [&one, &two]).await;
+    roll_back(&fixture, &two, &teams, &run_id).await;
     let dump = postgres.dump(&url).await.unwrap();
     assert!(dump.contains(&run_id) && !teams.iter().any(|team| has_token(&dump, &team.token)));
 }
 
-fn sqlite(stage: &Stage) -> String {
-    format!("sqlite://{}/runs.db", stage.folder.path().display())
+fn sqlite(fixture: &AuthFixture) -> String {
+    format!("sqlite://{}/runs.db", fixture.folder.path().display())
 }
 
 /// Returns the two teams and a run of the first, which the first executor carried out.
-async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], String) {
+async fn keep_apart(fixture: &AuthFixture, executors: [&Running; 2]) -> ([Tenant; 2], String) {
     let teams = [
-        stage.tenant("a", &["deploy"], &["east"]).await,
-        stage.tenant("b", &["deploy"], &["east"]).await,
+        fixture.tenant("a", &["deploy"], &["east"]).await,
+        fixture.tenant("b", &["deploy"], &["east"]).await,
     ];
     let a = connect(executors[0], &teams[0]).await;
     let a_elsewhere = connect(executors[1], &teams[0]).await;
     let b = [connect(executors[0], &teams[1]).await, connect(executors[1], &teams[1]).await];
-    let older = run(&b[1], parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id;
+    let older = run(&b[1], parts("older", &fixture.draft(&["east"]))).await.unwrap().summary.run_id;
     let gate = Gate::shut();
-    let draft = stage.draft(&["east"]);
-    let (run_id, execution) = stage.hold(&a, "release", &draft, &gate).await;
+    let draft = fixture.draft(&["east"]);
+    let (run_id, execution) = fixture.hold(&a, "release", &draft, &gate).await;
     let is_hidden = async || {
         for b in &b {
             let hidden = refused(get(b, &run_id).await, UNKNOWN);
@@ -94,7 +94,7 @@ async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], St
     assert_ne!(copy.summary.run_id, run_id);
     assert_eq!(copy.started().unwrap().caller, teams[1].name);
     assert_ne!(
-        run(&a, parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id,
+        run(&a, parts("older", &fixture.draft(&["east"]))).await.unwrap().summary.run_id,
         older
     );
     assert_eq!(run(&a_elsewhere, parts("release", &draft)).await.unwrap().summary.run_id, run_id);
@@ -120,8 +120,8 @@ async fn listed(client: &Client, design_id: &str) -> Vec<String> {
     }
 }
 
-async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_id: &str) {
-    let admin = stage.tenant("admin", &["deploy", "compare", "get"], &[]).await;
+async fn roll_back(fixture: &AuthFixture, executor: &Running, [a, b]: &[Tenant; 2], run_id: &str) {
+    let admin = fixture.tenant("admin", &["deploy", "compare", "get"], &[]).await;
     let stored = async |tenant: &Tenant, dry_run| {
         let stored = StoredPlan { run_id: run_id.to_owned(), dry_run, ..StoredPlan::default() };
         run(&connect(executor, tenant).await, vec![Part::Stored(stored)]).await
@@ -130,7 +130,7 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
         refused(stored(b, dry_run).await, UNKNOWN);
         assert_eq!(missing(stored(&admin, dry_run).await), ["rollback clusters/east"]);
     }
-    let on_call = stage.tenant("on-call", &["deploy", "get", "rollback"], &["east"]).await;
+    let on_call = fixture.tenant("on-call", &["deploy", "get", "rollback"], &["east"]).await;
     let outcome = stored(&on_call, false).await.unwrap();
     assert_eq!(
         (outcome.verdict(), &outcome.started().unwrap().caller),
@@ -143,24 +143,24 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_continues_only_the_runs_that_are_still_allowed() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let key = KeyFile::random().unwrap();
-    let executor = fleet::with_term(fleet::executor(&sqlite(&stage), &key), 10);
-    let mut fleet = Fleet::start(1, stage.checking(executor)).await.unwrap();
-    let revoked = stage.tenant("revoked", &[], &[]).await;
-    let kept = stage.tenant("kept", &["deploy"], &["east"]).await;
-    let grant = stage.tenants.grant(&revoked.name, &["deploy"], &["east"]).await.unwrap();
+    let executor = fleet::with_term(fleet::executor(&sqlite(&fixture), &key), 10);
+    let mut fleet = Fleet::start(1, fixture.checking(executor)).await.unwrap();
+    let revoked = fixture.tenant("revoked", &[], &[]).await;
+    let kept = fixture.tenant("kept", &["deploy"], &["east"]).await;
+    let grant = fixture.tenants.grant(&revoked.name, &["deploy"], &["east"]).await.unwrap();
     let gate = Gate::shut();
     let mut runs = Vec::new();
     for (tenant, last) in [(&revoked, "of-revoked"), (&kept, "of-kept")] {
-        let draft = stage
+        let draft = fixture
             .draft(&["east"])
             .options(|options| options.set_on_disconnect(OnDisconnect::Continue));
         let id = draft.design_id().to_owned();
-        let draft = draft.apply(last, &[&id], &stage.config_map(&id, last));
-        runs.push(stage.hold(&connect(fleet.member(0), tenant).await, "", &draft, &gate).await.0);
+        let draft = draft.apply(last, &[&id], &fixture.config_map(&id, last));
+        runs.push(fixture.hold(&connect(fleet.member(0), tenant).await, "", &draft, &gate).await.0);
     }
-    stage.tenants.revoke(grant).await.unwrap();
+    fixture.tenants.revoke(grant).await.unwrap();
     fleet.restart(0).await.unwrap();
     gate.open();
 
@@ -174,6 +174,9 @@ async fn takeover_continues_only_the_runs_that_are_still_allowed() {
         format!("{:?}", stopped.summary).contains("deploy clusters/east"),
         "it says why: {stopped:#?}"
     );
-    assert_eq!((stage.east.applies("/of-revoked"), stage.east.applies("/of-kept") > 0), (0, true));
+    assert_eq!(
+        (fixture.east.applies("/of-revoked"), fixture.east.applies("/of-kept") > 0),
+        (0, true)
+    );
     refused(get(&revoked_client, &runs[1]).await, UNKNOWN);
 }

@@ -10,26 +10,28 @@ use switchyard_tests::{
     sandbox::Postgres,
 };
 
-use super::fixture::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run};
+use super::fixture::{
+    AuthFixture, DENIED, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run,
+};
 
 #[tokio::test]
 async fn watch_of_another_callers_run_ends_with_the_permission() {
-    let stage = Stage::set().await;
+    let fixture = AuthFixture::new().await;
     let key = KeyFile::random().unwrap();
     let postgres = Postgres::shared().await.unwrap();
     let url = match &postgres {
         Some(postgres) => postgres.database().await.unwrap(),
-        None => format!("sqlite://{}/runs.db", stage.folder.path().display()),
+        None => format!("sqlite://{}/runs.db", fixture.folder.path().display()),
     };
-    let executor = stage.start(fleet::executor(&url, &key).arg("--auth-cache=1s")).await;
-    let team = stage.tenant("team", &["deploy", "compare"], &[]).await;
-    let auditor = stage.tenant("auditor", &[], &[]).await;
-    let grant = stage.tenants.grant(&auditor.name, &["get"], &["east"]).await.unwrap();
+    let executor = fixture.start(fleet::executor(&url, &key).arg("--auth-cache=1s")).await;
+    let team = fixture.tenant("team", &["deploy", "compare"], &[]).await;
+    let auditor = fixture.tenant("auditor", &[], &[]).await;
+    let grant = fixture.tenants.grant(&auditor.name, &["get"], &["east"]).await.unwrap();
     let team = connect(&executor, &team).await;
     let auditor = connect(&executor, &auditor).await;
     let gate = Gate::shut();
-    let (run_id, execution) = stage.hold(&team, "", &stage.draft(&["east"]), &gate).await;
-    let hidden = run(&team, parts("", &stage.draft(&["east", "west"]).dry_run()))
+    let (run_id, execution) = fixture.hold(&team, "", &fixture.draft(&["east"]), &gate).await;
+    let hidden = run(&team, parts("", &fixture.draft(&["east", "west"]).dry_run()))
         .await
         .unwrap()
         .summary
@@ -45,7 +47,7 @@ async fn watch_of_another_callers_run_ends_with_the_permission() {
 
     let request = WatchRunRequest { run_id, after_sequence: 0 };
     let mut events = auditor.executor().watch_run(request).await.unwrap().into_inner();
-    stage.tenants.revoke(grant).await.unwrap();
+    fixture.tenants.revoke(grant).await.unwrap();
     let end = loop {
         match within(events.message()).await {
             Ok(Some(_)) => {}
@@ -59,22 +61,22 @@ async fn watch_of_another_callers_run_ends_with_the_permission() {
 
 #[tokio::test]
 async fn revoked_token_ends_a_watch_and_starts_no_run() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
-    let owner = stage.tenant("owner", &["deploy"], &[]).await;
-    let leaver = stage.tenant("leaver", &["deploy", "get"], &[]).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
+    let owner = fixture.tenant("owner", &["deploy"], &[]).await;
+    let leaver = fixture.tenant("leaver", &["deploy", "get"], &[]).await;
     let gate = Gate::shut();
     let client = connect(&executor, &leaver).await;
     let (run_id, _execution) =
-        stage.hold(&connect(&executor, &owner).await, "", &stage.draft(&["east"]), &gate).await;
+        fixture.hold(&connect(&executor, &owner).await, "", &fixture.draft(&["east"]), &gate).await;
     let request = WatchRunRequest { run_id, after_sequence: 0 };
     let mut events = client.executor().watch_run(request).await.unwrap().into_inner();
-    let draft = stage.draft(&["east"]);
+    let draft = fixture.draft(&["east"]);
     let mut plan = parts("", &draft);
     let trailer = plan.pop().unwrap();
     let mut late = client.open(plan).await.unwrap();
 
-    stage.tenants.remove(&leaver).await.unwrap();
+    fixture.tenants.remove(&leaver).await.unwrap();
     let end = loop {
         match within(events.message()).await {
             Ok(Some(_)) => {}
@@ -84,20 +86,20 @@ async fn revoked_token_ends_a_watch_and_starts_no_run() {
     refused(end, UNAUTHENTICATED);
     late.send(trailer).await;
     refused(within(late.finish()).await, UNAUTHENTICATED);
-    assert_eq!(stage.east.applies(draft.design_id()), 0);
+    assert_eq!(fixture.east.applies(draft.design_id()), 0);
 }
 
 #[tokio::test]
 async fn command_goes_on_watching_with_the_new_token_of_its_file() {
-    let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
-    let owner = connect(&executor, &stage.tenant("owner", &["deploy"], &[]).await).await;
-    let old = stage.tenant("old", &["get"], &[]).await;
-    let new = stage.tenant("new", &["get"], &[]).await;
+    let fixture = AuthFixture::new().await;
+    let executor = fixture.start(Program::Executor.prepare().arg("--auth-cache=1s")).await;
+    let owner = connect(&executor, &fixture.tenant("owner", &["deploy"], &[]).await).await;
+    let old = fixture.tenant("old", &["get"], &[]).await;
+    let new = fixture.tenant("new", &["get"], &[]).await;
     let user = User::new("");
     let gate = Gate::shut();
-    let draft = stage.draft(&["east"]);
-    let (run_id, _execution) = stage.hold(&owner, "", &draft, &gate).await;
+    let draft = fixture.draft(&["east"]);
+    let (run_id, _execution) = fixture.hold(&owner, "", &draft, &gate).await;
     user.write("token", &old.token);
     let line = format!(
         "switchyard watch {run_id} --executor {} --token-file token -o json",
@@ -107,7 +109,7 @@ async fn command_goes_on_watching_with_the_new_token_of_its_file() {
     watching.until("runStarted").await;
 
     user.write("token", &new.token);
-    stage.tenants.remove(&old).await.unwrap();
+    fixture.tenants.remove(&old).await.unwrap();
     watching.until("connecting again").await;
     gate.open();
     watching.end().await.ends(0, &["VERDICT_SUCCEEDED"]);

@@ -28,9 +28,9 @@ fn processes_in(folder: &std::path::Path) -> Vec<i32> {
 
 /// Waits until a new executor has cleaned up: it listens as soon as its address is written, and
 /// cleans up before its first response.
-async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
+async fn wait_for_scratch(fixture: &HelmFixture, wanted: impl Fn(&[String]) -> bool) {
     wait_for(async || {
-        let files = stand.scratch();
+        let files = fixture.scratch();
         ensure!(wanted(&files), "{files:?} is left");
         Ok(())
     })
@@ -42,47 +42,49 @@ async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeconfig() {
-    let mut stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let hanging = Hanging::begin(&stand, "charts_killed").await;
-    let scratch = stand.folder.path().join("scratch");
+    let mut fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
+    let hanging = Hanging::begin(&fixture, "charts_killed").await;
+    let scratch = fixture.folder.path().join("scratch");
     assert_eq!(processes_in(&scratch).len(), 1, "helm is at work");
     let kept = scratch.join("of-somebody-else");
     std::fs::create_dir(&kept).unwrap();
 
-    let executor = Pid::from_raw(stand.executor.process().id() as i32).unwrap();
+    let executor = Pid::from_raw(fixture.executor.process().id() as i32).unwrap();
     kill_process(executor, Signal::KILL).unwrap();
-    hanging.wait_for(&stand, "failed").await;
+    hanging.wait_for(&fixture, "failed").await;
     eventually("helm to end", async || processes_in(&scratch).is_empty()).await;
-    assert!(stand.scratch().len() > 1, "a killed executor cannot remove its folders");
+    assert!(fixture.scratch().len() > 1, "a killed executor cannot remove its folders");
 
     let helm = real_helm().await;
-    let next = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
+    let next =
+        HelmFixture::executor(fixture.services, &fixture.folder, &fixture.authority).await.unwrap();
     let _next = next.arg("--helm").arg(helm).start().await.unwrap();
-    wait_for_scratch(&stand, |left| left == ["of-somebody-else"]).await;
+    wait_for_scratch(&fixture, |left| left == ["of-somebody-else"]).await;
 }
 
 /// A second executor does not touch the folders of one that is running.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
     let Hanging { mut execution, namespace, release } =
-        Hanging::begin(&stand, "charts_sweep").await;
-    let before = stand.scratch().len();
+        Hanging::begin(&fixture, "charts_sweep").await;
+    let before = fixture.scratch().len();
     assert!(before > 0, "helm works in a folder");
-    let nobodys = stand.folder.path().join("scratch/switchyard-private-zzz");
+    let nobodys = fixture.folder.path().join("scratch/switchyard-private-zzz");
     std::fs::DirBuilder::new().mode(0o700).create(&nobodys).unwrap();
-    let next = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
+    let next =
+        HelmFixture::executor(fixture.services, &fixture.folder, &fixture.authority).await.unwrap();
     let next = next.start().await.unwrap();
-    wait_for_scratch(&stand, |_| !nobodys.exists()).await;
+    wait_for_scratch(&fixture, |_| !nobodys.exists()).await;
     // It answers after the cleanup.
-    let next = Client::connect(&stand.services.planner.url(), &next.url()).await.unwrap();
+    let next = Client::connect(&fixture.services.planner.url(), &next.url()).await.unwrap();
     next.executor().list_runs(v1::ListRunsRequest::default()).await.unwrap();
-    assert_eq!(stand.scratch().len(), before);
+    assert_eq!(fixture.scratch().len(), before);
     execution.cancel("enough").await;
     execution.finish().await.unwrap();
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&release, 1, "failed")]
     );
 }
@@ -91,9 +93,9 @@ async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace_on_both("charts_slash").await;
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let name = unique("slash");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
@@ -107,7 +109,7 @@ async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
     let design = models
         .iter()
         .fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
-    let outcome = stand.run(deploy(&design, &["east"], &models)).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &models)).await;
     for (component, url, refused) in &cases {
         if *refused {
             let (reason, message) = failure(&outcome, component);
@@ -118,5 +120,5 @@ async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
             assert_eq!(need.outcome(), v1::Outcome::Succeeded, "{url}: {need:#?}");
         }
     }
-    assert_eq!(stand.scratch(), Vec::<String>::new());
+    assert_eq!(fixture.scratch(), Vec::<String>::new());
 }

@@ -12,21 +12,21 @@ use super::*;
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_whose_charts_hang_does_not_hold_up_another() {
     let _cores = heavy().await;
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespaces =
         [namespace_on_both("charts_hang").await, namespace_on_both("charts_beside").await];
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     let names: Vec<_> = (0..8).map(|ix| unique(&format!("hang{ix}"))).collect();
     let mut urls = Vec::new();
     for name in &names {
-        urls.push(stand.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
+        urls.push(fixture.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
     }
     let models: Vec<_> =
         names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
     let design = names
         .iter()
         .fold(Design::new(), |design, name| design.needs(name, name, &namespaces[0], &[]));
-    let client = stand.client().await;
+    let client = fixture.client().await;
     let plan =
         client.plan(with_step_timeout(deploy(&design, &["east"], &models), 3_600)).await.unwrap();
     let mut hanging = client.execute(plan, vec![]).await.unwrap();
@@ -36,10 +36,10 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     eventually("four charts to hang", async || releases(east, &namespaces[0]).await.len() >= 4)
         .await;
     let name = unique("beside");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespaces[1], &[]);
     let outcome =
-        stand.run(with_step_timeout(deploy(&design, &["east"], &[("m", &url, "")]), 120)).await;
+        fixture.run(with_step_timeout(deploy(&design, &["east"], &[("m", &url, "")]), 120)).await;
     let beside = need(&outcome, "a", "east");
     assert_eq!(
         (beside.outcome(), beside.change()),
@@ -57,18 +57,18 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
     let _cores = heavy().await;
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace_on_both("charts_turn").await;
     let names: Vec<_> = (0..6).map(|ix| unique(&format!("turn{ix}"))).collect();
     let mut urls = Vec::new();
     for name in &names {
-        urls.push(stand.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
+        urls.push(fixture.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
     }
     let models: Vec<_> =
         names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
     let design =
         names.iter().fold(Design::new(), |design, name| design.needs(name, name, &namespace, &[]));
-    let outcome = stand.run(with_step_timeout(deploy(&design, &["east"], &models), 25)).await;
+    let outcome = fixture.run(with_step_timeout(deploy(&design, &["east"], &models), 25)).await;
     let messages: Vec<_> = names.iter().map(|name| failure(&outcome, name).1).collect();
     assert!(messages.iter().all(|message| message.contains("was not installed")), "{messages:#?}");
     // On a busy machine, a chart that gets a slot at once also waits some seconds for its Lease.
@@ -79,5 +79,5 @@ async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
         messages.iter().filter_map(seconds_in_line).filter(|seconds| *seconds > 10.0).count();
     assert_eq!(waited, 2, "{messages:#?}");
     // All of them were started.
-    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await.len(), names.len());
+    assert_eq!(releases(fixture.services.sandbox().east(), &namespace).await.len(), names.len());
 }

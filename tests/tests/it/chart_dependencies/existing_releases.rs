@@ -31,25 +31,25 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_are_no_proof_of_a_chart() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_again").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
-    let url = stand
+    let url = fixture
         .registry
         .push(&Chart::new(&name).widgets(&group).config_map("settings", "a"))
         .await
         .unwrap();
     let request = deploy(&widget("m", &group, &namespace), &["east"], &[("m", &url, "")]);
     for round in 1..=2 {
-        let outcome = stand.run(request.clone()).await;
+        let outcome = fixture.run(request.clone()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         let installed = need(&outcome, "widget", "east");
         assert_eq!(installed.change(), Change::Created, "round {round}: {installed:#?}");
-        let outcome = stand.run(removing(&request)).await;
+        let outcome = fixture.run(removing(&request)).await;
         assert_eq!(need(&outcome, "widget", "east").change(), Change::Removed);
         assert!(
-            crds(stand.services.sandbox().east())
+            crds(fixture.services.sandbox().east())
                 .await
                 .get(&format!("widgets.{group}"))
                 .await
@@ -63,12 +63,12 @@ async fn crds_are_no_proof_of_a_chart() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_there_stay_as_they_are() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_defined").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let second = format!("{}.example", unique("h"));
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     let before = define(east, &group).await;
     let chart = |version: &str, value: &str| {
         let second = chart::widget_crd(&second).to_string();
@@ -76,17 +76,17 @@ async fn crds_that_are_there_stay_as_they_are() {
             Chart::new(&name).version(version).widgets(&group).file("crds/second.yaml", second);
         chart.config_map("settings", value)
     };
-    let url = stand.registry.push(&chart("1.0.0", "old")).await.unwrap();
-    stand.registry.push(&chart("1.1.0", "new")).await.unwrap();
+    let url = fixture.registry.push(&chart("1.0.0", "old")).await.unwrap();
+    fixture.registry.push(&chart("1.1.0", "new")).await.unwrap();
     let at = |version| deploy(&widget("m", &group, &namespace), &["east"], &[("m", &url, version)]);
-    let outcome = stand.run(at("1.0.0")).await;
+    let outcome = fixture.run(at("1.0.0")).await;
     let installed = need(&outcome, "widget", "east");
     assert_eq!(
         (installed.outcome(), installed.change()),
         (Outcome::Succeeded, Change::Created),
         "{installed:#?}"
     );
-    let outcome = stand.run(upgrading(at("1.1.0"))).await;
+    let outcome = fixture.run(upgrading(at("1.1.0"))).await;
     let upgraded = need(&outcome, "widget", "east");
     assert_eq!(
         (upgraded.outcome(), upgraded.change()),
@@ -104,26 +104,29 @@ async fn crds_that_are_there_stay_as_they_are() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_owned").await;
     let other = unique("other");
     let nobodys = unique("nobodys");
     let anothers = unique("anothers");
     let first = format!("{}.example", unique("g"));
     let second = format!("{}.example", unique("h"));
-    define(stand.services.sandbox().east(), &first).await;
-    install_as(stand, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace)
+    define(fixture.services.sandbox().east(), &first).await;
+    install_as(fixture, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace)
         .await;
     let first_url =
-        stand.registry.push(&Chart::new(&nobodys).widgets_of_the_release(&first)).await.unwrap();
-    let second_url =
-        stand.registry.push(&Chart::new(&anothers).widgets_of_the_release(&second)).await.unwrap();
+        fixture.registry.push(&Chart::new(&nobodys).widgets_of_the_release(&first)).await.unwrap();
+    let second_url = fixture
+        .registry
+        .push(&Chart::new(&anothers).widgets_of_the_release(&second))
+        .await
+        .unwrap();
     let design =
         Design::new().needs("first", "a", &namespace, &[]).needs("second", "b", &namespace, &[]);
     let request =
         deploy(&design, &["east"], &[("first", &first_url, ""), ("second", &second_url, "")]);
     for request in [PlanRequest { dry_run: true, ..request.clone() }, request] {
-        let outcome = stand.run(request).await;
+        let outcome = fixture.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         let belongs = format!("belongs to release {other}");
         for (component, group, whose) in
@@ -144,17 +147,17 @@ async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_other").await;
     let name = unique("app");
     let other = unique("other");
-    install_as(stand, &Chart::new(&other).config_map("precious", "a"), &name, &namespace).await;
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    install_as(fixture, &Chart::new(&other).config_map("precious", "a"), &name, &namespace).await;
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     for request in [request.clone(), upgrading(request)] {
-        let outcome = stand.run(request).await;
+        let outcome = fixture.run(request).await;
         let (reason, message) = failure(&outcome, "a");
         assert_eq!(reason, "CHART_CONFLICT", "{message}");
         assert!(
@@ -172,17 +175,17 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_theirs").await;
     let good = unique("good");
     let bad = unique("bad");
     let chart =
         |name: &str, version: &str| Chart::new(name).version(version).config_map(name, version);
-    install_as(stand, &chart(&good, "1.0.0"), &good, &namespace).await;
+    install_as(fixture, &chart(&good, "1.0.0"), &good, &namespace).await;
     let (path, _folder) = chart(&bad, "1.0.0").endless_hook().package().await.unwrap();
     let mut install = tokio::process::Command::new(real_helm().await);
     let files = Folder::new("their").unwrap();
-    let kubeconfig = stand.services.sandbox().east().kubeconfig_admin().to_string();
+    let kubeconfig = fixture.services.sandbox().east().kubeconfig_admin().to_string();
     let kubeconfig = files.write("kubeconfig", &kubeconfig).unwrap();
     install.args(["install", &bad]).arg(path).args([
         "--namespace",
@@ -194,12 +197,12 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
         !install.arg(kubeconfig).env("HOME", files.path()).output().await.unwrap().status.success()
     );
 
-    let good_url = stand.registry.push(&chart(&good, "1.1.0")).await.unwrap();
-    let bad_url = stand.registry.push(&chart(&bad, "1.1.0")).await.unwrap();
+    let good_url = fixture.registry.push(&chart(&good, "1.1.0")).await.unwrap();
+    let bad_url = fixture.registry.push(&chart(&bad, "1.1.0")).await.unwrap();
     let design =
         Design::new().needs("good", "a", &namespace, &[]).needs("bad", "b", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("good", &good_url, ""), ("bad", &bad_url, "")]);
-    let outcome = stand.run(upgrading(request)).await;
+    let outcome = fixture.run(upgrading(request)).await;
     let left = need(&outcome, "a", "east");
     assert_eq!(
         (left.outcome(), left.change()),
@@ -216,32 +219,32 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     assert!(message.contains("has failed and was not installed by Switchyard"), "{message}");
     let mut wanted = [one(&good, 1, "deployed"), one(&bad, 1, "failed")];
     wanted.sort();
-    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, wanted);
+    assert_eq!(releases(fixture.services.sandbox().east(), &namespace).await, wanted);
 }
 
 /// An older registry does not downgrade a release, unless it names the version.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_back").await;
     let name = unique("back");
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let chart = |version: &str| Chart::new(&name).version(version).config_map("settings", version);
     let old = host.serve(&chart("1.9.0")).await.unwrap();
     let new = host.serve(&chart("1.10.0")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let at = |url: &str, version: &str| deploy(&design, &["east"], &[("m", url, version)]);
-    stand.run(at(&new, "")).await;
-    let outcome = stand.run(upgrading(at(&old, ""))).await;
+    fixture.run(at(&new, "")).await;
+    let outcome = fixture.run(upgrading(at(&old, ""))).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_CONFLICT");
     assert!(message.contains("1.10.0, newer than 1.9.0"), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
-    let outcome = stand.run(upgrading(at(&old, "1.9.0"))).await;
+    let outcome = fixture.run(upgrading(at(&old, "1.9.0"))).await;
     let back = need(&outcome, "a", "east");
     assert_eq!(
         (back.outcome(), back.change()),
@@ -256,10 +259,10 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_is_found_again_after_an_upgrade_and_removed() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_marked").await;
     let name = unique("marked");
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let serve = async |version: &str| {
         let chart = Chart::new(&name).version(version).config_map("settings", version);
         let (path, _folder) = chart.package().await.unwrap();
@@ -270,19 +273,19 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
     let new = serve("1.1.0").await;
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let at = |url: &str| deploy(&design, &["east"], &[("m", url, "")]);
-    stand.run(at(&old)).await;
-    let outcome = stand.run(upgrading(at(&new))).await;
+    fixture.run(at(&old)).await;
+    let outcome = fixture.run(upgrading(at(&new))).await;
     assert_eq!(need(&outcome, "a", "east").change(), Change::Configured, "{outcome:#?}");
-    let outcome = stand.run(at(&new)).await;
+    let outcome = fixture.run(at(&new)).await;
     assert_eq!(need(&outcome, "a", "east").note, "installed already");
-    let outcome = stand.run(removing(&at(&new))).await;
+    let outcome = fixture.run(removing(&at(&new))).await;
     let gone = need(&outcome, "a", "east");
     assert_eq!(
         (gone.change(), gone.release.as_str()),
         (Change::Removed, name.as_str()),
         "{gone:#?}"
     );
-    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, []);
+    assert_eq!(releases(fixture.services.sandbox().east(), &namespace).await, []);
 }
 
 /// A chart with cluster-wide objects is installed once, in the first namespace that needs it, and
@@ -290,11 +293,11 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespaces =
         [namespace_on_both("charts_here").await, namespace_on_both("charts_there").await];
     let name = unique("operator");
-    let url = stand
+    let url = fixture
         .registry
         .push(&Chart::new(&name).cluster_role(&name).config_map("settings", "a"))
         .await
@@ -307,7 +310,7 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     let requests =
         [["a", "b"], ["c", "d"]].map(|names| deploy(&design(names), &["east"], &[("m", &url, "")]));
     let (first, second) =
-        tokio::join!(stand.run(requests[0].clone()), stand.run(requests[1].clone()));
+        tokio::join!(fixture.run(requests[0].clone()), fixture.run(requests[1].clone()));
     let needs = [
         need(&first, "a", "east"),
         need(&first, "b", "east"),
@@ -326,12 +329,12 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
         );
         assert!(need.note.contains("components disagree on its namespace"), "{}", need.note);
     }
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     for namespace in &namespaces {
         let wanted = if *namespace == place { vec![one(&name, 1, "deployed")] } else { vec![] };
         assert_eq!(releases(east, namespace).await, wanted);
     }
-    let outcome = stand.run(removing(&requests[0])).await;
+    let outcome = fixture.run(removing(&requests[0])).await;
     let mut changes = [need(&outcome, "a", "east").change(), need(&outcome, "b", "east").change()];
     changes.sort();
     assert_eq!(changes, [Change::Unchanged, Change::Removed], "{outcome:#?}");
@@ -343,22 +346,22 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespaces = [namespace_on_both("charts_one").await, namespace_on_both("charts_two").await];
     let narrow = unique("narrow");
     let wide = unique("wide");
     let chart = |name: &str| Chart::new(name).config_map(name, "a");
     let wide_chart = chart(&wide).cluster_role(&wide);
-    install_as(stand, &wide_chart, "by-somebody", &namespaces[1]).await;
-    let narrow_url = stand.registry.push(&chart(&narrow)).await.unwrap();
-    let wide_url = stand.registry.push(&wide_chart).await.unwrap();
+    install_as(fixture, &wide_chart, "by-somebody", &namespaces[1]).await;
+    let narrow_url = fixture.registry.push(&chart(&narrow)).await.unwrap();
+    let wide_url = fixture.registry.push(&wide_chart).await.unwrap();
     let design = Design::new()
         .needs("narrow", "a", &namespaces[0], &[])
         .needs("narrow", "b", &namespaces[1], &[])
         .needs("wide", "c", &namespaces[0], &[]);
     let request =
         deploy(&design, &["east"], &[("narrow", &narrow_url, ""), ("wide", &wide_url, "")]);
-    let outcome = stand.run(request).await;
+    let outcome = fixture.run(request).await;
     for component in ["a", "b"] {
         let need = need(&outcome, component, "east");
         assert_eq!(
@@ -385,18 +388,19 @@ async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough(
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executors_install_a_chart_once_between_them() {
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let other = Stand::executor(stand.services, &stand.folder, &stand.authority).await.unwrap();
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
+    let other =
+        HelmFixture::executor(fixture.services, &fixture.folder, &fixture.authority).await.unwrap();
     let other = other.arg("--helm").arg(real_helm().await).start().await.unwrap();
-    let other = Client::connect(&stand.services.planner.url(), &other.url()).await.unwrap();
+    let other = Client::connect(&fixture.services.planner.url(), &other.url()).await.unwrap();
     let namespaces =
         [namespace_on_both("charts_pair_a").await, namespace_on_both("charts_pair_b").await];
     let narrow = unique("narrow");
     let wide = unique("wide");
     let narrow_url =
-        stand.registry.push(&Chart::new(&narrow).config_map("narrow", "a")).await.unwrap();
+        fixture.registry.push(&Chart::new(&narrow).config_map("narrow", "a")).await.unwrap();
     let wide_chart = Chart::new(&wide).cluster_role(&wide).config_map("wide", "a");
-    let wide_url = stand.registry.push(&wide_chart).await.unwrap();
+    let wide_url = fixture.registry.push(&wide_chart).await.unwrap();
     let request = |names: [&str; 2], namespace: &str| {
         let design = Design::new().needs("narrow", names[0], &namespaces[0], &[]).needs(
             "wide",
@@ -407,7 +411,7 @@ async fn executors_install_a_chart_once_between_them() {
         deploy(&design, &["east"], &[("narrow", &narrow_url, ""), ("wide", &wide_url, "")])
     };
     let (first, second) = tokio::join!(
-        stand.run(request(["a", "b"], &namespaces[0])),
+        fixture.run(request(["a", "b"], &namespaces[0])),
         other.run(request(["c", "d"], &namespaces[1]), vec![])
     );
     let second = second.unwrap();

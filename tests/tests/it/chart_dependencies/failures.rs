@@ -16,8 +16,8 @@ use super::{install::install_by_hand, *};
 /// A failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]
 async fn failure_of_what_is_needed_withholds_nothing() {
-    let stand = ScriptedStand::start().await;
-    let host = &stand.host;
+    let fixture = ScriptedHelmFixture::start().await;
+    let host = &fixture.host;
     let missing = host.url("missing-1.0.0.tgz");
     let kind = format!("{}.example/v1", unique("g"));
     let widget = format!("{{metadata: {{namespace: {SHOP}}}}}");
@@ -26,7 +26,7 @@ async fn failure_of_what_is_needed_withholds_nothing() {
         .config_map("b", SHOP, &["a"])
         .of_model("m", "widget", (&kind, "Widget"), &[], &widget)
         .config_map("follower", SHOP, &["widget"]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &missing, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &missing, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE");
     assert!(message.contains(&missing) && message.contains("404"), "{message}");
@@ -56,19 +56,20 @@ async fn helm_that_is_not_there_is_the_reason() {
     let folder = Folder::new("no-helm").unwrap();
     let helm = folder.path().join("helm");
     std::fs::copy(real_helm().await, &helm).unwrap();
-    let stand = ScriptedStand::with_helm(&helm).await;
+    let fixture = ScriptedHelmFixture::with_helm(&helm).await;
     std::fs::remove_file(&helm).unwrap();
     let design = Design::new().needs("m", "component", SHOP, &[]);
     let request =
         deploy(&design, &["east"], &[("m", &format!("oci://{}/x", closed_address()), "1.0.0")]);
-    let outcome = stand.run(request.clone()).await;
+    let outcome = fixture.run(request.clone()).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");
     assert!(message.contains(helm.to_str().unwrap()), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 
-    let without = stand.services.another_executor().env("PATH", "/nowhere").start().await.unwrap();
-    let client = stand.services.client_of(&without).await;
+    let without =
+        fixture.services.another_executor().env("PATH", "/nowhere").start().await.unwrap();
+    let client = fixture.services.client_of(&without).await;
     let outcome = client.run(request, vec![]).await.unwrap();
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");
@@ -82,19 +83,20 @@ async fn helm_that_is_not_there_is_the_reason() {
 async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     let _cores = heavy().await;
     // A separate executor, so that the charts of other tests do not delay it.
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
     let namespace = namespace_on_both("charts_hook").await;
     let name = unique("hook");
     let group = format!("{}.example", unique("g"));
     // The kind exists after the first attempt, but that does not replace the rest of the chart.
-    let url = stand.registry.push(&Chart::new(&name).endless_hook().widgets(&group)).await.unwrap();
+    let url =
+        fixture.registry.push(&Chart::new(&name).endless_hook().widgets(&group)).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new().of_model("m", "a", (&format!("{group}/v1"), "Widget"), &[], &widget);
     let design = design.config_map("b", &namespace, &["a"]);
     let request = with_step_timeout(deploy(&design, &["east"], &[("m", &url, "")]), 20);
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     for revision in 1..=2 {
-        let outcome = stand.run(request.clone()).await;
+        let outcome = fixture.run(request.clone()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         let (reason, message) = failure(&outcome, "a");
         assert_eq!(reason, "CHART_FAILED");
@@ -108,10 +110,10 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
 /// A cancel during an install leaves a failed release, not a pending one.
 #[tokio::test]
 async fn cancelled_install_leaves_a_failed_release() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let Hanging { mut execution, namespace, release } =
-        Hanging::begin(stand, "charts_cancel").await;
-    let east = stand.services.sandbox().east();
+        Hanging::begin(fixture, "charts_cancel").await;
+    let east = fixture.services.sandbox().east();
     execution.cancel("enough").await;
     let outcome = execution.finish().await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
@@ -126,13 +128,13 @@ async fn cancelled_install_leaves_a_failed_release() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_drains_leaves_a_failed_release() {
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let Hanging { execution, namespace, release } = Hanging::begin(&stand, "charts_drain").await;
-    let (outcome, (status, log)) = tokio::join!(execution.finish(), stand.executor.stop());
+    let fixture = HelmFixture::with_helm(real_helm().await.to_str().unwrap()).await;
+    let Hanging { execution, namespace, release } = Hanging::begin(&fixture, "charts_drain").await;
+    let (outcome, (status, log)) = tokio::join!(execution.finish(), fixture.executor.stop());
     assert!(status.success(), "{log}");
     assert_eq!(outcome.unwrap().verdict(), Verdict::Cancelled);
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&release, 1, "failed")]
     );
 }
@@ -141,23 +143,23 @@ async fn executor_that_drains_leaves_a_failed_release() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pending_release_is_reported_and_left_alone() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_pending").await;
     let name = unique("pending");
     let chart = Chart::new(&name).endless_hook();
-    let url = stand.registry.push(&chart).await.unwrap();
-    let (mut child, _files) = install_by_hand(stand, &chart, &namespace, &[]).await;
+    let url = fixture.registry.push(&chart).await.unwrap();
+    let (mut child, _files) = install_by_hand(fixture, &chart, &namespace, &[]).await;
     child.kill().unwrap();
     child.wait().unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_PENDING");
     let advice = format!("helm uninstall {name} --namespace {namespace}");
     assert!(message.contains("is pending-install") && message.contains(&advice), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "pending-install")]
     );
 }
@@ -165,17 +167,17 @@ async fn pending_release_is_reported_and_left_alone() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_over() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_there").await;
     let first = Design::new().config_map("settings", &namespace, &[]);
-    stand.run(client::deploy(first.text(), &["east"])).await;
-    let url = stand
+    fixture.run(client::deploy(first.text(), &["east"])).await;
+    let url = fixture
         .registry
         .push(&Chart::new(&unique("there")).config_map("settings", "a"))
         .await
         .unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_CONFLICT");
     assert!(
@@ -183,7 +185,7 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
         "{message}"
     );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let settings = get(stand.services.sandbox().east(), &namespace, "settings").await.unwrap();
+    let settings = get(fixture.services.sandbox().east(), &namespace, "settings").await.unwrap();
     assert_eq!(settings.data.unwrap()["colour"], "blue");
     assert!(
         settings.metadata.annotations.unwrap().keys().all(|key| !key.starts_with("meta.helm.sh/"))
@@ -193,14 +195,14 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn record_that_is_too_large_is_reported() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_record").await;
     // Incompressible data, since the record is compressed too.
     let noise: Vec<u8> = (0..90_000).flat_map(|_| Uuid::new_v4().into_bytes()).collect();
     let chart = Chart::new(&unique("large")).file("noise", noise).config_map("settings", "a");
-    let url = stand.registry.push(&chart).await.unwrap();
+    let url = fixture.registry.push(&chart).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_FAILED");
     assert!(message.contains("Too long"), "{message}");

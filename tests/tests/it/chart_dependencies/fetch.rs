@@ -19,8 +19,8 @@ use super::*;
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
     let _cores = heavy().await;
-    let stand = ScriptedStand::start().await;
-    let host = &stand.host;
+    let fixture = ScriptedHelmFixture::start().await;
+    let host = &fixture.host;
     let cases = [
         ("silent", host.respond_with("silent.tgz", Serving::Silence), "it took longer than"),
         ("slow", host.respond_with("slow.tgz", Serving::Drip), "it took longer than"),
@@ -39,7 +39,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
         let design = design.needs(name, name, SHOP, &[]);
         design.config_map(&format!("follows-{name}"), SHOP, &[name])
     });
-    let outcome = stand.run(with_step_timeout(deploy(&design, &["east"], &models), 20)).await;
+    let outcome = fixture.run(with_step_timeout(deploy(&design, &["east"], &models), 20)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results.len(), 10);
     for (name, url, wanted) in &cases {
@@ -53,9 +53,9 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_without_time_is_asked_again() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_busy").await;
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let name = unique("busy");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
@@ -63,8 +63,9 @@ async fn host_without_time_is_asked_again() {
     let never = host.respond_with("never.tgz", Serving::Busy(usize::MAX, bytes));
     let design =
         Design::new().needs("soon", "a", &namespace, &[]).needs("never", "b", &namespace, &[]);
-    let outcome =
-        stand.run(deploy(&design, &["east"], &[("soon", &soon, ""), ("never", &never, "")])).await;
+    let outcome = fixture
+        .run(deploy(&design, &["east"], &[("soon", &soon, ""), ("never", &never, "")]))
+        .await;
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
     assert_eq!(host.asked("soon.tgz"), 3);
     let (reason, message) = failure(&outcome, "b");
@@ -76,20 +77,20 @@ async fn host_without_time_is_asked_again() {
 /// The version beside an archive's URL is that of the archive.
 #[tokio::test]
 async fn archive_of_another_version_than_the_registry_names_is_refused() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_version").await;
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let url =
         host.serve(&Chart::new(&unique("version")).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "1.2.0")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "1.2.0")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_REFUSED");
     assert!(
         message.contains("names version 1.2.0") && message.contains("it is 1.0.0"),
         "{message}"
     );
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "v1.0.0")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "v1.0.0")])).await;
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
 }
 
@@ -97,11 +98,11 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn endless_response_is_ended_by_its_size() {
-    let stand = ScriptedStand::start().await;
-    let host = &stand.host;
+    let fixture = ScriptedHelmFixture::start().await;
+    let host = &fixture.host;
     let url = host.respond_with("endless.tgz", Serving::Endless);
     let design = Design::new().needs("m", "a", SHOP, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE");
     assert!(message.contains("it needed more than 512 MiB of memory"), "{message}");
@@ -111,25 +112,25 @@ async fn endless_response_is_ended_by_its_size() {
 /// An archive with the wrong digest is refused.
 #[tokio::test]
 async fn chart_by_digest_is_that_chart_or_none() {
-    let stand = ScriptedStand::start().await;
+    let fixture = ScriptedHelmFixture::start().await;
     let name = unique("digest");
-    let registry = Registry::start(&stand.authority, None).await.unwrap();
+    let registry = Registry::start(&fixture.authority, None).await.unwrap();
     let url = registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let wrong = format!("{url}@sha256:{}", "0".repeat(64));
     let design = Design::new().needs("m", "a", SHOP, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("m", &wrong, "")])).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &[("m", &wrong, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE", "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    stand.assert_no_release();
+    fixture.assert_no_release();
 }
 
 /// Malicious archives are refused before helm reads them.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hostile_archive_is_refused() {
-    let stand = ScriptedStand::start().await;
-    let host = &stand.host;
+    let fixture = ScriptedHelmFixture::start().await;
+    let host = &fixture.host;
     let archive = || Archive::new("hostile").unwrap();
     // Slightly more than the limit.
     let bomb = archive().zeros("hostile/bomb", 128 << 20).unwrap().bytes().unwrap();
@@ -165,27 +166,27 @@ async fn hostile_archive_is_refused() {
     let models: Vec<_> = served.iter().map(|(name, url)| (*name, url.as_str(), "")).collect();
     let design =
         models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, SHOP, &[]));
-    let outcome = stand.run(deploy(&design, &["east"], &models)).await;
+    let outcome = fixture.run(deploy(&design, &["east"], &models)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (name, _, wanted) in &cases {
         let (reason, message) = failure(&outcome, name);
         assert_eq!(reason, "CHART_REFUSED", "{message}");
         assert!(message.contains(wanted), "{message}");
     }
-    stand.assert_no_release();
-    assert_eq!(scratch(&stand.folder), Vec::<String>::new(), "nothing is left on disk");
+    fixture.assert_no_release();
+    assert_eq!(scratch(&fixture.folder), Vec::<String>::new(), "nothing is left on disk");
 }
 
 /// Strings that helm would not treat as the location of a chart never reach it.
 #[tokio::test]
 async fn only_https_and_oci_are_fetched_from() {
-    let stand = ScriptedStand::start().await;
-    let url = stand.host.url("scheme-1.0.0.tgz");
+    let fixture = ScriptedHelmFixture::start().await;
+    let url = fixture.host.url("scheme-1.0.0.tgz");
     let design = Design::new().needs("m", "a", SHOP, &[]);
-    let client = stand.services.client().await;
+    let client = fixture.services.client().await;
     let plan = client.plan(deploy(&design, &["east"], &[("m", &url, "")])).await.unwrap();
     let plain = format!("http://{}/x.tgz", closed_address());
-    let path = stand.folder.write("local.tgz", "").unwrap().display().to_string();
+    let path = fixture.folder.write("local.tgz", "").unwrap().display().to_string();
     for url in [&*plain, &format!("file://{path}"), "--post-renderer=sh", &path] {
         let mut plan = plan.clone();
         plan.steps[0].chart.as_mut().unwrap().url = url.into();

@@ -17,13 +17,13 @@ use super::*;
 /// them. One model's chart is in a registry, the other's on a host.
 #[tokio::test]
 async fn chart_is_installed_once_a_cluster_however_many_need_it() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_once").await;
     let tag = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let widgets = Chart::new(&tag).widgets(&group).config_map("widget-settings", "a");
-    let oci = stand.registry.push(&widgets).await.unwrap();
-    let host = stand.host().await;
+    let oci = fixture.registry.push(&widgets).await.unwrap();
+    let host = fixture.host().await;
     let other = unique("other");
     let https = host.serve(&Chart::new(&other).config_map("other-settings", "b")).await.unwrap();
 
@@ -35,7 +35,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
         design = design.of_model("widgets", name, (&version, "Widget"), &[], &widget);
     }
     let request = deploy(&design, &BOTH, &[("widgets", &oci, "1.0.0"), ("other", &https, "")]);
-    let outcome = stand.run(request.clone()).await;
+    let outcome = fixture.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for cluster in BOTH {
         for name in &names {
@@ -56,7 +56,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
             );
         }
     }
-    for cluster in stand.clusters() {
+    for cluster in fixture.clusters() {
         let mut wanted = [one(&other, 1, "deployed"), one(&tag, 1, "deployed")];
         wanted.sort();
         assert_eq!(releases(cluster, &namespace).await, wanted);
@@ -83,7 +83,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     assert_eq!(host.asked(&format!("{other}-1.0.0.tgz")), 1, "one fetch a run");
 
     // The second run finds the release of the first, and does not need the chart.
-    let outcome = stand.run(request).await;
+    let outcome = fixture.run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let again = need(&outcome, "plain", "west");
     assert_eq!(
@@ -102,15 +102,16 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn two_runs_that_need_one_chart_install_it_once() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_two_runs").await;
     let name = unique("shared");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let request = |component: &str| {
         let design = Design::new().needs("m", component, &namespace, &[]);
         deploy(&design, &["east"], &[("m", &url, "")])
     };
-    let (first, second) = tokio::join!(stand.run(request("first")), stand.run(request("second")));
+    let (first, second) =
+        tokio::join!(fixture.run(request("first")), fixture.run(request("second")));
     let first = need(&first, "first", "east");
     let second = need(&second, "second", "east");
     assert_eq!(
@@ -122,7 +123,7 @@ async fn two_runs_that_need_one_chart_install_it_once() {
     changes.sort();
     assert_eq!(changes, [Change::Created, Change::Unchanged]);
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "deployed")]
     );
 }
@@ -131,12 +132,12 @@ async fn two_runs_that_need_one_chart_install_it_once() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_is_there_is_upgraded_only_when_asked() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_upgrade").await;
     let name = unique("upgraded");
     let old = Chart::new(&name).config_map("settings", "old");
-    let url = stand.registry.push(&old).await.unwrap();
-    stand
+    let url = fixture.registry.push(&old).await.unwrap();
+    fixture
         .registry
         .push(&Chart::new(&name).version("1.1.0").config_map("settings", "new"))
         .await
@@ -144,19 +145,20 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
     let value = async || {
-        get(stand.services.sandbox().east(), &namespace, "settings").await.unwrap().data.unwrap()["value"]
+        get(fixture.services.sandbox().east(), &namespace, "settings").await.unwrap().data.unwrap()
+            ["value"]
             .clone()
     };
-    stand.run(at("1.0.0")).await;
+    fixture.run(at("1.0.0")).await;
 
-    let outcome = stand.run(at("1.1.0")).await;
+    let outcome = fixture.run(at("1.1.0")).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Unchanged);
     assert_eq!(value().await, "old");
 
     let upgrade = |version| {
         with(at(version), RunOptions { upgrade_dependencies: true, ..RunOptions::default() })
     };
-    let outcome = stand.run(upgrade("1.1.0")).await;
+    let outcome = fixture.run(upgrade("1.1.0")).await;
     let upgraded = need(&outcome, "component", "east");
     assert_eq!(
         (upgraded.outcome(), upgraded.change()),
@@ -166,29 +168,30 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     assert_eq!(upgraded.note, format!("it was upgraded to {name}-1.1.0"));
     assert_eq!(value().await, "new");
 
-    let outcome = stand.run(upgrade("1.1.0")).await;
+    let outcome = fixture.run(upgrade("1.1.0")).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Unchanged);
     let wanted = [one(&name, 1, "superseded"), one(&name, 2, "deployed")];
-    assert_eq!(releases(stand.services.sandbox().east(), &namespace).await, wanted);
+    assert_eq!(releases(fixture.services.sandbox().east(), &namespace).await, wanted);
 }
 
 /// An upgrade does not overwrite changes by others; that is reported, and the component is applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_conflict").await;
     let name = unique("conflict");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "old")).await.unwrap();
-    stand
+    let url =
+        fixture.registry.push(&Chart::new(&name).config_map("settings", "old")).await.unwrap();
+    fixture
         .registry
         .push(&Chart::new(&name).version("1.1.0").config_map("settings", "new"))
         .await
         .unwrap();
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
-    stand.run(at("1.0.0")).await;
-    let east = stand.services.sandbox().east();
+    fixture.run(at("1.0.0")).await;
+    let east = fixture.services.sandbox().east();
     let by_hand = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -201,7 +204,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
         .unwrap();
 
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
-    let outcome = stand.run(with(at("1.1.0"), options)).await;
+    let outcome = fixture.run(with(at("1.1.0"), options)).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "CHART_FAILED");
     assert!(
@@ -211,7 +214,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "mine");
     // The objects are no longer as installed, which is reported.
-    let outcome = stand.run(at("1.1.0")).await;
+    let outcome = fixture.run(at("1.1.0")).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "CHART_FAILED");
     assert!(
@@ -224,19 +227,19 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_leaves_crds_as_they_are_and_says_so() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_definitions").await;
     let name = unique("definitions");
     let group = format!("{}.example", unique("g"));
-    let url = stand.registry.push(&Chart::new(&name).widgets(&group)).await.unwrap();
-    stand.registry.push(&Chart::new(&name).version("1.1.0").widgets(&group)).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).widgets(&group)).await.unwrap();
+    fixture.registry.push(&Chart::new(&name).version("1.1.0").widgets(&group)).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design =
         Design::new().of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
-    stand.run(at("1.0.0")).await;
+    fixture.run(at("1.0.0")).await;
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
-    let outcome = stand.run(with(at("1.1.0"), options)).await;
+    let outcome = fixture.run(with(at("1.1.0"), options)).await;
     let upgraded = need(&outcome, "widget", "east");
     assert_eq!(upgraded.change(), Change::Configured, "{upgraded:#?}");
     assert!(
@@ -250,19 +253,19 @@ async fn upgrade_leaves_crds_as_they_are_and_says_so() {
 /// adapter is called.
 #[tokio::test]
 async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_adapter").await;
     let name = unique("adapter");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let adapter = Adapter::prepare().start().await.unwrap();
     let mut registry = adapter::registry(adapter.address(), v1::AdapterProtocol::Auto);
     registry.models[0].chart = Some(v1::Chart { url, ..v1::Chart::default() });
     let design =
         Design::new().of_model("mesh", "a", ("v1", "ConfigMap"), &[], &config_map(&namespace));
     let request = deploy(&design, &BOTH, &[]);
-    let outcome = stand.run(PlanRequest { registry: Some(registry), ..request }).await;
+    let outcome = fixture.run(PlanRequest { registry: Some(registry), ..request }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    for (name_of, cluster) in BOTH.into_iter().zip(stand.clusters()) {
+    for (name_of, cluster) in BOTH.into_iter().zip(fixture.clusters()) {
         assert_eq!(need(&outcome, "a", name_of).change(), Change::Created);
         assert_eq!(releases(cluster, &namespace).await, [one(&name, 1, "deployed")]);
         assert!(get(cluster, &namespace, "a").await.is_some());
@@ -274,16 +277,16 @@ async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_that_somebody_else_installed_is_left_as_it_is() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_by_hand").await;
     let name = unique("by-hand");
     let chart = Chart::new(&name).config_map("settings", "a");
-    let url = stand.registry.push(&chart).await.unwrap();
-    let (mut helm, _files) = install_by_hand(stand, &chart, &namespace, &[]).await;
+    let url = fixture.registry.push(&chart).await.unwrap();
+    let (mut helm, _files) = install_by_hand(fixture, &chart, &namespace, &[]).await;
     assert!(helm.wait().unwrap().success());
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
-    let outcome = stand.run(request.clone()).await;
+    let outcome = fixture.run(request.clone()).await;
     let found = need(&outcome, "component", "east");
     assert_eq!(
         (found.outcome(), found.change()),
@@ -294,10 +297,10 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
 
     // It is not removed by us either.
     let options = RunOptions { remove_dependencies: true, ..RunOptions::default() };
-    let outcome = stand.run(undeploy(&with(request, options))).await;
+    let outcome = fixture.run(undeploy(&with(request, options))).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Absent);
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "deployed")]
     );
 }
@@ -305,35 +308,35 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
 /// Plain Kubernetes models have no charts, and charts of models are ignored unless requested.
 #[tokio::test]
 async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
-    let stand = ScriptedStand::start().await;
+    let fixture = ScriptedHelmFixture::start().await;
     let url =
-        stand.host.serve(&Chart::new(&unique("none")).config_map("settings", "a")).await.unwrap();
+        fixture.host.serve(&Chart::new(&unique("none")).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "component", SHOP, &[]).config_map("plain", SHOP, &[]);
     let asked = deploy(&design, &["east"], &[("m", &url, "")]);
-    let outcome = stand.run(PlanRequest { include_dependencies: false, ..asked }).await;
+    let outcome = fixture.run(PlanRequest { include_dependencies: false, ..asked }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(outcome.results.iter().all(|result| result.prerequisites.is_empty()));
-    stand.assert_no_release();
+    fixture.assert_no_release();
 }
 
 /// The dry run shows what would be installed; components that need it are indeterminate. Nothing
 /// changes anywhere.
 #[tokio::test]
 async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_dry").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
     let chart = Chart::new(&name).widgets(&group).config_map("settings", "a");
-    let url = stand.registry.push(&chart).await.unwrap();
+    let url = fixture.registry.push(&chart).await.unwrap();
     let broken = Chart::new(&unique("broken")).file("templates/x.yaml", "a: {{ fail `no` }}");
-    let broken = stand.registry.push(&broken).await.unwrap();
+    let broken = fixture.registry.push(&broken).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new()
         .of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget)
         .needs("broken", "plain", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, ""), ("broken", &broken, "")]);
-    let outcome = stand.run(PlanRequest { dry_run: true, ..request }).await;
+    let outcome = fixture.run(PlanRequest { dry_run: true, ..request }).await;
     let would = need(&outcome, "widget", "east");
     assert_eq!(
         (would.outcome(), would.change()),
@@ -356,7 +359,7 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     assert!(message.contains("would not be installed") && message.contains("no"), "{message}");
     assert_eq!(outcome.outcomes()["plain"], Outcome::Succeeded);
 
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, []);
     assert!(get(east, &namespace, "settings").await.is_none());
     let writes = east.audit().unwrap().into_iter().filter(|event| {
@@ -372,14 +375,14 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_helm_does_is_in_the_trace() {
-    let stand = Stand::with_telemetry(&real_helm().await, "info").await;
+    let fixture = HelmFixture::with_telemetry(&real_helm().await, "info").await;
     let namespace = namespace_on_both("charts_trace").await;
     let name = unique("traced");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let parent = TraceParent::random();
-    stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
-    let collector = stand.services.sandbox().collector();
+    fixture.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
+    let collector = fixture.services.sandbox().collector();
     let complete =
         |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
     let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
@@ -413,7 +416,7 @@ async fn what_helm_does_is_in_the_trace() {
     );
 
     let parent = TraceParent::random();
-    stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
+    fixture.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
     let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let chart = trace.named(&span).next().unwrap();
     assert_eq!(chart.attribute("switchyard.chart.note"), Some("installed already"));
@@ -421,14 +424,14 @@ async fn what_helm_does_is_in_the_trace() {
 
 /// Runs helm as a user would. It reads the accompanying files while it runs.
 pub(super) async fn install_by_hand(
-    stand: &Stand,
+    fixture: &HelmFixture,
     chart: &Chart,
     namespace: &str,
     flags: &[&str],
 ) -> (std::process::Child, Folder) {
     let (path, folder) = chart.package().await.unwrap();
     let kubeconfig = folder
-        .write("kubeconfig", &stand.services.sandbox().east().kubeconfig_admin().to_string())
+        .write("kubeconfig", &fixture.services.sandbox().east().kubeconfig_admin().to_string())
         .unwrap();
     let name = path.file_stem().unwrap().to_string_lossy().replace("-1.0.0", "");
     let mut command = std::process::Command::new(real_helm().await);
@@ -440,7 +443,7 @@ pub(super) async fn install_by_hand(
         .arg(kubeconfig);
     command.args(flags).env("HOME", folder.path()).stdout(std::process::Stdio::null());
     let child = command.spawn().unwrap();
-    wait_for_any_release(stand.services.sandbox().east(), namespace).await;
+    wait_for_any_release(fixture.services.sandbox().east(), namespace).await;
     (child, folder)
 }
 
@@ -453,19 +456,20 @@ async fn wait_for_any_release(cluster: &Cluster, namespace: &str) {
 async fn user_of_one_namespace_installs_a_chart_there_with_helm_at_a_relative_path() {
     // By way of `src`, so that the path leads to helm only from the working directory.
     let up = "../".repeat(std::env::current_dir().unwrap().components().count());
-    let stand = Stand::with_helm(&format!("src/{up}{}", real_helm().await.display())).await;
+    let fixture = HelmFixture::with_helm(&format!("src/{up}{}", real_helm().await.display())).await;
     let namespace = namespace_on_both("charts_tenant").await;
     let release = unique("tenant");
     let user = unique("tenant");
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     east.grant_in(&namespace, &user, &["*"], "*", &["*"]).await.unwrap();
     let access =
         vec![client::kubeconfig("east", east.kubeconfig_for(&user, &[]).unwrap().to_string())];
-    let url = stand.registry.push(&Chart::new(&release).config_map("settings", "a")).await.unwrap();
+    let url =
+        fixture.registry.push(&Chart::new(&release).config_map("settings", "a")).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
 
-    let outcome = stand.client().await.run(request, access).await.unwrap();
+    let outcome = fixture.client().await.run(request, access).await.unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
     assert_eq!(releases(east, &namespace).await, [one(&release, 1, "deployed")]);

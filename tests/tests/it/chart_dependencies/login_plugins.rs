@@ -20,8 +20,8 @@ async fn chart_and_adapter_work(
     status: serde_json::Value,
     secret: &str,
 ) {
-    let stand = Stand::shared().await;
-    let east = stand.services.sandbox().east();
+    let fixture = HelmFixture::shared().await;
+    let east = fixture.services.sandbox().east();
     east.grant(user, &["get", "list", "watch", "create", "update", "patch", "delete"], "*", &["*"])
         .await
         .unwrap();
@@ -52,7 +52,7 @@ async fn chart_and_adapter_work(
         "contexts": [{"name": "east", "context": {"cluster": "c", "user": "u"}}],
     });
     let kubeconfig = folder.write("kubeconfig", &kubeconfig.to_string()).unwrap();
-    let trusted = folder.write("charts.pem", stand.authority.certificate()).unwrap();
+    let trusted = folder.write("charts.pem", fixture.authority.certificate()).unwrap();
     let adapter = Adapter::prepare().start().await.unwrap();
     let executor =
         Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--log").arg("trace");
@@ -62,13 +62,13 @@ async fn chart_and_adapter_work(
         .arg(real_helm().await);
     let mut executor = executor.env("SSL_CERT_FILE", trusted).start().await.unwrap();
     let name = unique("plugin");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let mut registry = adapter::registry(adapter.address(), v1::AdapterProtocol::Auto);
     registry.models[0].chart = Some(v1::Chart { url, ..v1::Chart::default() });
     let design =
         Design::new().of_model("mesh", "a", ("v1", "ConfigMap"), &[], &config_map(namespace));
     let request = PlanRequest { registry: Some(registry), ..deploy(&design, &["east"], &[]) };
-    let client = Client::connect(&stand.services.planner.url(), &executor.url()).await.unwrap();
+    let client = Client::connect(&fixture.services.planner.url(), &executor.url()).await.unwrap();
 
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);

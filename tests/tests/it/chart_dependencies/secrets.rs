@@ -39,14 +39,14 @@ pub(super) async fn watched(folder: &Folder) -> PathBuf {
 async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
-    let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
+    let fixture = HelmFixture::with_telemetry(&watched(&folder).await, "trace").await;
     let namespace = namespace_on_both("charts_secret").await;
-    let guarded = Registry::start(&stand.authority, Some(("robot", PASSWORD))).await.unwrap();
+    let guarded = Registry::start(&fixture.authority, Some(("robot", PASSWORD))).await.unwrap();
     let first = unique("guarded");
     let second = unique("basic");
     let oci = guarded.push(&Chart::new(&first).config_map("first", "a")).await.unwrap();
     let oci = oci.replace("oci://", &format!("oci://robot:{ENCODED}@"));
-    let host = stand.host().await;
+    let host = fixture.host().await;
     let (path, _folder) = Chart::new(&second).config_map("second", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
     let wrong = host
@@ -63,7 +63,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
         host.respond_with("basic.tgz", Serving::Guarded(bytes, format!("robot:{PASSWORD}")));
     let https = https.replace("https://", &format!("https://robot:{ENCODED}@"));
     let hook = unique("hook");
-    let hook = stand.registry.push(&Chart::new(&hook).endless_hook()).await.unwrap();
+    let hook = fixture.registry.push(&Chart::new(&hook).endless_hook()).await.unwrap();
 
     let design = ["oci", "https", "signed", "wrong", "hook"]
         .iter()
@@ -76,7 +76,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
         ("hook", &hook, ""),
     ];
     // An account with the rights of `k8s/base/rbac.yaml`, which are enough for helm.
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"];
     east.grant("charts-robot", &verbs, "*", &["*"]).await.unwrap();
     let kubeconfig = east.kubeconfig_for("charts-robot", &[]).unwrap().to_string();
@@ -85,7 +85,7 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let key = key[80..160].to_owned();
     let access = vec![client::kubeconfig("east", kubeconfig)];
     let parent = TraceParent::random();
-    let client = stand.client().await.traced(parent.clone());
+    let client = fixture.client().await.traced(parent.clone());
     let outcome = client
         .run(with_step_timeout(deploy(&design, &["east"], &models), 40), access)
         .await
@@ -103,14 +103,14 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     failure(&outcome, "hook");
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("run").count() == 1;
-    let collector = stand.services.sandbox().collector();
+    let collector = fixture.services.sandbox().collector();
     collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
     for (place, text) in [
         ("what helm is started with", log.clone()),
         ("events", format!("{:?}", outcome.events)),
         ("spans", collector.trace_text(parent.trace_id()).await.unwrap()),
-        ("executor log", stand.executor.log()),
+        ("executor log", fixture.executor.log()),
     ] {
         for secret in [PASSWORD, ENCODED, SIGNATURE, "canary-wrong", &key] {
             assert!(!text.contains(secret), "{secret} stands in {place}: {text}");
@@ -136,5 +136,5 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     for variable in variables {
         assert!(known.iter().any(|known| variable.starts_with(known)), "{variable} reached helm");
     }
-    assert_eq!(stand.scratch(), Vec::<String>::new(), "nothing is left on disk");
+    assert_eq!(fixture.scratch(), Vec::<String>::new(), "nothing is left on disk");
 }

@@ -7,14 +7,14 @@ use super::*;
 
 #[tokio::test]
 async fn undeploy_leaves_charts_installed_and_says_so() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_stay").await;
     let name = unique("stays");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("m", "b", &namespace, &[]);
     let request = deploy(&design, &BOTH, &[("m", &url, "")]);
-    stand.run(request.clone()).await;
-    let outcome = stand.run(undeploy(&request)).await;
+    fixture.run(request.clone()).await;
+    let outcome = fixture.run(undeploy(&request)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     for component in ["a", "b"] {
         for cluster in BOTH {
@@ -32,7 +32,7 @@ async fn undeploy_leaves_charts_installed_and_says_so() {
             assert_eq!(left.release, name);
         }
     }
-    for cluster in stand.clusters() {
+    for cluster in fixture.clusters() {
         assert_eq!(releases(cluster, &namespace).await, [one(&name, 1, "deployed")]);
         assert!(get(cluster, &namespace, "settings").await.is_some());
     }
@@ -40,20 +40,20 @@ async fn undeploy_leaves_charts_installed_and_says_so() {
 
 #[tokio::test]
 async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_go").await;
     let name = unique("goes");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("m", "b", &namespace, &["a"]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
-    stand.run(request.clone()).await;
+    fixture.run(request.clone()).await;
 
-    let dry = stand.run(PlanRequest { dry_run: true, ..removing(&request) }).await;
+    let dry = fixture.run(PlanRequest { dry_run: true, ..removing(&request) }).await;
     assert_eq!(need(&dry, "a", "east").change(), Change::Removed);
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
-    let outcome = stand.run(removing(&request)).await;
+    let outcome = fixture.run(removing(&request)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     // `b` depends on `a`, so it is removed first.
     let needed = need(&outcome, "b", "east");
@@ -78,24 +78,25 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_stays_while_its_crds_hold_objects_of_others() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_foreign").await;
     let name = unique("operator");
     let group = format!("{}.example", unique("g"));
-    let url = stand.registry.push(&Chart::new(&name).widgets_of_the_release(&group)).await.unwrap();
+    let url =
+        fixture.registry.push(&Chart::new(&name).widgets_of_the_release(&group)).await.unwrap();
     let without = Chart::new(&name).version("1.1.0").config_map("settings", "a");
-    stand.registry.push(&without).await.unwrap();
+    fixture.registry.push(&without).await.unwrap();
     let kind = format!("{group}/v1");
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new().of_model("m", "mine", (&kind, "Widget"), &[], &widget);
     let request = deploy(&design, &["east"], &[("m", &url, "1.0.0")]);
-    let outcome = stand.run(request.clone()).await;
+    let outcome = fixture.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let other = Design::new().component("theirs", (&kind, "Widget"), &[], &widget);
-    let outcome = stand.run(client::deploy(other.text(), &["east"])).await;
+    let outcome = fixture.run(client::deploy(other.text(), &["east"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
 
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     let kept = |outcome: &client::Outcome| {
         let (reason, message) = failure(outcome, "mine");
         assert_eq!(reason, "FOREIGN_CONTENTS", "{message}");
@@ -107,17 +108,17 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
     // An upgrade to a chart without the CRD would have the same effect.
     let upgrade = deploy(&design, &["east"], &[("m", &url, "1.1.0")]);
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
-    kept(&stand.run(with(upgrade, options)).await);
-    kept(&stand.run(PlanRequest { dry_run: true, ..removing(&request) }).await);
-    kept(&stand.run(removing(&request)).await);
+    kept(&fixture.run(with(upgrade, options)).await);
+    kept(&fixture.run(PlanRequest { dry_run: true, ..removing(&request) }).await);
+    kept(&fixture.run(removing(&request)).await);
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
-    let outcome = stand.run(undeploy(&client::deploy(other.text(), &["east"]))).await;
+    let outcome = fixture.run(undeploy(&client::deploy(other.text(), &["east"]))).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "it is still there: {:#?}", outcome.summary);
 
-    stand.run(client::deploy(other.text(), &["east"])).await;
+    fixture.run(client::deploy(other.text(), &["east"])).await;
     let options =
         RunOptions { remove_dependencies: true, delete_foreign: true, ..RunOptions::default() };
-    let outcome = stand.run(undeploy(&with(request, options))).await;
+    let outcome = fixture.run(undeploy(&with(request, options))).await;
     assert_eq!(need(&outcome, "mine", "east").change(), Change::Removed, "{outcome:#?}");
     assert_eq!(releases(east, &namespace).await, []);
 }
@@ -125,45 +126,45 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_needed").await;
     let name = unique("needed");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let url = fixture.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     // Without our ownership label, so that the undeploy refuses to delete it.
-    let client = stand.services.sandbox().east().client().await.unwrap();
+    let client = fixture.services.sandbox().east().client().await.unwrap();
     let metadata = ObjectMeta { name: Some("foreign".into()), ..ObjectMeta::default() };
     let object = ConfigMap { metadata, ..ConfigMap::default() };
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
-    stand.run(request.clone()).await;
+    fixture.run(request.clone()).await;
     Api::<ConfigMap>::namespaced(client, &namespace)
         .create(&PostParams::default(), &object)
         .await
         .unwrap();
     let both = design.needs("m", "foreign", &namespace, &[]);
     let request = deploy(&both, &["east"], &[("m", &url, "")]);
-    let outcome = stand.run(removing(&request)).await;
+    let outcome = fixture.run(removing(&request)).await;
     assert_eq!(outcome.outcomes()["foreign"], Outcome::Failed);
     assert!(need(&outcome, "a", "east").note.ends_with("still needed by foreign"));
     assert!(outcome.result("foreign").unwrap().prerequisites.is_empty());
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "deployed")]
     );
 }
 
 #[tokio::test]
 async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_data").await;
     let name = unique("data");
     let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: \
                  {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
     let chart = Chart::new(&name).file("templates/claim.yaml", claim);
-    let url = stand.registry.push(&chart).await.unwrap();
+    let url = fixture.registry.push(&chart).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
 
     // This cluster has no controller that binds the PVC, or that clears its finalizer.
     let api = east.api().await;
@@ -177,15 +178,15 @@ async fn chart_with_a_bound_claim_is_removed_only_with_its_data() {
         .await;
         api.send("PATCH", &format!("{path}/status"), &patch).await.unwrap();
     };
-    tokio::join!(stand.run(request.clone()), binding);
+    tokio::join!(fixture.run(request.clone()), binding);
 
-    let refused = stand.run(removing(&request)).await;
+    let refused = fixture.run(removing(&request)).await;
     let failure = need(&refused, "a", "east").error.as_ref().unwrap();
     assert_eq!(failure.reason, "WOULD_DELETE_DATA", "{failure:?}");
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
     let mut with_data = removing(&request);
     with_data.options.get_or_insert_default().delete_data = true;
-    assert_eq!(stand.run(with_data).await.summary.deleted_data_count, 1);
+    assert_eq!(fixture.run(with_data).await.summary.deleted_data_count, 1);
     assert_eq!(releases(east, &namespace).await, []);
 }

@@ -37,8 +37,8 @@ async fn rendered(cluster: &Cluster, namespace: &str) -> serde_json::Value {
     .unwrap()
 }
 
-async fn result(stand: &Stand, request: PlanRequest) -> (Change, String) {
-    let outcome = stand.run(request).await;
+async fn result(fixture: &HelmFixture, request: PlanRequest) -> (Change, String) {
+    let outcome = fixture.run(request).await;
     let need = need(&outcome, "a", "east");
     assert_eq!(need.outcome(), v1::Outcome::Succeeded, "{need:#?}");
     (need.change(), need.note.clone())
@@ -46,43 +46,43 @@ async fn result(stand: &Stand, request: PlanRequest) -> (Change, String) {
 
 async fn only_other_values_cause_an_upgrade(tool: Tool) {
     let _cores = heavy().await;
-    let stand = Stand::with_tool(tool).await;
+    let fixture = HelmFixture::with_tool(tool).await;
     let namespace = namespace_on_both("charts_values").await;
     let name = unique("values");
-    let east = stand.services.sandbox().east();
-    let url = stand.registry.push(&chart(&name)).await.unwrap();
+    let east = fixture.services.sandbox().east();
+    let url = fixture.registry.push(&chart(&name)).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     let upgrade = |values| upgrading(valued(&request, &[values]));
 
     let first = "colour: \"blue\\n{{ é }}\"\nsize: null\ntls: no\nnumbers: [1.0, 1e3, 0.10]\n\
                  sub: {a: null, id: 9007199254740993}";
-    assert_eq!(result(&stand, valued(&request, &[first])).await.0, Change::Created);
+    assert_eq!(result(&fixture, valued(&request, &[first])).await.0, Change::Created);
     let wanted =
         serde_json::json!({"colour": "blue\n{{ é }}", "tls": false, "numbers": [1, 1000, 0.1]});
     assert_eq!(rendered(east, &namespace).await, wanted);
     let equal = r#"{"sub": {"id": 9007199254740993, "a": null}, "numbers": [1, 1000, 0.1], "tls": false, "size": null,
                     "colour": "blue\n{{ é }}"}"#;
-    assert_eq!(result(&stand, upgrade(equal)).await.0, Change::Unchanged);
+    assert_eq!(result(&fixture, upgrade(equal)).await.0, Change::Unchanged);
 
-    let (change, note) = result(&stand, valued(&request, &["size: 2"])).await;
+    let (change, note) = result(&fixture, valued(&request, &["size: 2"])).await;
     assert!(
         change == Change::Unchanged
             && note.contains("other values; add `upgrade_dependencies: true`"),
         "{note}"
     );
     assert_eq!(
-        result(&stand, PlanRequest { dry_run: true, ..upgrade("size: 2") }).await.0,
+        result(&fixture, PlanRequest { dry_run: true, ..upgrade("size: 2") }).await.0,
         Change::Configured
     );
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
     let upgraded = (Change::Configured, format!("{name}-1.0.0 was upgraded to other values"));
-    assert_eq!(result(&stand, upgrade("size: 2")).await, upgraded);
+    assert_eq!(result(&fixture, upgrade("size: 2")).await, upgraded);
     assert_eq!(rendered(east, &namespace).await, serde_json::json!({"colour": "grey", "size": 2}));
-    assert_eq!(result(&stand, upgrade("")).await, upgraded);
+    assert_eq!(result(&fixture, upgrade("")).await, upgraded);
     assert_eq!(rendered(east, &namespace).await, serde_json::json!({"colour": "grey", "size": 1}));
-    assert_eq!(result(&stand, upgrade("")).await.0, Change::Unchanged);
+    assert_eq!(result(&fixture, upgrade("")).await.0, Change::Unchanged);
     assert_eq!(releases(east, &namespace).await.last(), Some(&one(&name, 3, "deployed")));
 }
 
@@ -101,43 +101,47 @@ async fn only_other_values_cause_an_upgrade_with_helm_4() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_kept").await;
     let name = unique("kept");
-    let east = stand.services.sandbox().east();
-    let url = stand.registry.push(&chart(&name)).await.unwrap();
-    stand.registry.push(&chart(&name).version("1.1.0")).await.unwrap();
+    let east = fixture.services.sandbox().east();
+    let url = fixture.registry.push(&chart(&name)).await.unwrap();
+    fixture.registry.push(&chart(&name).version("1.1.0")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let of = |version| upgrading(deploy(&design, &["east"], &[("m", &url, version)]));
-    assert_eq!(result(stand, of("1.0.0")).await.0, Change::Created);
+    assert_eq!(result(fixture, of("1.0.0")).await.0, Change::Created);
     let (path, _folder) = chart(&name).package().await.unwrap();
-    by_hand(stand, &namespace, &["upgrade", &name, &path.to_string_lossy(), "--set", "colour=red"])
-        .await;
+    by_hand(
+        fixture,
+        &namespace,
+        &["upgrade", &name, &path.to_string_lossy(), "--set", "colour=red"],
+    )
+    .await;
 
-    assert_eq!(result(stand, of("1.0.0")).await.0, Change::Unchanged);
-    assert_eq!(result(stand, of("1.1.0")).await.0, Change::Configured);
+    assert_eq!(result(fixture, of("1.0.0")).await.0, Change::Unchanged);
+    assert_eq!(result(fixture, of("1.1.0")).await.0, Change::Configured);
     assert_eq!(rendered(east, &namespace).await["colour"], "red");
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_keeps_its_values() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_theirs").await;
     let name = unique("theirs");
-    let url = stand.registry.push(&chart(&name)).await.unwrap();
-    install_as(stand, &chart(&name), &name, &namespace).await;
+    let url = fixture.registry.push(&chart(&name)).await.unwrap();
+    install_as(fixture, &chart(&name), &name, &namespace).await;
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
 
-    let (change, note) = result(stand, upgrading(valued(&request, &["size: 2"]))).await;
+    let (change, note) = result(fixture, upgrading(valued(&request, &["size: 2"]))).await;
 
     assert!(
         change == Change::Unchanged && note.ends_with("not changed to the registry's values"),
         "{note}"
     );
     assert_eq!(
-        releases(stand.services.sandbox().east(), &namespace).await,
+        releases(fixture.services.sandbox().east(), &namespace).await,
         [one(&name, 1, "deployed")]
     );
 }
@@ -145,15 +149,15 @@ async fn release_of_somebody_else_keeps_its_values() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn models_that_share_a_release_must_agree_on_its_values() {
-    let stand = Stand::shared().await;
+    let fixture = HelmFixture::shared().await;
     let namespace = namespace_on_both("charts_agree").await;
     let name = unique("agree");
-    let east = stand.services.sandbox().east();
-    let url = stand.registry.push(&chart(&name)).await.unwrap();
+    let east = fixture.services.sandbox().east();
+    let url = fixture.registry.push(&chart(&name)).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]).needs("n", "b", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, ""), ("n", &url, "")]);
     for values in [["size: 2", "size: 3"], ["", "size: 3"]] {
-        let (reason, message) = failure(&stand.run(valued(&request, &values)).await, "b");
+        let (reason, message) = failure(&fixture.run(valued(&request, &values)).await, "b");
         assert_eq!(reason, "CHART_CONFLICT");
         assert!(
             message.contains("components a and b") && message.contains("different values"),
@@ -162,7 +166,7 @@ async fn models_that_share_a_release_must_agree_on_its_values() {
     }
     assert_eq!(releases(east, &namespace).await, []);
     assert_eq!(
-        result(stand, valued(&request, &["{x: 1, z: 2}", "{z: 2, x: 1}"])).await.0,
+        result(fixture, valued(&request, &["{x: 1, z: 2}", "{z: 2, x: 1}"])).await.0,
         Change::Created
     );
 }
@@ -172,12 +176,12 @@ async fn models_that_share_a_release_must_agree_on_its_values() {
 async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
-    let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
+    let fixture = HelmFixture::with_telemetry(&watched(&folder).await, "trace").await;
     let namespace = namespace_on_both("charts_masked").await;
-    let url = stand.registry.push(&chart(&unique("masked"))).await.unwrap();
+    let url = fixture.registry.push(&chart(&unique("masked"))).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
-    let collector = stand.services.sandbox().collector();
+    let collector = fixture.services.sandbox().collector();
     let mut shown = Vec::new();
     for (request, masked) in [
         (valued(&request, &["fails: canary-of-template"]), Some("no [redacted] [redacted]")),
@@ -187,7 +191,7 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
         (request.clone(), Some("[redacted]")),
     ] {
         let parent = TraceParent::random();
-        let outcome = stand.traced(request, &parent).await;
+        let outcome = fixture.traced(request, &parent).await;
         let need = need(&outcome, "a", "east");
         assert_eq!(need.chart.as_ref().unwrap().values, "");
         assert_eq!(need.error.is_some(), masked.is_some(), "{need:#?}");
@@ -209,20 +213,20 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     }
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
     assert!(log.contains("mode 600 values.json"), "{log}");
-    for text in shown.into_iter().chain([log, stand.executor.log()]) {
+    for text in shown.into_iter().chain([log, fixture.executor.log()]) {
         assert!(!text.contains("canary"), "{text}");
     }
-    assert_eq!(stand.scratch(), Vec::<String>::new(), "nothing is left on disk");
+    assert_eq!(fixture.scratch(), Vec::<String>::new(), "nothing is left on disk");
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn command_installs_with_the_values_of_a_registry_file_and_prints_none() {
-    let stand = Stand::shared().await;
-    let east = stand.services.sandbox().east();
+    let fixture = HelmFixture::shared().await;
+    let east = fixture.services.sandbox().east();
     let (user, namespace) = User::of(east, "charts_command").await;
-    let url = stand.registry.push(&chart(&unique("command"))).await.unwrap();
-    user.write("authority.pem", stand.authority.certificate());
+    let url = fixture.registry.push(&chart(&unique("command"))).await.unwrap();
+    user.write("authority.pem", fixture.authority.certificate());
     user.write("design.yaml", &Design::new().needs("m", "a", &namespace, &[]).text());
     let registry = |values: &str| {
         let chart = format!("{{url: '{url}', values: {values}}}");

@@ -14,12 +14,14 @@ fn chart(name: &str, version: &str, data: &str) -> Chart {
     Chart::new(name).version(version).file("templates/settings.yaml", text)
 }
 
-async fn settings(stand: &Stand, namespace: &str) -> Option<serde_json::Value> {
-    Some(serde_json::json!(get(stand.services.sandbox().east(), namespace, "settings").await?.data))
+async fn settings(fixture: &HelmFixture, namespace: &str) -> Option<serde_json::Value> {
+    Some(serde_json::json!(
+        get(fixture.services.sandbox().east(), namespace, "settings").await?.data
+    ))
 }
 
-async fn change(stand: &Stand, request: PlanRequest) -> Change {
-    let outcome = stand.run(request).await;
+async fn change(fixture: &HelmFixture, request: PlanRequest) -> Change {
+    let outcome = fixture.run(request).await;
     let need = need(&outcome, "a", "east");
     assert_eq!(need.outcome(), v1::Outcome::Succeeded, "{need:#?}");
     need.change()
@@ -27,22 +29,22 @@ async fn change(stand: &Stand, request: PlanRequest) -> Change {
 
 async fn life_of_a_release(tool: Tool) {
     let _cores = heavy().await;
-    let stand = Stand::with_tool(tool).await;
+    let fixture = HelmFixture::with_tool(tool).await;
     let namespace = namespace_on_both("charts_life").await;
     let name = unique("life");
-    let east = stand.services.sandbox().east();
+    let east = fixture.services.sandbox().east();
     let group = format!("{}.example", unique("g"));
-    let url = stand
+    let url = fixture
         .registry
         .push(&chart(&name, "1.0.0", "{a: one}").widgets_of_the_release(&group))
         .await
         .unwrap();
-    stand
+    fixture
         .registry
         .push(&chart(&name, "1.1.0", "{a: two}").widgets_of_the_release(&group))
         .await
         .unwrap();
-    stand
+    fixture
         .registry
         .push(&chart(&name, "1.2.0", "{'no key': x}").widgets_of_the_release(&group))
         .await
@@ -50,35 +52,38 @@ async fn life_of_a_release(tool: Tool) {
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let of = |version| deploy(&design, &["east"], &[("m", &url, version)]);
 
-    assert_eq!(change(&stand, PlanRequest { dry_run: true, ..of("1.0.0") }).await, Change::Created);
+    assert_eq!(
+        change(&fixture, PlanRequest { dry_run: true, ..of("1.0.0") }).await,
+        Change::Created
+    );
     assert_eq!(releases(east, &namespace).await, []);
-    assert_eq!(change(&stand, of("1.0.0")).await, Change::Created);
-    assert_eq!(change(&stand, of("1.0.0")).await, Change::Unchanged);
-    assert_eq!(change(&stand, upgrading(of("1.0.0"))).await, Change::Unchanged);
+    assert_eq!(change(&fixture, of("1.0.0")).await, Change::Created);
+    assert_eq!(change(&fixture, of("1.0.0")).await, Change::Unchanged);
+    assert_eq!(change(&fixture, upgrading(of("1.0.0"))).await, Change::Unchanged);
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
-    assert_eq!(change(&stand, upgrading(of("1.1.0"))).await, Change::Configured);
-    assert_eq!(settings(&stand, &namespace).await, Some(serde_json::json!({"a": "two"})));
+    assert_eq!(change(&fixture, upgrading(of("1.1.0"))).await, Change::Configured);
+    assert_eq!(settings(&fixture, &namespace).await, Some(serde_json::json!({"a": "two"})));
 
-    let (reason, message) = failure(&stand.run(upgrading(of("1.2.0"))).await, "a");
+    let (reason, message) = failure(&fixture.run(upgrading(of("1.2.0"))).await, "a");
     assert_eq!(reason, "CHART_FAILED");
     assert!(
         message.contains("was not upgraded") && message.contains("a valid config key"),
         "{message}"
     );
-    let (_, message) = failure(&stand.run(of("1.1.0")).await, "a");
+    let (_, message) = failure(&fixture.run(of("1.1.0")).await, "a");
     assert!(
         message.contains("the last upgrade") && message.contains("a valid config key"),
         "{message}"
     );
-    assert_eq!(change(&stand, upgrading(of("1.1.0"))).await, Change::Configured);
+    assert_eq!(change(&fixture, upgrading(of("1.1.0"))).await, Change::Configured);
 
-    assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Removed);
+    assert_eq!(change(&fixture, removing(&of("1.1.0"))).await, Change::Removed);
     assert_eq!(
-        (releases(east, &namespace).await, settings(&stand, &namespace).await),
+        (releases(east, &namespace).await, settings(&fixture, &namespace).await),
         (vec![], None)
     );
-    assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Absent);
+    assert_eq!(change(&fixture, removing(&of("1.1.0"))).await, Change::Absent);
 }
 
 #[tokio::test]
@@ -99,10 +104,11 @@ async fn helm_4_installs_upgrades_and_removes_a_chart() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
     let _cores = heavy().await;
-    let mut three = Stand::with_tool(Tool::Helm3).await;
-    let four = Stand::shared().await;
+    let mut three = HelmFixture::with_tool(Tool::Helm3).await;
+    let four = HelmFixture::shared().await;
     // Both must trust the same registry, since the URL identifies the chart.
-    let trusting = Stand::executor(four.services, &three.folder, &four.authority).await.unwrap();
+    let trusting =
+        HelmFixture::executor(four.services, &three.folder, &four.authority).await.unwrap();
     three.executor = trusting.arg("--helm").arg(helm_of(Tool::Helm3).await).start().await.unwrap();
     let name = unique("both");
     let mut url = String::new();
@@ -133,20 +139,20 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_3_reports_what_is_in_the_way() {
-    let stand = Stand::with_tool(Tool::Helm3).await;
+    let fixture = HelmFixture::with_tool(Tool::Helm3).await;
     let namespace = namespace_on_both("charts_three").await;
     let pending = Chart::new(&unique("pending")).endless_hook();
-    let (mut child, _files) = install_by_hand(&stand, &pending, &namespace, &[]).await;
+    let (mut child, _files) = install_by_hand(&fixture, &pending, &namespace, &[]).await;
     child.kill().unwrap();
     child.wait().unwrap();
-    stand
+    fixture
         .run(client::deploy(
             Design::new().config_map("settings", &namespace, &[]).text(),
             &["east"],
         ))
         .await;
-    let pending = stand.registry.push(&pending).await.unwrap();
-    let taken = stand.registry.push(&chart(&unique("taken"), "1.0.0", "{}")).await.unwrap();
+    let pending = fixture.registry.push(&pending).await.unwrap();
+    let taken = fixture.registry.push(&chart(&unique("taken"), "1.0.0", "{}")).await.unwrap();
     let models =
         [("pending", pending.as_str(), ""), ("taken", &taken, ""), ("missing", &taken, "9.0.0")];
     for (model, wanted) in
@@ -154,7 +160,7 @@ async fn helm_3_reports_what_is_in_the_way() {
     {
         let design = Design::new().needs(model.0, model.0, &namespace, &[]);
         let (reason, message) =
-            failure(&stand.run(deploy(&design, &["east"], &[model])).await, model.0);
+            failure(&fixture.run(deploy(&design, &["east"], &[model])).await, model.0);
         assert_eq!(reason, wanted, "{message}");
     }
 }
@@ -172,13 +178,13 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
         std::fs::rename(new, folder.path().join("helm")).unwrap();
     };
     put("echo v3.15.4+gfa9efb0");
-    let stand = Stand::with_helm(folder.path().join("helm").to_str().unwrap()).await;
+    let fixture = HelmFixture::with_helm(folder.path().join("helm").to_str().unwrap()).await;
     let namespace = namespace_on_both("charts_old").await;
-    let url = stand.registry.push(&chart(&unique("old"), "1.0.0", "{}")).await.unwrap();
+    let url = fixture.registry.push(&chart(&unique("old"), "1.0.0", "{}")).await.unwrap();
     let request =
         deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     for request in [request.clone(), upgrading(request.clone())] {
-        let (reason, message) = failure(&stand.run(request).await, "a");
+        let (reason, message) = failure(&fixture.run(request).await, "a");
         assert_eq!(reason, "HELM_MISSING");
         assert!(
             message.ends_with("/helm is not helm 3.16 or newer: it is version 3.15"),
@@ -189,15 +195,15 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
 
     std::fs::remove_file(&log).unwrap();
     put(&format!("exec {} \"$@\"", helm_of(Tool::Helm3).await.display()));
-    assert_eq!(change(&stand, request.clone()).await, Change::Created);
-    assert_eq!(change(&stand, request).await, Change::Unchanged);
+    assert_eq!(change(&fixture, request.clone()).await, Change::Created);
+    assert_eq!(change(&fixture, request).await, Change::Unchanged);
     assert_eq!(std::fs::read_to_string(&log).unwrap().matches("version").count(), 1);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn helm_4_installs_and_upgrades_a_chart_that_repeats_a_variable() {
-    let stand = Stand::with_tool(Tool::Helm).await;
+    let fixture = HelmFixture::with_tool(Tool::Helm).await;
     let namespace = namespace_on_both("charts_lax").await;
     let name = unique("lax");
     let pod = "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: 'lax-{{ .Chart.Version \
@@ -205,13 +211,13 @@ async fn helm_4_installs_and_upgrades_a_chart_that_repeats_a_variable() {
                value: a}, {name: A, value: b}]}]}}\n";
     let design = Design::new().needs("m", "a", &namespace, &[]);
     for (version, expected) in [("1.0.0", Change::Created), ("1.1.0", Change::Configured)] {
-        let url = stand
+        let url = fixture
             .registry
             .push(&chart(&name, version, "{a: one}").file("templates/lax.yaml", pod))
             .await
             .unwrap();
         assert_eq!(
-            change(&stand, upgrading(deploy(&design, &["east"], &[("m", &url, version)]))).await,
+            change(&fixture, upgrading(deploy(&design, &["east"], &[("m", &url, version)]))).await,
             expected
         );
     }

@@ -79,10 +79,10 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
         assert!(has_ownership_metadata(&team, "ConfigMap", "settings").await);
         let undeploy = format!("switchyard undeploy {} --keep-objects {input}", team.id);
 
-        let mut going = team.user.on_terminal(&undeploy).await;
-        assert!(going.until("[y/N]").await.contains("1 to disown"));
-        going.types("y\n").await;
-        going.end().await.ends(0, &["1 disowned"]);
+        let mut running = team.user.on_terminal(&undeploy).await;
+        assert!(running.until("[y/N]").await.contains("1 to disown"));
+        running.types("y\n").await;
+        running.end().await.ends(0, &["1 disowned"]);
 
         assert!(!has_ownership_metadata(&team, "ConfigMap", "settings").await);
         assert_eq!(

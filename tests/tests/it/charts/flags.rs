@@ -56,9 +56,9 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
         (format!("{repository} {login} --verify"), 2, "provenance"),
         (format!("{repository} --username me"), 2, "--password-stdin"),
     ] {
-        let ran =
+        let output =
             user.run(&format!("{RENDER} --helm ./logging --ca-file ca.pem {flags} 2>&1")).await;
-        assert!(!ran.ends(code, &[wanted]).out.contains("canary"), "{}", ran.out);
+        assert!(!output.ends(code, &[wanted]).out.contains("canary"), "{}", output.out);
     }
     user.run(&format!("{RENDER} -f {manifest}")).await.ends(2, &[]).notes(&["certificate"]);
     let arguments = user.run("cat arguments").await;
@@ -185,9 +185,9 @@ async fn dependency_in_a_private_registry_gets_the_authority_and_the_login() {
         user.chart(&[("Chart.yaml", &about)]);
 
         let flags = "--dependency-update --ca-file ca.pem --username me --password-file password";
-        let ran = user.run(&format!("{RENDER} --helm ./logging --chart chart {flags}")).await;
+        let output = user.run(&format!("{RENDER} --helm ./logging --chart chart {flags}")).await;
 
-        ran.ends(0, &["of the library"]);
+        output.ends(0, &["of the library"]);
         assert!(!user.run("cat arguments").await.out.contains("canary"));
     }
 }

@@ -452,11 +452,11 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
         team.id
     );
     let is_list = |seen: &Seen| seen.path.ends_with("/customresourcedefinitions");
-    let (ran, ()) = tokio::join!(team.user.run(&line), async {
+    let (output, ()) = tokio::join!(team.user.run(&line), async {
         proxy.wait_for(1, is_list).await.unwrap();
         team.user.write("go", "");
     });
-    ran.ends(0, &["2 unchanged"]);
+    output.ends(0, &["2 unchanged"]);
     assert_eq!(proxy.count(is_list), 1);
     assert_eq!(proxy.count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 
@@ -493,11 +493,11 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
     let gate = Gate::shut();
     let began = team.user.folder.path().join("began");
     proxy.add(Rule::get("/replicationcontrollers", Fault::Hold(gate.clone())));
-    let (ran, ()) = tokio::join!(team.user.run(&line), async {
+    let (output, ()) = tokio::join!(team.user.run(&line), async {
         eventually("helm to begin", async || began.exists()).await;
         gate.open();
     });
-    ran.ends(0, &["1 to create"]);
+    output.ends(0, &["1 to create"]);
 
     std::fs::remove_file(&began).unwrap();
     let kubeconfig = std::fs::read_to_string(team.user.folder.path().join(".kube/config")).unwrap();

@@ -10,7 +10,7 @@ use switchyard_tests::{
         control_planes::heavy,
         controllers::end_job,
         objects::{text, with},
-        random::Dice,
+        random::Rng,
         seeds::seeds,
         user::User,
         wait::LIMIT,
@@ -63,12 +63,12 @@ fn object(name: &str, is_job: bool, annotations: Value) -> String {
     .to_string()
 }
 
-fn hook(dice: &mut Dice, name: &str, events: &[&str], is_job: bool) -> String {
+fn hook(rng: &mut Rng, name: &str, events: &[&str], is_job: bool) -> String {
     let mut annotations = json!({"helm.sh/hook": events.join(",")});
-    if dice.percent(70) {
-        annotations["helm.sh/hook-weight"] = (*dice.one_of(&["-10", "-1", "0", "2", "10"])).into();
+    if rng.percent(70) {
+        annotations["helm.sh/hook-weight"] = (*rng.one_of(&["-10", "-1", "0", "2", "10"])).into();
     }
-    if let Some(policy) = Some(*dice.one_of(&POLICIES)).filter(|policy| !policy.is_empty()) {
+    if let Some(policy) = Some(*rng.one_of(&POLICIES)).filter(|policy| !policy.is_empty()) {
         annotations["helm.sh/hook-delete-policy"] = policy.into();
     }
     object(name, is_job, annotations)
@@ -76,28 +76,28 @@ fn hook(dice: &mut Dice, name: &str, events: &[&str], is_job: bool) -> String {
 
 /// Returns templates with two hooks for each event at least. Version 1 has an object that the
 /// others lack, and a hook of version 3 fails.
-fn templates(dice: &mut Dice) -> Vec<(String, String)> {
+fn templates(rng: &mut Rng) -> Vec<(String, String)> {
     let only_in = |version: u8, text: String| {
         format!("{{{{ if eq (int .Values.version) {version} }}}}\n{text}\n{{{{ end }}}}")
     };
-    let event = *dice.one_of(&["pre-upgrade", "post-upgrade"]);
+    let event = *rng.one_of(&["pre-upgrade", "post-upgrade"]);
     let mut texts = vec![
         object("app", false, json!({})),
         only_in(1, object("dropped", false, json!({}))),
-        only_in(3, hook(dice, "hook-m-fails", &[event], true)),
+        only_in(3, hook(rng, "hook-m-fails", &[event], true)),
     ];
     for (number, event) in EVENTS.iter().enumerate() {
         let mut events: Vec<_> = EVENTS
             .iter()
-            .filter(|_| dice.percent(15))
+            .filter(|_| rng.percent(15))
             .chain([event, &EVENTS[(number + 1) % 9]])
             .copied()
             .collect();
         events.sort_unstable();
         events.dedup();
-        let name = format!("hook-{}{number}", dice.one_of(&["a", "z"]));
-        let is_job = dice.percent(35);
-        texts.push(hook(dice, &name, &events, is_job));
+        let name = format!("hook-{}{number}", rng.one_of(&["a", "z"]));
+        let is_job = rng.percent(35);
+        texts.push(hook(rng, &name, &events, is_job));
     }
     texts
         .into_iter()
@@ -163,7 +163,7 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
     for seed in seeds {
         let user = User::new(&control_plane.kubeconfig().to_string());
         user.install(if seed % 2 == 0 { Tool::Helm } else { Tool::Helm3 }, "helm").await;
-        let templates = templates(&mut Dice(seed));
+        let templates = templates(&mut Rng(seed));
         user.chart(&templates.iter().map(|(name, text)| (&**name, &**text)).collect::<Vec<_>>());
         let namespace = format!("seed-{seed}");
         let mut first = String::new();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    harness::{control_planes::heavy, objects::text, random::Dice, seeds::seeds, user::User},
+    harness::{control_planes::heavy, objects::text, random::Rng, seeds::seeds, user::User},
     sandbox::{Cluster, ControlPlane, Tool},
 };
 
@@ -51,7 +51,7 @@ fn config_map(name: &str, metadata: &str, value: &str) -> String {
 }
 
 /// Returns the templates that all versions of a chart have.
-fn templates(dice: &mut Dice) -> Vec<String> {
+fn templates(rng: &mut Rng) -> Vec<String> {
     let keep = "  annotations: {helm.sh/resource-policy: keep}\n";
     let first = r#"dig "data" "value" (include "version" .) (lookup "v1" "ConfigMap" .Release.Namespace "first")"#;
     let mut templates = vec![
@@ -64,7 +64,7 @@ fn templates(dice: &mut Dice) -> Vec<String> {
         when(".Release.IsInstall", &config_map("dropped-and-kept", keep, "1")),
         when(".Values.claim", &config_map("claim", "", "1")),
     ];
-    templates.retain(|_| dice.percent(75));
+    templates.retain(|_| rng.percent(75));
     templates.push(config_map(
         "app",
         "",
@@ -73,22 +73,22 @@ fn templates(dice: &mut Dice) -> Vec<String> {
     templates
 }
 
-fn life(dice: &mut Dice) -> Vec<Step> {
+fn life(rng: &mut Rng) -> Vec<Step> {
     let mut steps = Vec::new();
     let install = |flags: &str| {
         let values = "--set mode=installed,claim=true";
         Step::new(&format!("install shop chart {values} {flags}"), &format!("{DEPLOY} {values}"))
     };
-    if dice.percent(60) {
+    if rng.percent(60) {
         steps.push(Step {
-            failing_hook: Some(*dice.one_of(&["pre-install", "post-install"])),
+            failing_hook: Some(*rng.one_of(&["pre-install", "post-install"])),
             ..install("")
         });
     }
     steps.push(install(if steps.is_empty() { "" } else { "--replace" }));
     for number in 0..3 {
         let set = format!("--set mode=m{number}");
-        let (theirs, ours) = match dice.below(4) {
+        let (theirs, ours) = match rng.below(4) {
             0 => (String::new(), "--reuse-values".to_owned()),
             1 => ("--reset-values".to_owned(), "--reset-values".to_owned()),
             2 => (format!("--reuse-values {set}"), format!("--reuse-values {set}")),
@@ -98,10 +98,10 @@ fn life(dice: &mut Dice) -> Vec<Step> {
             Step::new(&format!("upgrade shop chart {theirs}"), &format!("{DEPLOY} {ours}"));
         // Helm would uninstall only the objects of a failed version, and forget those that it
         // lacks.
-        let fails = number < 2 && dice.percent(35);
+        let fails = number < 2 && rng.percent(35);
         steps.push(Step { failing_hook: fails.then_some("pre-upgrade"), ..upgrade });
     }
-    if dice.percent(60) {
+    if rng.percent(60) {
         let upgrade = Step::new("upgrade shop chart", &format!("{DEPLOY} --reuse-values --atomic"));
         steps.push(Step { is_contested: true, ..upgrade });
     }
@@ -151,9 +151,9 @@ async fn objects(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Value> 
 async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed: u64) {
     let user = User::new(&control_plane.kubeconfig().to_string());
     user.install(if seed.is_multiple_of(2) { Tool::Helm } else { Tool::Helm3 }, "helm").await;
-    let mut dice = Dice(seed);
-    let templates = templates(&mut dice);
-    let steps = life(&mut dice);
+    let mut rng = Rng(seed);
+    let templates = templates(&mut rng);
+    let steps = life(&mut rng);
     let namespace = format!("life-{seed}");
     user.chart(&[("templates/all.yaml", &config_map("contested", "", r#""theirs""#))]);
     for context in ["theirs", "ours"] {

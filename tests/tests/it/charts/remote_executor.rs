@@ -8,7 +8,7 @@ use switchyard_tests::{
         clusters::{east_and_west, scripted},
         manifests::config_map,
         team::Team,
-        user::{Ran, User},
+        user::{CommandOutput, User},
     },
     programs::{Program, Running},
     sandbox::Tool,
@@ -46,11 +46,11 @@ impl Remote {
         Self { executor: serve(&team.user).await, team, context }
     }
 
-    async fn run(&self, arguments: &str) -> Ran {
+    async fn run(&self, arguments: &str) -> CommandOutput {
         self.run_with("none", arguments).await
     }
 
-    async fn run_with(&self, kubeconfig: &str, arguments: &str) -> Ran {
+    async fn run_with(&self, kubeconfig: &str, arguments: &str) -> CommandOutput {
         let Self { team: Team { user, id, .. }, executor, context } = self;
         let address = executor.address();
         user.run(&format!(

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use switchyard_tests::{
     harness::{
         console::{all_pages, visit},
-        random::Dice,
+        random::Rng,
         seeds::seeds,
         team::Team,
     },
@@ -32,14 +32,14 @@ struct Version {
     secrets: Vec<String>,
 }
 
-fn random_secret(dice: &mut Dice, length: usize) -> String {
+fn random_secret(rng: &mut Rng, length: usize) -> String {
     let letters = b"ABCDEFGHJKLMNPQRSTUVWXYZabcdefghjkmnpqrstuvwxyz23456789";
-    let rest = (2..length).map(|_| char::from(*dice.one_of(letters)));
+    let rest = (2..length).map(|_| char::from(*rng.one_of(letters)));
     "Xk".chars().chain(rest).collect()
 }
 
 impl Version {
-    fn draw(dice: &mut Dice) -> Self {
+    fn draw(rng: &mut Rng) -> Self {
         let mut version = Self::default();
         version.keys.insert("port".into(), ORDINARY[1].into());
         version.settings.insert("plain".into(), ORDINARY.join(" ").into());
@@ -47,17 +47,17 @@ impl Version {
 
         for number in 0..6 {
             let key = format!("key{number}");
-            let is_in_file = dice.percent(50);
+            let is_in_file = rng.percent(50);
             let shortest = if is_in_file { 8 } else { 6 };
-            let length = shortest + dice.below(4) * dice.below(8);
-            let secret = random_secret(dice, length);
+            let length = shortest + rng.below(4) * rng.below(8);
+            let secret = random_secret(rng, length);
 
             let place = if is_in_file { &mut version.file } else { &mut version.keys };
             place.insert(key.clone(), secret.clone().into());
             let repeated =
-                dice.one_of(&["", "#", "cli -a # ping", "--auth=#"]).replace('#', &secret);
+                rng.one_of(&["", "#", "cli -a # ping", "--auth=#"]).replace('#', &secret);
             version.settings.insert(key, repeated.into());
-            if dice.percent(50) {
+            if rng.percent(50) {
                 version.notes.push(secret.clone());
             }
             version.secrets.push(secret);
@@ -88,7 +88,7 @@ fn misplaced(secret: &str) -> String {
 }
 
 async fn play(seed: u64) {
-    let dice = &mut Dice(seed);
+    let rng = &mut Rng(seed);
     let team = Team::scripted("planted").await.with_helm(Tool::Helm).await;
     let id = &team.id;
     let user = &team.user;
@@ -105,8 +105,8 @@ async fn play(seed: u64) {
     user.write("switchyard.yaml", &project.to_string());
 
     // One value begins in the ConfigMap, and has moved into the Secret in the second version.
-    let [moved, of_variable, in_wrong_place] = [(); 3].map(|()| random_secret(dice, 14));
-    let mut versions = [Version::draw(dice), Version::draw(dice)];
+    let [moved, of_variable, in_wrong_place] = [(); 3].map(|()| random_secret(rng, 14));
+    let mut versions = [Version::draw(rng), Version::draw(rng)];
     versions[0].settings.insert("moved".into(), moved.clone().into());
     versions[1].keys.insert("moved".into(), moved.clone().into());
     versions[1].secrets.push(moved);
@@ -133,14 +133,19 @@ async fn play(seed: u64) {
             (format!("status {id}"), 0),
             ("render other -f wrong.yaml".into(), 0),
         ] {
-            let ran = user.run(&format!("API_TOKEN={of_variable} switchyard {arguments}")).await;
-            ran.ends(code, &[]);
-            shown += &checked(&secrets, &format!("seed {seed}: {arguments}"), ran.out + &ran.err);
+            let finished =
+                user.run(&format!("API_TOKEN={of_variable} switchyard {arguments}")).await;
+            finished.ends(code, &[]);
+            shown += &checked(
+                &secrets,
+                &format!("seed {seed}: {arguments}"),
+                finished.out + &finished.err,
+            );
         }
     }
     for arguments in [format!("rollback {id} --dry-run"), "diff other -f wrong.yaml".into()] {
-        let ran = user.run(&format!("switchyard {arguments}")).await;
-        checked(&secrets, &format!("seed {seed}: {arguments}"), ran.out + &ran.err);
+        let finished = user.run(&format!("switchyard {arguments}")).await;
+        checked(&secrets, &format!("seed {seed}: {arguments}"), finished.out + &finished.err);
     }
 
     let (_console, visitor) = visit(user, &format!("-n {id}")).await;

@@ -78,8 +78,8 @@ async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
         ("get notes".into(), 0, "Say [redacted]"),
         ("rollback -y --show-diff".into(), 0, "a secret value differs"),
     ] {
-        let ran = team.run(&arguments).await;
-        assert_masked(&(ran.ends(code, &[wanted]).out.clone() + &ran.err));
+        let output = team.run(&arguments).await;
+        assert_masked(&(output.ends(code, &[wanted]).out.clone() + &output.err));
     }
 
     // The API server quotes what it refuses.

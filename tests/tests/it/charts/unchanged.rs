@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     chart::widget_crd,
-    harness::{manifests::config_map, random::Dice, seeds::seeds, team::Team},
+    harness::{manifests::config_map, random::Rng, seeds::seeds, team::Team},
     sandbox::Tool,
 };
 
@@ -149,25 +149,25 @@ impl Watched {
 }
 
 async fn play(seed: u64) {
-    let dice = &mut Dice(seed);
-    let mut helm = *dice.one_of(&[Tool::Helm, Tool::Helm3]);
+    let rng = &mut Rng(seed);
+    let mut helm = *rng.one_of(&[Tool::Helm, Tool::Helm3]);
     let watched = Watched::new(&format!("unchanged-{seed}"), helm).await;
     let cluster = watched.0.scripted_cluster();
     let metadata = json!({"name": "outside", "namespace": "default"});
     cluster.create(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
 
-    let place = *dice.one_of(&PLACES);
-    let mut expression = *dice.one_of(&STEADY);
+    let place = *rng.one_of(&PLACES);
+    let mut expression = *rng.one_of(&STEADY);
     let mut mode = 0;
     let mut told = format!("seed {seed}, {place:?}");
 
-    let drawn = *dice.one_of(&[Change::Value, Change::Crd, Change::HelmVersion]);
+    let drawn = *rng.one_of(&[Change::Value, Change::Crd, Change::HelmVersion]);
     let changes = [Change::Value, Change::Nothing, drawn, Change::Expression, Change::Nothing];
     for (step, change) in changes.into_iter().enumerate() {
         match change {
             Change::Nothing => {}
             Change::Value => mode += 1,
-            Change::Expression => expression = *dice.one_of(&VARYING),
+            Change::Expression => expression = *rng.one_of(&VARYING),
             Change::Crd => _ = cluster.create(&widget_crd("drawn.example")),
             Change::HelmVersion => {
                 helm = if helm == Tool::Helm { Tool::Helm3 } else { Tool::Helm };

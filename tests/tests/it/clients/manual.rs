@@ -9,7 +9,7 @@ use switchyard_tests::{
     fleet::with_term,
     harness::{
         repository::{examples, read, root},
-        serve::Served,
+        serve::ServeFixture,
     },
     prerequisites::Prerequisite,
     relay::Relay,
@@ -45,7 +45,7 @@ async fn python_program_deploys_again_if_the_executor_has_forgotten_its_run() {
 /// Returns the program's output.
 async fn survives_a_kill(language: &str, file: &str, in_script: &str, flags: &[&str]) -> String {
     tokio::task::spawn_blocking(suite::wait).await.unwrap();
-    let served = Served::prepare(ScriptedCluster::new).await;
+    let served = ServeFixture::prepare(ScriptedCluster::new).await;
     let adapter = Adapter::prepare().start().await.unwrap();
     let address = format!("    host: 127.0.0.1\n    port: {}\nmodels:", adapter.address().port());
     let registry = read("tests/examples/registry.yaml").replace("models:", &address);

@@ -12,18 +12,18 @@ use switchyard_tests::{
         control_planes::heavy,
         objects::config_map,
         outcomes::{assert_applied, failure, unusable},
-        stage::Stage,
-        wait::{RUNS_OUT_MS, eventually, within},
+        testbed::Testbed,
+        wait::{SHORT_TIMEOUT_MS, eventually, within},
     },
     plan::Draft,
     sandbox::{ControlPlane, Credential, Kubeconfig, Sandbox},
 };
 
 /// Adds many objects, each as an independent component.
-fn many(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
+fn many(testbed: &Testbed, clusters: &[&str], number: usize) -> Draft {
     (0..number).fold(Draft::on(clusters), |draft, number| {
         let name = format!("map-{number}");
-        draft.apply(&name, &[], &stage.config_map(&name))
+        draft.apply(&name, &[], &testbed.config_map(&name))
     })
 }
 
@@ -43,28 +43,28 @@ fn outcomes_on(outcome: &client::Outcome, cluster: &str) -> BTreeMap<i32, usize>
 /// applied.
 #[tokio::test(start_paused = true)]
 async fn failed_on_one_cluster_is_failed_and_says_where() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let denied = Canned::refusal(
         403,
         "Forbidden",
         "configmaps \"first\" is forbidden: not here",
         serde_json::Value::Null,
     );
-    stage.west.add(Rule::patch("/first", Fault::Respond(denied)));
+    testbed.west.add(Rule::patch("/first", Fault::Respond(denied)));
     let draft = Draft::on(&["east", "west"])
-        .apply("first", &[], &stage.config_map("first"))
-        .apply("second", &["first"], &stage.config_map("second"))
-        .apply("third", &["second"], &stage.config_map("third"))
-        .apply("other", &[], &stage.config_map("other"));
+        .apply("first", &[], &testbed.config_map("first"))
+        .apply("second", &["first"], &testbed.config_map("second"))
+        .apply("third", &["second"], &testbed.config_map("third"))
+        .apply("other", &[], &testbed.config_map("other"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_eq!(outcome.outcomes()["first"], Outcome::Failed);
     assert_eq!(outcome.target("first", "east").unwrap().outcome(), Outcome::Succeeded);
     assert!(failure(&outcome, "first", "west").message.contains("not here"));
     for name in ["second", "third"] {
         assert_eq!(outcome.outcomes()[name], Outcome::Withheld);
-        assert_eq!(stage.east.applies(name) + stage.west.applies(name), 0);
+        assert_eq!(testbed.east.applies(name) + testbed.west.applies(name), 0);
     }
     let withheld = outcome.result("third").unwrap().withheld.clone().unwrap();
     assert_eq!(
@@ -80,22 +80,22 @@ async fn failed_on_one_cluster_is_failed_and_says_where() {
 /// One API server under two names is refused, since it would be written twice.
 #[tokio::test(start_paused = true)]
 async fn one_api_server_under_two_names_is_refused() {
-    let stage = Stage::in_memory().await;
-    let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
-    let same = stage.east.kubeconfig().to_string();
+    let testbed = Testbed::in_memory().await;
+    let draft = Draft::on(&["east", "west"]).apply("map", &[], &testbed.config_map("map"));
+    let same = testbed.east.kubeconfig().to_string();
 
     let access = vec![client::kubeconfig("east", same.clone()), client::kubeconfig("west", same)];
-    let status = stage.try_run(&draft, access).await.unwrap_err();
+    let status = testbed.try_run(&draft, access).await.unwrap_err();
 
     let unusable = unusable(&status);
     assert!(unusable["west"].contains("same API server as cluster east"), "{unusable:?}");
-    assert_eq!(stage.east.count(Seen::is_write), 0);
+    assert_eq!(testbed.east.count(Seen::is_write), 0);
 }
 
 /// All unusable clusters are named in one error, each with its own reason, and none is touched.
 #[tokio::test]
 async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
-    let stage = Stage::set("all-bad").await;
+    let testbed = Testbed::real("all-bad").await;
     let west = Sandbox::shared().await.unwrap().west();
     let gone = Proxy::before(west).await.unwrap();
     gone.close();
@@ -126,12 +126,12 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     ];
     let mut names: Vec<_> = bad.iter().map(|(name, ..)| *name).collect();
     names.push("east");
-    let draft = Draft::on(&names).apply("map", &[], &stage.config_map("map"));
+    let draft = Draft::on(&names).apply("map", &[], &testbed.config_map("map"));
     let mut access: Vec<_> =
         bad.iter().map(|(name, text, _)| client::kubeconfig(name, text.clone())).collect();
-    access.push(client::kubeconfig("east", stage.east.kubeconfig().to_string()));
+    access.push(client::kubeconfig("east", testbed.east.kubeconfig().to_string()));
 
-    let status = stage.try_run(&draft, access).await.unwrap_err();
+    let status = testbed.try_run(&draft, access).await.unwrap_err();
 
     let unusable = unusable(&status);
     assert_eq!(unusable.len(), bad.len(), "{unusable:?}");
@@ -139,44 +139,45 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
         assert!(unusable[*name].to_lowercase().contains(text), "{name}: {}", unusable[*name]);
         assert!(status.message().contains(name));
     }
-    assert_eq!(stage.east.count(Seen::is_write), 0);
-    assert_eq!(stage.object("v1/configmaps", "map").await, None);
+    assert_eq!(testbed.east.count(Seen::is_write), 0);
+    assert_eq!(testbed.object("v1/configmaps", "map").await, None);
 }
 
 /// Clusters that do not answer are waited for in parallel, and not for long.
 #[tokio::test(start_paused = true)]
 async fn clusters_that_say_nothing_are_waited_for_together() {
-    let stage = Stage::in_memory().await;
-    stage.west.mute();
-    let others = [stage.another_proxy(&stage.west), stage.another_proxy(&stage.west)];
+    let testbed = Testbed::in_memory().await;
+    testbed.west.mute();
+    let others = [testbed.another_proxy(&testbed.west), testbed.another_proxy(&testbed.west)];
     others.iter().for_each(Proxy::mute);
-    let draft = Draft::on(&["east", "west", "b", "c"]).apply("map", &[], &stage.config_map("map"));
-    let mut access = stage.access();
+    let draft =
+        Draft::on(&["east", "west", "b", "c"]).apply("map", &[], &testbed.config_map("map"));
+    let mut access = testbed.access();
     access.push(client::kubeconfig("b", others[0].kubeconfig().to_string()));
     access.push(client::kubeconfig("c", others[1].kubeconfig().to_string()));
 
     let dialled = async {
-        let mute = [&stage.west, &others[0], &others[1]];
+        let mute = [&testbed.west, &others[0], &others[1]];
         eventually("all to be dialled", async || mute.iter().all(|proxy| proxy.dials() > 0)).await;
         mute.map(Proxy::abandoned)
     };
 
-    let (refused, abandoned) = tokio::join!(stage.try_run(&draft, access), dialled);
+    let (refused, abandoned) = tokio::join!(testbed.try_run(&draft, access), dialled);
 
     assert_eq!(abandoned, [0; 3], "all are dialled before one is given up");
     let status = refused.unwrap_err();
     let unusable = unusable(&status);
     assert_eq!(unusable.keys().collect::<Vec<_>>(), ["b", "c", "west"]);
     assert!(unusable["west"].contains("no connection within"), "{unusable:?}");
-    assert_eq!(stage.east.count(Seen::is_write), 0);
+    assert_eq!(testbed.east.count(Seen::is_write), 0);
 }
 
 /// Kubeconfigs that kubectl accepts are accepted: with a server name for TLS, and with wrapped
 /// authority data.
 #[tokio::test]
 async fn a_server_name_and_wrapped_authority_data_are_honoured() {
-    let stage = Stage::on_loopback().await;
-    let text = stage.east.kubeconfig().to_string();
+    let testbed = Testbed::on_loopback().await;
+    let text = testbed.east.kubeconfig().to_string();
     let wrapped: String = text
         .lines()
         .map(|line| match line.split_once("certificate-authority-data: ") {
@@ -195,9 +196,9 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
             }
         })
         .collect();
-    let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
+    let draft = Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map"));
 
-    let outcome = stage.try_run(&draft, vec![client::kubeconfig("east", wrapped)]).await.unwrap();
+    let outcome = testbed.try_run(&draft, vec![client::kubeconfig("east", wrapped)]).await.unwrap();
 
     assert_eq!(outcome.outcomes()["map"], Outcome::Succeeded);
 }
@@ -205,21 +206,21 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
 /// If a cluster goes away during a run, its remaining steps fail; the run goes on to its summary.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_goes_away_costs_its_own_part_only() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)).after(3));
+    testbed.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)).after(3));
     let names: Vec<_> = (0..10).map(|number| format!("map-{number}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let draft = many(&stage, &["east", "west"], 10)
-        .step_timeout(RUNS_OUT_MS)
+    let draft = many(&testbed, &["east", "west"], 10)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .options(|options| options.max_in_flight = 1)
-        .apply("dependent", &names, &stage.config_map("dependent"))
-        .apply("alone", &[], &stage.config_map("alone"));
+        .apply("dependent", &names, &testbed.config_map("dependent"))
+        .apply("alone", &[], &testbed.config_map("alone"));
 
-    let (outcome, ()) = tokio::join!(stage.run(&draft), async {
-        stage.west.wait_for(4, Seen::is_write).await.unwrap();
-        stage.west.close();
-        stage.west.cut();
+    let (outcome, ()) = tokio::join!(testbed.run(&draft), async {
+        testbed.west.wait_for(4, Seen::is_write).await.unwrap();
+        testbed.west.close();
+        testbed.west.cut();
     });
 
     let east = outcomes_on(&outcome, "east");
@@ -242,10 +243,10 @@ async fn a_cluster_that_goes_away_costs_its_own_part_only() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_cluster_does_not_hold_up_the_others() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
-    let draft = many(&stage, &["east", "west"], 100);
+    testbed.west.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
+    let draft = many(&testbed, &["east", "west"], 100);
 
     let of = |cluster: &str, outcome: &client::Outcome| {
         let target = Some(target_result::Target::Cluster(cluster.to_owned()));
@@ -259,7 +260,7 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
             assert_eq!(of("west", reported), 0);
         }
     };
-    let outcome = stage.run_watched(&draft, east_first).await;
+    let outcome = testbed.run_watched(&draft, east_first).await;
 
     assert_eq!((of("east", &outcome), of("west", &outcome)), (100, 100));
 }
@@ -268,20 +269,20 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
 /// sent have failed.
 #[tokio::test(start_paused = true)]
 async fn a_dead_cluster_is_dialled_a_few_times_only() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)));
-    let draft = many(&stage, &["east", "west"], 100)
-        .step_timeout(RUNS_OUT_MS)
+    testbed.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)));
+    let draft = many(&testbed, &["east", "west"], 100)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .options(|options| options.max_in_flight = 10);
 
     let began = tokio::time::Instant::now();
-    let (outcome, sent) = tokio::join!(stage.run(&draft), async {
-        stage.west.wait_for(10, Seen::is_write).await.unwrap();
-        stage.west.slam();
-        let sent = stage.west.count(Seen::is_write);
-        stage.west.forget();
-        stage.west.cut();
+    let (outcome, sent) = tokio::join!(testbed.run(&draft), async {
+        testbed.west.wait_for(10, Seen::is_write).await.unwrap();
+        testbed.west.slam();
+        let sent = testbed.west.count(Seen::is_write);
+        testbed.west.forget();
+        testbed.west.cut();
         sent
     });
 
@@ -297,9 +298,9 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
     );
     // A few at first, and then one every two seconds.
     assert!(
-        stage.west.dials() as u64 <= 7 + began.elapsed().as_secs() / 2,
+        testbed.west.dials() as u64 <= 7 + began.elapsed().as_secs() / 2,
         "{} dials",
-        stage.west.dials()
+        testbed.west.dials()
     );
 }
 
@@ -308,7 +309,7 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_restarts_costs_nothing() {
     let _cores = heavy().await;
-    let stage = Stage::set("restarts").await;
+    let testbed = Testbed::real("restarts").await;
     let control_plane = ControlPlane::builder().cluster("main").start().await.unwrap();
     let cluster = control_plane.first();
     let draft = (0..60).fold(
@@ -319,7 +320,7 @@ async fn an_api_server_that_restarts_costs_nothing() {
         },
     );
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
-    let mut execution = stage.client.execute(draft.seal(), access).await.unwrap();
+    let mut execution = testbed.client.execute(draft.seal(), access).await.unwrap();
     let mut outcome = client::Outcome::default();
     while outcome.results.is_empty() {
         outcome.take(execution.next().await.unwrap().unwrap());
@@ -340,7 +341,7 @@ async fn an_api_server_that_restarts_costs_nothing() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     let _cores = heavy().await;
-    let stage = Stage::set("goaway").await;
+    let testbed = Testbed::real("goaway").await;
     let control_plane =
         ControlPlane::builder().flag("--goaway-chance=0.02").audit().start().await.unwrap();
     let cluster = control_plane.first();
@@ -350,7 +351,7 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     });
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
 
-    let outcome = stage.try_run(&draft, access).await.unwrap();
+    let outcome = testbed.try_run(&draft, access).await.unwrap();
 
     assert_eq!(outcome.summary.counts["succeeded"], 400, "{:?}", outcome.summary.counts);
     let changes: std::collections::BTreeSet<_> =
@@ -361,12 +362,12 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
 /// Credentials that expire during a run are reported as such, with one request per component.
 #[tokio::test(start_paused = true)]
 async fn credentials_that_expire_are_named_and_not_tried_again() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let unauthorised = Canned::recorded("token is unknown");
-    stage.west.add(Rule::any("/configmaps/", Fault::Respond(unauthorised)).after(2));
-    let draft = many(&stage, &["east", "west"], 6).options(|options| options.max_in_flight = 1);
+    testbed.west.add(Rule::any("/configmaps/", Fault::Respond(unauthorised)).after(2));
+    let draft = many(&testbed, &["east", "west"], 6).options(|options| options.max_in_flight = 1);
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     let west = outcomes_on(&outcome, "west");
     assert_eq!(west, BTreeMap::from([(Outcome::Succeeded.into(), 2), (Outcome::Failed.into(), 4)]));
@@ -375,7 +376,7 @@ async fn credentials_that_expire_are_named_and_not_tried_again() {
         assert_eq!(failure.reason, "CREDENTIALS_REJECTED");
         assert!(failure.message.contains("no longer accepted by cluster west"), "{failure:?}");
     }
-    assert_eq!(stage.west.count(Seen::is_write), 6);
+    assert_eq!(testbed.west.count(Seen::is_write), 6);
     assert_eq!(outcomes_on(&outcome, "east"), BTreeMap::from([(Outcome::Succeeded.into(), 6)]));
 }
 
@@ -393,11 +394,13 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     ));
     let path = folder.write("kubeconfig", &own.to_string()).unwrap();
     let path = path.to_str().unwrap();
-    let stage =
-        Stage::set_with("own-contexts", &["--kubeconfig", path, "--deny-request-kubeconfigs"])
+    let testbed =
+        Testbed::real_with("own-contexts", &["--kubeconfig", path, "--deny-request-kubeconfigs"])
             .await;
     let run = async |name: &str, access: Vec<ClusterAccess>| {
-        stage.try_run(&Draft::on(&[name]).apply("map", &[], &stage.config_map(name)), access).await
+        testbed
+            .try_run(&Draft::on(&[name]).apply("map", &[], &testbed.config_map(name)), access)
+            .await
     };
 
     assert_eq!(run("east", vec![]).await.unwrap().verdict(), Verdict::Succeeded);
@@ -413,18 +416,18 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     assert!(text.contains("context `nowhere` was requested"), "{text}");
     assert!(refused("in-cluster", vec![]).await.contains("does not run in a cluster"));
     assert!(refused("elsewhere", vec![]).await.contains("does not accept the credentials"));
-    let sent = vec![client::kubeconfig("east", stage.east.kubeconfig().to_string())];
+    let sent = vec![client::kubeconfig("east", testbed.east.kubeconfig().to_string())];
     assert!(refused("east", sent).await.contains("refused by this executor"));
-    assert_eq!(stage.east.dials(), 0);
+    assert_eq!(testbed.east.dials(), 0);
 }
 
 /// If a run gets only the names of its clusters, it reports what it found there.
 #[tokio::test(start_paused = true)]
 async fn a_run_says_which_clusters_it_found() {
-    let stage = Stage::in_memory().await;
-    let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
+    let testbed = Testbed::in_memory().await;
+    let draft = Draft::on(&["east", "west"]).apply("map", &[], &testbed.config_map("map"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     let Some(Event::RunStarted(started)) = &outcome.events[0].event else {
         panic!("{:?}", outcome.events[0])
@@ -434,7 +437,7 @@ async fn a_run_says_which_clusters_it_found() {
         .iter()
         .map(|cluster| (cluster.name.as_str(), cluster.server.clone()))
         .collect();
-    assert_eq!(found, [("east", stage.east.url()), ("west", stage.west.url())]);
+    assert_eq!(found, [("east", testbed.east.url()), ("west", testbed.west.url())]);
     assert!(
         started.clusters.iter().all(|cluster| cluster.version.starts_with("v1.")),
         "{started:?}"

@@ -9,15 +9,15 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule, Seen},
     harness::{
         outcomes::{assert_applied, assert_failed, failure, waits_reported},
-        stage::Stage,
-        wait::{RUNS_OUT_MS, eventually},
+        testbed::Testbed,
+        wait::{SHORT_TIMEOUT_MS, eventually},
     },
     plan::Draft,
 };
 
 /// Returns a group that no other test uses.
-fn own_group(stage: &Stage) -> String {
-    format!("{}.example.com", stage.namespace)
+fn own_group(testbed: &Testbed) -> String {
+    format!("{}.example.com", testbed.namespace)
 }
 
 fn crd(group: &str, plural: &str, kind: &str) -> Value {
@@ -45,10 +45,10 @@ fn crd(group: &str, plural: &str, kind: &str) -> Value {
     })
 }
 
-fn custom(stage: &Stage, kind: &str, name: &str) -> Value {
+fn custom(testbed: &Testbed, kind: &str, name: &str) -> Value {
     json!({
-        "apiVersion": format!("{}/v1", own_group(stage)), "kind": kind,
-        "metadata": {"name": name, "namespace": stage.namespace}, "spec": {"size": 1},
+        "apiVersion": format!("{}/v1", own_group(testbed)), "kind": kind,
+        "metadata": {"name": name, "namespace": testbed.namespace}, "spec": {"size": 1},
     })
 }
 
@@ -64,15 +64,15 @@ fn cluster_role(name: &str) -> Value {
 /// A broken aggregated API affects only the components of its group.
 #[tokio::test(start_paused = true)]
 async fn a_dead_group_fails_its_own_components_only() {
-    let stage = Stage::in_memory().await;
-    stage.east.add(Rule::any(
+    let testbed = Testbed::in_memory().await;
+    testbed.east.add(Rule::any(
         "/apis/metrics.k8s.io",
         Fault::Respond(Canned::status(503).text("service unavailable")),
     ));
-    stage.east.add(Rule::get("/apis/dead.example.com", Fault::Ignore));
+    testbed.east.add(Rule::get("/apis/dead.example.com", Fault::Ignore));
     let metrics = json!({
         "apiVersion": "metrics.k8s.io/v1beta1", "kind": "PodMetrics",
-        "metadata": {"name": "usage", "namespace": stage.namespace},
+        "metadata": {"name": "usage", "namespace": testbed.namespace},
     });
     let silent = json!({
         "apiVersion": "dead.example.com/v1",
@@ -80,12 +80,12 @@ async fn a_dead_group_fails_its_own_components_only() {
         "metadata": {"name": "ghost"},
     });
     let draft = Draft::on(&["east"])
-        .step_timeout(RUNS_OUT_MS)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .apply("metrics", &[], &metrics)
         .apply("silent", &[], &silent)
-        .apply("map", &[], &stage.config_map("map"));
+        .apply("map", &[], &testbed.config_map("map"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_applied(&outcome, "map", Change::Created);
     assert_failed(
@@ -95,23 +95,23 @@ async fn a_dead_group_fails_its_own_components_only() {
         &["cluster east", "metrics.k8s.io/v1beta1", "503"],
     );
     assert_failed(&outcome, "silent", "API_UNAVAILABLE", &["cluster east", "dead.example.com/v1"]);
-    assert_eq!(stage.east.count(Seen::is_write), 1);
-    assert_eq!(stage.east.count(|seen| seen.path == "/apis"), 0, "nobody asks for all groups");
+    assert_eq!(testbed.east.count(Seen::is_write), 1);
+    assert_eq!(testbed.east.count(|seen| seen.path == "/apis"), 0, "nobody asks for all groups");
 }
 
 /// If discovery fails for some seconds, its components take those seconds longer, as with failed
 /// writes.
 #[tokio::test(start_paused = true)]
 async fn discovery_that_comes_back_within_seconds_costs_seconds() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let shaky = Fault::Respond(Canned::status(503).text("service unavailable"));
-    stage.east.add(Rule::get("/apis/rbac.authorization.k8s.io/v1", shaky).times(5));
+    testbed.east.add(Rule::get("/apis/rbac.authorization.k8s.io/v1", shaky).times(5));
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
-        "metadata": {"name": "reader", "namespace": stage.namespace}, "rules": [],
+        "metadata": {"name": "reader", "namespace": testbed.namespace}, "rules": [],
     });
 
-    let outcome = stage.run(&Draft::on(&["east"]).apply("reader", &[], &role)).await;
+    let outcome = testbed.run(&Draft::on(&["east"]).apply("reader", &[], &role)).await;
 
     assert_applied(&outcome, "reader", Change::Created);
 }
@@ -119,8 +119,8 @@ async fn discovery_that_comes_back_within_seconds_costs_seconds() {
 /// A run with a short timeout does not wait longer because a run with more time has asked first.
 #[tokio::test(start_paused = true)]
 async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
-    let stage = Stage::in_memory().await;
-    stage.east.add(Rule::get("/apis/silent.example.com", Fault::Ignore));
+    let testbed = Testbed::in_memory().await;
+    testbed.east.add(Rule::get("/apis/silent.example.com", Fault::Ignore));
     let ghost = json!({
         "apiVersion": "silent.example.com/v1",
         "kind": "Ghost",
@@ -128,15 +128,15 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     });
     let draft = |timeout| Draft::on(&["east"]).step_timeout(timeout).apply("ghost", &[], &ghost);
     let with_long_timeout = draft(120_000);
-    let _first = stage
+    let _first = testbed
         .client
-        .execute(with_long_timeout.seal(), stage.access_for(&with_long_timeout))
+        .execute(with_long_timeout.seal(), testbed.access_for(&with_long_timeout))
         .await
         .unwrap();
-    stage.east.wait_for(1, |seen| seen.path.contains("silent.example.com")).await.unwrap();
+    testbed.east.wait_for(1, |seen| seen.path.contains("silent.example.com")).await.unwrap();
 
     let with_short_timeout = draft(1_000);
-    let outcome = stage.run(&with_short_timeout).await;
+    let outcome = testbed.run(&with_short_timeout).await;
 
     assert_eq!(waits_reported(&outcome, "ghost"), 0, "it does not wait for the other's question");
     assert_failed(&outcome, "ghost", "API_UNAVAILABLE", &["cluster east", "silent.example.com/v1"]);
@@ -145,14 +145,14 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
 /// A cluster without working discovery is unusable, which is found out quickly.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
-    let stage = Stage::in_memory().await;
-    stage.east.add(Rule::get("/api", Fault::Respond(Canned::status(503).retry_after(3_600))));
-    let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
+    let testbed = Testbed::in_memory().await;
+    testbed.east.add(Rule::get("/api", Fault::Respond(Canned::status(503).retry_after(3_600))));
+    let draft = Draft::on(&["east", "west"]).apply("map", &[], &testbed.config_map("map"));
 
-    let status = stage.try_run(&draft, stage.access()).await.unwrap_err();
+    let status = testbed.try_run(&draft, testbed.access()).await.unwrap_err();
 
     assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status:?}");
-    assert_eq!(stage.west.count(Seen::is_write) + stage.east.count(Seen::is_write), 0);
+    assert_eq!(testbed.west.count(Seen::is_write) + testbed.east.count(Seen::is_write), 0);
 }
 
 /// A CRD and objects of its kind in one plan, with and without declared order, on a cluster with
@@ -160,13 +160,13 @@ async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
 /// 404 every other time.
 #[tokio::test(start_paused = true)]
 async fn a_crd_and_its_objects_are_applied_in_one_run() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
-    stage
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
+    testbed
         .east
         .add(Rule::get(&format!("/apis/{group}/v1"), Fault::Respond(Canned::status(404))).times(3));
     let path = "/widgets/";
-    stage.east.add(
+    testbed.east.add(
         Rule::patch(path, Fault::Respond(Canned::status(404).text("404 page not found"))).times(2),
     );
     let initialising = Canned::refusal(
@@ -175,25 +175,26 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
         "storage is (re)initializing",
         json!({"retryAfterSeconds": 1}),
     );
-    stage.east.add(Rule::patch(path, Fault::Respond(initialising)).times(1));
+    testbed.east.add(Rule::patch(path, Fault::Respond(initialising)).times(1));
     let draft = Draft::on(&["east"])
         .apply("definition", &[], &crd(&group, "widgets", "Widget"))
-        .apply("declared", &["definition"], &custom(&stage, "Widget", "declared"))
-        .apply("undeclared", &[], &custom(&stage, "Widget", "undeclared"))
+        .apply("declared", &["definition"], &custom(&testbed, "Widget", "declared"))
+        .apply("undeclared", &[], &custom(&testbed, "Widget", "undeclared"))
         .runs_after(&["definition"]);
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     for name in ["definition", "declared", "undeclared"] {
         assert_applied(&outcome, name, Change::Created);
     }
-    assert!(stage.object(&format!("{group}/v1/widgets"), "declared").await.is_some());
-    assert!(stage.object(&format!("{group}/v1/widgets"), "undeclared").await.is_some());
+    assert!(testbed.object(&format!("{group}/v1/widgets"), "declared").await.is_some());
+    assert!(testbed.object(&format!("{group}/v1/widgets"), "undeclared").await.is_some());
     assert!(
-        stage.east.applies("/widgets/declared") + stage.east.applies("/widgets/undeclared") <= 8
+        testbed.east.applies("/widgets/declared") + testbed.east.applies("/widgets/undeclared")
+            <= 8
     );
 
-    let again = stage.run(&draft).await;
+    let again = testbed.run(&draft).await;
     for name in ["definition", "declared", "undeclared"] {
         assert_applied(&again, name, Change::Unchanged);
     }
@@ -202,28 +203,28 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
 /// An API server validates against a cached CRD, which lags behind an update of that CRD.
 #[tokio::test(start_paused = true)]
 async fn invalid_object_is_retried_only_after_an_update_of_its_crd() {
-    let stage = Stage::in_memory().await;
-    let first_crd = crd(&own_group(&stage), "widgets", "Widget");
+    let testbed = Testbed::in_memory().await;
+    let first_crd = crd(&own_group(&testbed), "widgets", "Widget");
     let mut second_crd = first_crd.clone();
     second_crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] =
         json!({"weight": {"type": "integer"}});
     let refusal = Fault::Respond(Canned::recorded("field of a custom resource is unknown"));
-    stage.east.add(Rule::patch("/widgets/valid", refusal.clone()).times(3));
-    stage.east.add(Rule::patch("/widgets/invalid", refusal));
+    testbed.east.add(Rule::patch("/widgets/valid", refusal.clone()).times(3));
+    testbed.east.add(Rule::patch("/widgets/invalid", refusal));
     let draft_with = |crd| {
         Draft::on(&["east"])
             .design("widgets")
             .apply("definition", &[], crd)
-            .apply("valid", &["definition"], &custom(&stage, "Widget", "valid"))
-            .apply("invalid", &["definition"], &custom(&stage, "Widget", "invalid"))
+            .apply("valid", &["definition"], &custom(&testbed, "Widget", "valid"))
+            .apply("invalid", &["definition"], &custom(&testbed, "Widget", "invalid"))
     };
 
     for change in [Change::Created, Change::Unchanged] {
-        let outcome = stage.run(&draft_with(&first_crd)).await;
+        let outcome = testbed.run(&draft_with(&first_crd)).await;
         assert_applied(&outcome, "definition", change);
         assert_failed(&outcome, "valid", "INVALID", &["unknown field spec.weight"]);
     }
-    let outcome = stage.run(&draft_with(&second_crd)).await;
+    let outcome = testbed.run(&draft_with(&second_crd)).await;
 
     assert_applied(&outcome, "definition", Change::Configured);
     assert_applied(&outcome, "valid", Change::Created);
@@ -235,14 +236,14 @@ async fn invalid_object_is_retried_only_after_an_update_of_its_crd() {
 /// objects.
 #[tokio::test]
 async fn a_crd_whose_names_are_taken_has_failed() {
-    let stage = Stage::set("names-taken").await;
-    let group = own_group(&stage);
+    let testbed = Testbed::real("names-taken").await;
+    let group = own_group(&testbed);
     let draft = Draft::on(&["east"])
         .apply("first", &[], &crd(&group, "widgets", "Widget"))
         .apply("second", &["first"], &crd(&group, "gadgets", "Widget"))
-        .apply("object", &["second"], &custom(&stage, "Widget", "object"));
+        .apply("object", &["second"], &custom(&testbed, "Widget", "object"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_applied(&outcome, "first", Change::Created);
     assert_failed(&outcome, "second", "DEFINITION_REJECTED", &["cluster east", "already in use"]);
@@ -257,21 +258,21 @@ async fn a_crd_whose_names_are_taken_has_failed() {
 /// A CRD that is being deleted is not waited for until the step's timeout.
 #[tokio::test(start_paused = true)]
 async fn a_crd_that_is_being_deleted_has_failed() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
+    let draft = Draft::on(&["east"]).step_timeout(SHORT_TIMEOUT_MS).apply(
         "definition",
         &[],
         &crd(&group, "widgets", "Widget"),
     );
-    assert_applied(&stage.run(&draft).await, "definition", Change::Created);
+    assert_applied(&testbed.run(&draft).await, "definition", Change::Created);
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
-    stage.east.scripted().edit(&path, |crd| {
+    testbed.east.scripted().edit(&path, |crd| {
         crd["metadata"]["finalizers"] = json!(["example.com/kept"]);
         crd["metadata"]["deletionTimestamp"] = crd["metadata"]["creationTimestamp"].clone();
     });
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_failed(&outcome, "definition", "BEING_DELETED", &["being deleted", "east"]);
 }
@@ -280,39 +281,39 @@ async fn a_crd_that_is_being_deleted_has_failed() {
 /// bounded number of requests for its group only.
 #[tokio::test(start_paused = true)]
 async fn a_kind_that_appears_during_the_run_is_found() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
     let gate = Gate::shut();
     let version = format!("/apis/{group}/v1");
     // The kind is missed twice. The third request waits for a slow controller that creates the CRD.
-    stage.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
-    let draft = Draft::on(&["east"]).apply("template", &[], &stage.config_map("template")).apply(
+    testbed.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
+    let draft = Draft::on(&["east"]).apply("template", &[], &testbed.config_map("template")).apply(
         "constraint",
         &["template"],
-        &custom(&stage, "Constraint", "constraint"),
+        &custom(&testbed, "Constraint", "constraint"),
     );
 
-    let (outcome, ()) = tokio::join!(stage.run(&draft), async {
-        stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
+    let (outcome, ()) = tokio::join!(testbed.run(&draft), async {
+        testbed.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-        stage.east.api().create(all, &crd(&group, "constraints", "Constraint")).await;
+        testbed.east.api().create(all, &crd(&group, "constraints", "Constraint")).await;
         eventually("the kind to be served", async || {
-            stage.east.api().read(&version).await.is_some()
+            testbed.east.api().read(&version).await.is_some()
         })
         .await;
         gate.open();
     });
 
     assert_applied(&outcome, "constraint", Change::Created);
-    assert!(stage.east.count(|seen| seen.is_discovery() && seen.path.contains(&group)) <= 10);
-    assert_eq!(stage.east.count(|seen| seen.path == "/apis"), 0, "only the group is asked for");
+    assert!(testbed.east.count(|seen| seen.is_discovery() && seen.path.contains(&group)) <= 10);
+    assert_eq!(testbed.east.count(|seen| seen.path == "/apis"), 0, "only the group is asked for");
 }
 
 /// A typo takes seconds, is reported with the nearest kind, and delays nobody.
 #[tokio::test(start_paused = true)]
 async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss() {
-    let stage = Stage::in_memory().await;
-    let mut plural = stage.config_map("plural");
+    let testbed = Testbed::in_memory().await;
+    let mut plural = testbed.config_map("plural");
     plural["kind"] = json!("ConfigMaps");
     let nowhere = json!({
         "apiVersion": "nowhere.example.com/v1",
@@ -322,9 +323,9 @@ async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss
     let draft = Draft::on(&["east"])
         .apply("plural", &[], &plural)
         .apply("nowhere", &[], &nowhere)
-        .apply("map", &[], &stage.config_map("map"));
+        .apply("map", &[], &testbed.config_map("map"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_failed(
         &outcome,
@@ -348,25 +349,25 @@ async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss
     }
     // The pauses double, so four seconds have room for seven attempts, and half a minute for
     // twelve.
-    assert!(stage.east.count(|seen| seen.path == "/apis/nowhere.example.com/v1") <= 9);
+    assert!(testbed.east.count(|seen| seen.path == "/apis/nowhere.example.com/v1") <= 9);
     assert_applied(&outcome, "map", Change::Created);
-    assert!(stage.east.count(Seen::is_discovery) <= 20);
+    assert!(testbed.east.count(Seen::is_discovery) <= 20);
 }
 
 #[tokio::test]
 async fn scope_comes_from_discovery_and_never_from_the_document() {
-    let stage = Stage::set("scope").await;
-    let role = format!("{}-role", stage.namespace);
+    let testbed = Testbed::real("scope").await;
+    let role = format!("{}-role", testbed.namespace);
     let mut placed = cluster_role(&role);
     placed["metadata"]["namespace"] = json!("x");
-    let mut homeless = stage.config_map("homeless");
+    let mut homeless = testbed.config_map("homeless");
     homeless["metadata"].as_object_mut().unwrap().remove("namespace");
     let draft = Draft::on(&["east"])
-        .options(|options| options.default_namespace.clone_from(&stage.namespace))
+        .options(|options| options.default_namespace.clone_from(&testbed.namespace))
         .apply("role", &[], &placed)
         .apply("homeless", &[], &homeless);
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_applied(&outcome, "role", Change::Created);
     let target = outcome.target("role", "east").unwrap();
@@ -375,16 +376,16 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
     assert_applied(&outcome, "homeless", Change::Created);
     assert_eq!(
         outcome.target("homeless", "east").unwrap().object.as_ref().unwrap().namespace,
-        stage.namespace
+        testbed.namespace
     );
-    assert!(stage.object("v1/configmaps", "homeless").await.is_some());
+    assert!(testbed.object("v1/configmaps", "homeless").await.is_some());
 }
 
 /// One PATCH per object and one request per group version, whatever the number of objects.
 #[tokio::test(start_paused = true)]
 async fn two_hundred_objects_of_five_kinds_take_two_requests_per_kind_and_two_hundred_writes() {
-    let stage = Stage::in_memory_with(&["--max-in-flight", "32"]).await.with_locks_apart();
-    let namespace = &stage.namespace;
+    let testbed = Testbed::in_memory_with(&["--max-in-flight", "32"]).await.with_locks_apart();
+    let namespace = &testbed.namespace;
     let kinds = [
         ("v1", "ConfigMap", json!({})),
         ("v1", "Secret", json!({})),
@@ -405,15 +406,15 @@ async fn two_hundred_objects_of_five_kinds_take_two_requests_per_kind_and_two_hu
 
     // Writes are held until eight are in flight, so that the peak does not depend on who is faster.
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/object-", Fault::Hold(gate.clone())));
-    let (outcome, ()) = tokio::join!(stage.run(&draft), async {
-        stage.east.wait_for(8, Seen::is_write).await.unwrap();
+    testbed.east.add(Rule::patch("/object-", Fault::Hold(gate.clone())));
+    let (outcome, ()) = tokio::join!(testbed.run(&draft), async {
+        testbed.east.wait_for(8, Seen::is_write).await.unwrap();
         gate.open();
     });
 
     assert_eq!(outcome.summary.counts["succeeded"], 200, "{:?}", outcome.summary.counts);
-    assert_eq!(stage.east.count(Seen::is_write), 200);
-    let others: Vec<_> = stage
+    assert_eq!(testbed.east.count(Seen::is_write), 200);
+    let others: Vec<_> = testbed
         .east
         .seen()
         .into_iter()
@@ -439,7 +440,7 @@ async fn two_hundred_objects_of_five_kinds_take_two_requests_per_kind_and_two_hu
     ];
     assert_eq!(others.len(), expected.len(), "{others:?}");
     assert!(expected.iter().all(|path| others.iter().any(|other| other == path)), "{others:?}");
-    let peak = stage.east.peak_in_flight();
+    let peak = testbed.east.peak_in_flight();
     assert!((8..=32).contains(&peak), "{peak}");
 }
 
@@ -447,17 +448,17 @@ async fn two_hundred_objects_of_five_kinds_take_two_requests_per_kind_and_two_hu
 /// cause.
 #[tokio::test(start_paused = true)]
 async fn a_broken_conversion_webhook_is_distinguished() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
     let down = Canned::recorded("conversion webhook is down for a new one");
-    stage.east.add(Rule::patch("/gadgets/object", Fault::Respond(down)));
+    testbed.east.add(Rule::patch("/gadgets/object", Fault::Respond(down)));
     let draft = Draft::on(&["east"])
-        .step_timeout(RUNS_OUT_MS)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .apply("definition", &[], &crd(&group, "gadgets", "Gadget"))
-        .apply("object", &["definition"], &custom(&stage, "Gadget", "object"))
-        .apply("map", &[], &stage.config_map("map"));
+        .apply("object", &["definition"], &custom(&testbed, "Gadget", "object"))
+        .apply("map", &[], &testbed.config_map("map"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_applied(&outcome, "definition", Change::Created);
     assert_failed(&outcome, "object", "CONVERSION_UNAVAILABLE", &["Gadget", "conversion webhook"]);
@@ -467,18 +468,18 @@ async fn a_broken_conversion_webhook_is_distinguished() {
 /// A CRD that is not served yet does not count as a write in flight.
 #[tokio::test(start_paused = true)]
 async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
     let gate = Gate::shut();
     // Two reads come before the write. They look for an existing CRD, and for its owner.
-    stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())).after(2));
+    testbed.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())).after(2));
     let mut draft = Draft::on(&["east"]).options(|options| options.max_in_flight = 1).apply(
         "definition",
         &[],
         &crd(&group, "widgets", "Widget"),
     );
     for name in ["one", "two", "three"] {
-        draft = draft.apply(name, &[], &stage.config_map(name));
+        draft = draft.apply(name, &[], &testbed.config_map(name));
     }
 
     // Wait for results, not only for requests: a write in flight when the gate opens may be
@@ -488,7 +489,7 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
             gate.open();
         }
     };
-    let outcome = stage.run_watched(&draft, all_reported).await;
+    let outcome = testbed.run_watched(&draft, all_reported).await;
 
     assert_eq!(outcome.summary.counts["succeeded"], 4);
     assert_eq!(outcome.results.last().unwrap().step_id, "definition");
@@ -497,29 +498,29 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
 /// A CRD that is not served in time has failed, with the missing condition.
 #[tokio::test(start_paused = true)]
 async fn a_crd_that_is_not_served_in_time_has_failed() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
     let not_established = Arc::new(|response: &mut Canned| {
         let mut object: Value = serde_json::from_slice(response.body()).unwrap();
         object["status"] = json!({});
         *response = Canned::status(200).json(&object);
     });
-    stage
+    testbed
         .east
         .add(Rule::get("/customresourcedefinitions/", Fault::Alter(not_established)).after(2));
     let draft = Draft::on(&["east"])
-        .step_timeout(RUNS_OUT_MS)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .apply("definition", &[], &crd(&group, "widgets", "Widget"))
-        .apply("object", &["definition"], &custom(&stage, "Widget", "object"));
+        .apply("object", &["definition"], &custom(&testbed, "Widget", "object"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_failed(&outcome, "definition", "DEFINITION_NOT_SERVED", &["east", "not established"]);
     assert!(failure(&outcome, "definition", "east").retryable);
     assert_eq!(outcome.outcomes()["object"], Outcome::Withheld);
     let stored = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
     eventually("the definition to be stored", async || {
-        stage.east.api().read(&stored).await.is_some()
+        testbed.east.api().read(&stored).await.is_some()
     })
     .await;
 }
@@ -528,18 +529,18 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
 /// the reason, and withholds its dependents on both.
 #[tokio::test(start_paused = true)]
 async fn clusters_that_serve_different_kinds_are_distinguished() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let crd_draft = Draft::on(&["east"]).apply(
         "definition",
         &[],
-        &crd(&own_group(&stage), "engines", "Engine"),
+        &crd(&own_group(&testbed), "engines", "Engine"),
     );
-    stage.run(&crd_draft).await;
+    testbed.run(&crd_draft).await;
     let draft = Draft::on(&["east", "west"])
-        .apply("engine", &[], &custom(&stage, "Engine", "engine"))
-        .apply("behind", &["engine"], &stage.config_map("behind"))
-        .apply("aside", &[], &stage.config_map("aside"));
-    let outcome = stage.run(&draft).await;
+        .apply("engine", &[], &custom(&testbed, "Engine", "engine"))
+        .apply("behind", &["engine"], &testbed.config_map("behind"))
+        .apply("aside", &[], &testbed.config_map("aside"));
+    let outcome = testbed.run(&draft).await;
     assert_eq!(outcome.target("engine", "east").unwrap().change(), Change::Created);
     assert_eq!(failure(&outcome, "engine", "west").reason, "KIND_UNKNOWN");
     assert!(
@@ -553,12 +554,12 @@ async fn clusters_that_serve_different_kinds_are_distinguished() {
 }
 
 /// Adds objects of seven group versions, each depending on the previous one.
-fn many_groups(stage: &Stage) -> Draft {
+fn many_groups(testbed: &Testbed) -> Draft {
     let own = |api_version: &str, kind: &str, name: &str, rest: Value| {
         let mut object = rest;
         object["apiVersion"] = json!(api_version);
         object["kind"] = json!(kind);
-        object["metadata"] = json!({"name": name, "namespace": stage.namespace});
+        object["metadata"] = json!({"name": name, "namespace": testbed.namespace});
         object
     };
     let objects = [
@@ -612,14 +613,14 @@ fn many_groups(stage: &Stage) -> Draft {
 async fn many_groups_take_one_question_and_the_next_run_none() {
     // With Leases all groups are read ahead at once. The core group then comes last, and aggregated
     // discovery does not have it.
-    asks_for_many_groups(Stage::in_memory().await, 5).await;
-    asks_for_many_groups(Stage::in_memory_with(&["--run-lock", "process"]).await, 4).await;
+    asks_for_many_groups(Testbed::in_memory().await, 5).await;
+    asks_for_many_groups(Testbed::in_memory_with(&["--run-lock", "process"]).await, 4).await;
 }
 
-async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
-    let draft = many_groups(&stage);
+async fn asks_for_many_groups(testbed: Testbed, single_requests: usize) {
+    let draft = many_groups(&testbed);
     let questions = || {
-        stage
+        testbed
             .east
             .seen()
             .into_iter()
@@ -628,7 +629,7 @@ async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
             .collect::<Vec<_>>()
     };
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
     assert_eq!(
         outcome.summary.counts["succeeded"] as usize,
         draft.steps(),
@@ -642,57 +643,59 @@ async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
         "{asked:?}"
     );
 
-    stage.east.forget();
-    stage.run(&draft).await;
+    testbed.east.forget();
+    testbed.run(&draft).await;
     assert_eq!(questions(), ["/api"], "the proof that the cluster is workable and nothing else");
 }
 
 /// Cached discovery is not trusted for ever: a kind that was removed and created again is found.
 #[tokio::test]
 async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
-    let stage = Stage::set("came-back").await;
-    let group = own_group(&stage);
+    let testbed = Testbed::real("came-back").await;
+    let group = own_group(&testbed);
     let crd = crd(&group, "engines", "Engine");
     let draft = Draft::on(&["east"]).apply("definition", &[], &crd).apply(
         "engine",
         &["definition"],
-        &custom(&stage, "Engine", "engine"),
+        &custom(&testbed, "Engine", "engine"),
     );
-    let alone = Draft::on(&["east"]).apply("engine", &[], &custom(&stage, "Engine", "engine"));
-    assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
+    let alone = Draft::on(&["east"]).apply("engine", &[], &custom(&testbed, "Engine", "engine"));
+    assert_eq!(testbed.run(&draft).await.summary.counts["succeeded"], 2);
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
-    stage.east.api().remove(&path).await;
-    eventually("the definition to be gone", async || stage.east.api().read(&path).await.is_none())
-        .await;
+    testbed.east.api().remove(&path).await;
+    eventually("the definition to be gone", async || {
+        testbed.east.api().read(&path).await.is_none()
+    })
+    .await;
 
-    assert_failed(&stage.run(&alone).await, "engine", "KIND_UNKNOWN", &[]);
-    assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
+    assert_failed(&testbed.run(&alone).await, "engine", "KIND_UNKNOWN", &[]);
+    assert_eq!(testbed.run(&draft).await.summary.counts["succeeded"], 2);
 }
 
 /// A path that is no longer served shows that the cached discovery of its group is out of date.
 #[tokio::test(start_paused = true)]
 async fn kind_that_has_another_path_than_in_the_last_run_is_found() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
-    let cluster = stage.east.scripted();
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
+    let cluster = testbed.east.scripted();
     cluster.create(&crd(&group, "engines", "Engine"));
-    let draft = Draft::on(&["east"]).apply("engine", &[], &custom(&stage, "Engine", "engine"));
-    assert_applied(&stage.run(&draft).await, "engine", Change::Created);
+    let draft = Draft::on(&["east"]).apply("engine", &[], &custom(&testbed, "Engine", "engine"));
+    assert_applied(&testbed.run(&draft).await, "engine", Change::Created);
 
     let old = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
     cluster.edit(&old, |crd| crd["spec"]["versions"][0]["served"] = json!(false));
     cluster.create(&crd(&group, "motors", "Engine"));
 
-    assert_applied(&stage.run(&draft).await, "engine", Change::Created);
-    assert!(stage.object(&format!("{group}/v1/motors"), "engine").await.is_some());
+    assert_applied(&testbed.run(&draft).await, "engine", Change::Created);
+    assert!(testbed.object(&format!("{group}/v1/motors"), "engine").await.is_some());
 }
 
 /// Groups that the aggregated response lacks, or all groups if that response never comes, are
 /// requested individually.
 #[tokio::test(start_paused = true)]
 async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_one() {
-    let stage = Stage::in_memory().await;
-    let draft = many_groups(&stage);
+    let testbed = Testbed::in_memory().await;
+    let draft = many_groups(&testbed);
     let stale = Arc::new(|response: &mut Canned| {
         let mut groups: Value = serde_json::from_slice(response.body()).unwrap();
         assert_eq!(groups["kind"], "APIGroupDiscoveryList");
@@ -707,10 +710,10 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
     });
     for fault in [Fault::Alter(stale), Fault::Respond(Canned::status(503)), Fault::Ignore] {
         // Through a new proxy, so that nothing of the cluster is cached yet.
-        let proxy = stage.another_proxy(&stage.east);
+        let proxy = testbed.another_proxy(&testbed.east);
         proxy.add(Rule::get("/apis", fault).whole());
         let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
-        let outcome = stage.try_run(&draft, access).await.unwrap();
+        let outcome = testbed.try_run(&draft, access).await.unwrap();
         assert_eq!(
             outcome.summary.counts["succeeded"] as usize,
             draft.steps(),
@@ -724,15 +727,15 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
 
 #[tokio::test(start_paused = true)]
 async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served() {
-    let stage = Stage::in_memory().await;
-    let group = own_group(&stage);
+    let testbed = Testbed::in_memory().await;
+    let group = own_group(&testbed);
     let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    stage.east.api().create(crds, &crd(&group, "widgets", "Widget")).await;
-    let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
-    eventually("the kind to be served", async || stage.east.api().read(&path).await.is_some())
+    testbed.east.api().create(crds, &crd(&group, "widgets", "Widget")).await;
+    let path = format!("/apis/{group}/v1/namespaces/{}/widgets", testbed.namespace);
+    eventually("the kind to be served", async || testbed.east.api().read(&path).await.is_some())
         .await;
-    let mut object = custom(&stage, "Widget", "w");
+    let mut object = custom(&testbed, "Widget", "w");
     object["apiVersion"] = json!(format!("{group}/v2"));
-    let outcome = stage.run(&Draft::on(&["east"]).apply("w", &[], &object)).await;
+    let outcome = testbed.run(&Draft::on(&["east"]).apply("w", &[], &object)).await;
     assert_failed(&outcome, "w", "KIND_UNKNOWN", &[&format!("it serves it as {group}/v1")]);
 }

@@ -9,7 +9,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule},
     harness::{
         outcomes::{assert_applied, unusable},
-        stage::Stage,
+        testbed::Testbed,
         wait::{eventually, within},
     },
     plan::Draft,
@@ -18,10 +18,10 @@ use switchyard_tests::{
 };
 use tonic::Status;
 
-/// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each
-/// with a plugin of its own. A plugin runs a line of shell.
-async fn executor(stage: &Stage, folder: &Folder, contexts: &[(&str, &str)]) -> Running {
-    let of_proxy = stage.east.kubeconfig().to_string();
+/// Returns an executor whose contexts all lead to the cluster east through the testbed's proxy,
+/// each with a plugin of its own. A plugin runs a line of shell.
+async fn executor(testbed: &Testbed, folder: &Folder, contexts: &[(&str, &str)]) -> Running {
+    let of_proxy = testbed.east.kubeconfig().to_string();
     let line = |name: &str| {
         of_proxy.lines().find(|line| line.trim_start().starts_with(name)).unwrap().trim().to_owned()
     };
@@ -69,18 +69,18 @@ async fn run(client: &Client, draft: &Draft) -> Result<switchyard_tests::client:
 /// Environment, arguments and output of a failing plugin are neither reported nor logged.
 #[tokio::test]
 async fn plugin_that_fails_is_not_quoted() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let folder = Folder::new("plugin-fails").unwrap();
     let fails = "echo out-canary-7f1; echo err-canary-7f1 $PLUGIN_KEY >&2; exit 3";
     let missing = "echo '{\"kind\": \"out-canary-7f1\"}'";
-    let executor = executor(&stage, &folder, &[("fails", fails), ("odd", missing)]).await;
+    let executor = executor(&testbed, &folder, &[("fails", fails), ("odd", missing)]).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
 
     for (context, wanted) in [
         ("fails", "its exec plugin failed (exit status: 3)"),
         ("odd", "did not return an ExecCredential"),
     ] {
-        let draft = Draft::on(&[context]).apply("map", &[], &stage.config_map("map"));
+        let draft = Draft::on(&[context]).apply("map", &[], &testbed.config_map("map"));
         let status = run(&client, &draft).await.unwrap_err();
         let reported = unusable(&status).remove(context).unwrap();
         assert!(reported.contains(wanted), "{reported}");
@@ -88,23 +88,23 @@ async fn plugin_that_fails_is_not_quoted() {
     }
     let (_, log) = executor.stop().await;
     assert!(!log.contains("canary"), "{log}");
-    assert_eq!(stage.east.dials(), 0);
+    assert_eq!(testbed.east.dials(), 0);
 }
 
 /// While plugins hang, others are served; and only one plugin runs per context, whatever the number
 /// of requests.
 #[tokio::test]
 async fn plugin_that_hangs_is_in_nobodys_way() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let folder = Folder::new("plugin-hangs").unwrap();
     let hung = folder.path().join("hung");
     let made = folder.path().join("made");
     let hangs = format!("echo $$ >> {}; exec sleep 60", hung.display());
     let contexts =
         [("hangs", hangs.as_str()), ("good", &makes_tokens(&made, "2999-01-01T00:00:00Z"))];
-    let executor = executor(&stage, &folder, &contexts).await;
+    let executor = executor(&testbed, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
-    let stuck = Draft::on(&["hangs"]).apply("map", &[], &stage.config_map("map"));
+    let stuck = Draft::on(&["hangs"]).apply("map", &[], &testbed.config_map("map"));
     let mut waiting = Vec::new();
     for _ in 0..16 {
         waiting.push(client.execute(stuck.seal(), vec![]).await.unwrap());
@@ -115,7 +115,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
         let draft = Draft::on(&["good"]).apply(
             &format!("map-{number}"),
             &[],
-            &stage.config_map(&format!("map-{number}")),
+            &testbed.config_map(&format!("map-{number}")),
         );
         assert_eq!(run(&client, &draft).await.unwrap().verdict(), Verdict::Succeeded);
     }
@@ -131,7 +131,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let folder = Folder::new("plugin-kept").unwrap();
     let lasting = folder.path().join("lasting");
     let expired = folder.path().join("expired");
@@ -140,13 +140,15 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
         ("expired", makes_tokens(&expired, "2020-01-01T00:00:00Z")),
     ];
     let contexts = contexts.each_ref().map(|(name, shell)| (*name, shell.as_str()));
-    let executor = executor(&stage, &folder, &contexts).await;
+    let executor = executor(&testbed, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
     let draft = |context: &str| {
-        Draft::on(&[context]).design("one").apply("map", &[], &stage.config_map("map"))
+        Draft::on(&[context]).design("one").apply("map", &[], &testbed.config_map("map"))
     };
     let writes_with = |token: &str| {
-        stage.east.count(|seen| seen.is_write() && seen.authorization == format!("Bearer {token}"))
+        testbed
+            .east
+            .count(|seen| seen.is_write() && seen.authorization == format!("Bearer {token}"))
     };
 
     // The cluster's name is the context; this test checks the credentials that the API server gets.
@@ -155,7 +157,7 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     run(&client, &draft("lasting")).await.unwrap();
     assert_eq!(writes_with("made-canary-1"), 2);
 
-    stage.east.add(Rule::get("/version", Fault::Respond(Canned::status(401))).times(1));
+    testbed.east.add(Rule::get("/version", Fault::Respond(Canned::status(401))).times(1));
     run(&client, &draft("lasting")).await.unwrap();
     assert_eq!(writes_with("made-canary-2"), 1);
 
@@ -169,7 +171,7 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
 /// Certificates are treated like tokens.
 #[tokio::test]
 async fn plugin_may_make_a_certificate() {
-    let stage = Stage::set("plugin-certificate").await;
+    let testbed = Testbed::real("plugin-certificate").await;
     let folder = Folder::new("plugin-certificate").unwrap();
     let east = Sandbox::shared().await.unwrap().east();
     let identity = east.authority().client("certified", &["system:masters"]).unwrap();
@@ -187,7 +189,7 @@ async fn plugin_may_make_a_certificate() {
     let own = folder.write("own-kubeconfig", &text.replace("user: {}", &exec)).unwrap();
     let executor = Program::Executor.prepare().arg("--kubeconfig").arg(own).start().await.unwrap();
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
-    let outcome = run(&client, &Draft::on(&["east"]).apply("map", &[], &stage.config_map("map")))
+    let outcome = run(&client, &Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map")))
         .await
         .unwrap();
     assert_applied(&outcome, "map", Change::Created);

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use switchyard_tests::{
     client,
-    harness::{outcomes::unusable, stage::Stage},
+    harness::{outcomes::unusable, testbed::Testbed},
     plan::Draft,
 };
 
@@ -19,11 +19,11 @@ fn is_undisturbed(listener: &TcpListener) -> bool {
 /// that does not: all get the same refusal, and no connection is made.
 #[tokio::test]
 async fn kubeconfig_of_a_request_leads_to_no_private_address() {
-    let stage = Stage::on_loopback_with(&["--deny-private-addresses"]).await;
+    let testbed = Testbed::on_loopback_with(&["--deny-private-addresses"]).await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
+    let draft = Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map"));
     let refused = async |server: &str| {
         let text = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{{name: c, context: \
@@ -31,7 +31,7 @@ async fn kubeconfig_of_a_request_leads_to_no_private_address() {
              '{server}'}}}}]\nusers: [{{name: u, user: {{token: x}}}}]\n"
         );
         let status =
-            stage.try_run(&draft, vec![client::kubeconfig("east", text)]).await.unwrap_err();
+            testbed.try_run(&draft, vec![client::kubeconfig("east", text)]).await.unwrap_err();
         unusable(&status).remove("east").unwrap()
     };
 
@@ -44,7 +44,7 @@ async fn kubeconfig_of_a_request_leads_to_no_private_address() {
         }
     }
     assert!(is_undisturbed(&listener));
-    let sent = vec![client::kubeconfig("east", stage.east.kubeconfig().to_string())];
-    assert!(stage.try_run(&draft, sent).await.is_err());
-    assert_eq!(stage.east.dials(), 0);
+    let sent = vec![client::kubeconfig("east", testbed.east.kubeconfig().to_string())];
+    assert!(testbed.try_run(&draft, sent).await.is_err());
+    assert_eq!(testbed.east.dials(), 0);
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use switchyard_tests::{
     fault::{Canned, Fault, Rule, Seen},
-    harness::{stage::Stage, wait::RUNS_OUT_MS},
+    harness::{testbed::Testbed, wait::SHORT_TIMEOUT_MS},
     plan::Draft,
 };
 
@@ -27,38 +27,38 @@ fn deployment(namespace: &str) -> Value {
 
 /// Deploys to many namespaces, waits until all is ready, and returns the number of watches of one
 /// namespace and of all.
-async fn watches(stage: &Stage) -> (usize, usize) {
+async fn watches(testbed: &Testbed) -> (usize, usize) {
     let mut draft = Draft::on(&["east"])
-        .step_timeout(RUNS_OUT_MS)
+        .step_timeout(SHORT_TIMEOUT_MS)
         .options(|options| options.wait_until_ready = true);
     for number in 0..NAMESPACES {
-        let namespace = format!("{}-{number}", stage.namespace);
+        let namespace = format!("{}-{number}", testbed.namespace);
         let object =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        stage.east.api().create("/api/v1/namespaces", &object).await;
+        testbed.east.api().create("/api/v1/namespaces", &object).await;
         draft = draft.apply(&namespace, &[], &deployment(&namespace));
     }
-    stage.east.forget();
-    let outcome = stage.run(&draft).await;
+    testbed.east.forget();
+    let outcome = testbed.run(&draft).await;
     assert_eq!(outcome.summary.counts["succeeded"] as usize, NAMESPACES, "{:?}", outcome.summary);
     let paths: std::collections::BTreeSet<_> =
-        stage.east.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.path).collect();
+        testbed.east.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.path).collect();
     let of_all = paths.iter().filter(|path| *path == "/apis/apps/v1/deployments").count();
     (paths.len() - of_all, of_all)
 }
 
 #[tokio::test(start_paused = true)]
 async fn objects_in_many_namespaces_are_watched_together_and_beside_the_writes() {
-    let stage = Stage::in_memory().await;
-    let before = stage.east.dials();
-    assert_eq!(watches(&stage).await, (10, 1));
-    assert_eq!(stage.east.dials() - before, 2, "one connection for writes and one for watches");
+    let testbed = Testbed::in_memory().await;
+    let before = testbed.east.dials();
+    assert_eq!(watches(&testbed).await, (10, 1));
+    assert_eq!(testbed.east.dials() - before, 2, "one connection for writes and one for watches");
 }
 
 #[tokio::test(start_paused = true)]
 async fn who_may_not_watch_all_namespaces_watches_each() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let refusal = Canned::refusal(403, "Forbidden", "not all of them", json!(null));
-    stage.east.add(Rule::watch("/apis/apps/v1/deployments", Fault::Respond(refusal)).whole());
-    assert_eq!(watches(&stage).await, (NAMESPACES, 1));
+    testbed.east.add(Rule::watch("/apis/apps/v1/deployments", Fault::Respond(refusal)).whole());
+    assert_eq!(watches(&testbed).await, (NAMESPACES, 1));
 }

@@ -11,10 +11,10 @@ async fn nothing_is_written_without_a_yes() {
 
     for (answer, code) in [("\n", 3), ("\x03", 130), ("y\n", 0)] {
         assert!(cluster.api().config_map("shop", "one").await.is_none());
-        let mut going = user.on_terminal("exec switchyard deploy -f - --name ask < a.yaml").await;
-        assert!(going.until(ASKS).await.contains("\x1b[32m+ create"));
-        going.types(answer).await;
-        going.end().await.ends(code, &[]);
+        let mut running = user.on_terminal("exec switchyard deploy -f - --name ask < a.yaml").await;
+        assert!(running.until(ASKS).await.contains("\x1b[32m+ create"));
+        running.types(answer).await;
+        running.end().await.ends(code, &[]);
     }
     assert!(cluster.api().config_map("shop", "one").await.is_some());
 
@@ -34,15 +34,15 @@ async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
     user.run("switchyard deploy -f a.yaml --name stale -y").await.ends(0, &[]);
     user.write("a.yaml", &config_map("one", "b"));
 
-    let mut going =
+    let mut running =
         user.on_terminal("switchyard deploy -f a.yaml --name stale --force-conflicts").await;
-    going.until(ASKS).await;
+    running.until(ASKS).await;
     cluster.scripted().edit("/api/v1/namespaces/shop/configmaps/one", |map| {
         map["data"]["mode"] = "hotfix".into();
     });
-    going.types("y\n").await;
+    running.types("y\n").await;
 
-    going.end().await.ends(3, &["hotfix"]);
+    running.end().await.ends(3, &["hotfix"]);
     assert_eq!(cluster.api().mode("shop").await, "hotfix");
 }
 
@@ -57,13 +57,13 @@ async fn only_the_deletions_that_were_shown_are_approved() {
         user.run("switchyard deploy -f other.yaml --name prune -y").await.ends(0, &[]);
     };
     let approve = async |line: &str, meanwhile: &[&str]| {
-        let mut going = user.on_terminal(line).await;
-        going.until(ASKS).await;
+        let mut running = user.on_terminal(line).await;
+        running.until(ASKS).await;
         if !meanwhile.is_empty() {
             deploy(meanwhile).await;
         }
-        going.types("y\n").await;
-        going.end().await
+        running.types("y\n").await;
+        running.end().await
     };
     deploy(&["one"]).await;
     user.write("a.yaml", &(config_map("one", "a") + &config_map("new", "a")));

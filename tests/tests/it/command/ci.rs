@@ -149,14 +149,14 @@ async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
         std::fs::create_dir(runner.folder.path().join("manifests")).unwrap();
         runner.write("manifests/all.yaml", manifests);
         let script = script.replace(" web ", &format!(" {ns} ")).replace("shop", &ns);
-        let ran = runner
+        let finished = runner
             .run(&format!("set -e; GITHUB_SHA={version}; CI_COMMIT_SHA={version}\n{script}"))
             .await;
         assert!(
-            !format!("{ran:?}").to_lowercase().replace(" 0 warnings", "").contains("warning"),
-            "{ran:?}"
+            !format!("{finished:?}").to_lowercase().replace(" 0 warnings", "").contains("warning"),
+            "{finished:?}"
         );
-        ran
+        finished
     };
     let by_hand = async |line: &str, manifests: &str| {
         job(&format!("switchyard {line} -n shop --kubeconfig secret"), "", manifests).await

@@ -25,9 +25,9 @@ async fn offered_within(timeout: &str, user: &User, words: &str) -> Vec<String> 
     );
     user.write("complete.bash", &script);
 
-    let ran = user.run("bash complete.bash").await;
-    assert_eq!((ran.code, ran.err.as_str()), (0, ""));
-    ran.out.lines().filter(|word| !word.starts_with('-')).map(String::from).collect()
+    let output = user.run("bash complete.bash").await;
+    assert_eq!((output.code, output.err.as_str()), (0, ""));
+    output.out.lines().filter(|word| !word.starts_with('-')).map(String::from).collect()
 }
 
 #[tokio::test]

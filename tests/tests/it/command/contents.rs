@@ -31,12 +31,12 @@ async fn every_preview_shows_new_objects_without_secret_values() {
     for (verb, code) in [("diff", 1), ("deploy --dry-run", 0)] {
         for format in ["text", "markdown", "json"] {
             let line = format!("switchyard {verb} new -f app.yaml -o {format} --report r.html");
-            let ran = user.run(&line).await;
+            let finished = user.run(&line).await;
             let page = user.run("cat r.html").await;
 
-            ran.ends(code, &["<b>fast</b>"]);
+            finished.ends(code, &["<b>fast</b>"]);
             assert!(!page.out.contains("<b>fast"));
-            for output in [ran.out, page.out] {
+            for output in [finished.out, page.out] {
                 assert_eq!(output.matches("image: registry.example/web:1").count(), 1, "{output}");
                 assert!(output.contains("repeats [redacted]"), "{line}: {output}");
                 for unwanted in ["CANARY", "Q0FOQVJZ", "Nw==", "design.meshery.io"] {
@@ -56,11 +56,12 @@ async fn first_install_lists_every_object_and_says_which_contents_are_left_out()
     user.write("app.yaml", &(long + &short));
 
     for format in ["text", "markdown"] {
-        let ran = user.run(&format!("switchyard diff many -f app.yaml -o {format}")).await;
+        let finished = user.run(&format!("switchyard diff many -f app.yaml -o {format}")).await;
 
-        ran.ends(1, &["101 to create", "more lines are not shown", "new objects are not shown"]);
-        assert_eq!(ran.out.matches("+ create ConfigMap").count(), 101);
-        assert!(ran.out.lines().count() < 700, "{}", ran.out);
+        finished
+            .ends(1, &["101 to create", "more lines are not shown", "new objects are not shown"]);
+        assert_eq!(finished.out.matches("+ create ConfigMap").count(), 101);
+        assert!(finished.out.lines().count() < 700, "{}", finished.out);
     }
 
     let events = user.run("switchyard diff many -f app.yaml -o json").await.json();
@@ -85,10 +86,10 @@ async fn content_is_shown_once_for_the_clusters_that_get_it_also_in_a_rollout() 
 
     for (command, code) in [("diff --fleet fleet.yaml", 1), ("deploy --fleet staged.yaml -y", 6)] {
         let flags = "--name fleet -f app.yaml -n contents --create-namespace";
-        let ran = user.run(&format!("switchyard {command} {flags}")).await;
+        let finished = user.run(&format!("switchyard {command} {flags}")).await;
 
-        ran.ends(code, &[]);
-        let output = format!("{}{}", ran.out, ran.err);
+        finished.ends(code, &[]);
+        let output = format!("{}{}", finished.out, finished.err);
         assert_eq!(output.matches("mode: everywhere").count(), 1, "{output}");
         let (_, east) = output.split_once("  on east:").expect(&output);
         let (east, west) = east.split_once("  on west:").expect(&output);

@@ -11,8 +11,8 @@ use switchyard_tests::harness::{
 
 /// Returns the deployments with this name as JSON.
 pub(super) async fn deployments_named(user: &User, name: &str) -> Vec<Value> {
-    let ran = user.run("switchyard list -o json").await;
-    let all = ran.ends(0, &[]).json().into_iter().map(|mut line| line["deployment"].take());
+    let output = user.run("switchyard list -o json").await;
+    let all = output.ends(0, &[]).json().into_iter().map(|mut line| line["deployment"].take());
     all.filter(|deployment| deployment["name"] == name).collect()
 }
 
@@ -164,12 +164,12 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     user.write("a.yaml", NEVER_READY);
     let line = "env SWITCHYARD_TEST_LEASE_HELD_FOR=8 switchyard deploy -f a.yaml --name shop \
                 --wait --timeout 1h -y";
-    let mut going = user.start(line).await;
-    going.until("Deployment shop/web on ").await;
+    let mut running = user.start(line).await;
+    running.until("Deployment shop/web on ").await;
     let list = "switchyard list -n shop";
     user.run(list).await.ends(0, &["shop shop - - in progress"]);
 
-    going.kill().await;
+    running.kill().await;
     switchyard_tests::harness::wait::eventually("the Lease to expire", async || {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         deployments_named(&user, "shop").await[0]["inProgress"].is_null()

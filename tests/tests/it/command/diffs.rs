@@ -40,12 +40,12 @@ async fn diff_preview_and_deploy_show_the_same_change() {
     for (verb, code) in
         [("diff", 1), ("deploy --dry-run", 0), ("deploy -y --show-diff --report r.html", 0)]
     {
-        let ran = user.run(&format!("switchyard {verb} -f a.yaml --name diffs-same")).await;
-        ran.ends(code, &["rules[0]", "secrets", "line 299", "- limit 1", "+ limit 2"]);
+        let output = user.run(&format!("switchyard {verb} -f a.yaml --name diffs-same")).await;
+        output.ends(code, &["rules[0]", "secrets", "line 299", "- limit 1", "+ limit 2"]);
         assert!(
-            !["pods", "services", "line 200"].iter().any(|unwanted| ran.out.contains(unwanted)),
+            !["pods", "services", "line 200"].iter().any(|unwanted| output.out.contains(unwanted)),
             "{}",
-            ran.out
+            output.out
         );
     }
 
@@ -96,9 +96,9 @@ async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
     }
     lines.push("deploy --name rotated -y --show-diff".into());
     for line in lines {
-        let ran =
+        let output =
             user.run(&format!("switchyard {line} -f a.yaml --report r.html; cat r.html")).await;
-        let all = ran.out + &ran.err;
+        let all = output.out + &output.err;
         assert!(all.contains("[redacted]") && all.contains("is gone"), "{line}: {all}");
         assert!(
             !["CANARY", "ISSUERPREFIX", "SVNTVUVS"].iter().any(|secret| all.contains(secret)),
@@ -121,8 +121,8 @@ async fn diff_reports_what_the_server_would_refuse_if_it_may_ask() {
     user.run("switchyard deploy -f a.yaml --name diffs-refused -y").await.ends(0, &[]);
     user.write("a.yaml", &(service("old", 80_000) + &service("new", 90_000)));
 
-    let ran = user.run("switchyard diff -f a.yaml --name diffs-refused").await;
-    ran.ends(
+    let output = user.run("switchyard diff -f a.yaml --name diffs-refused").await;
+    output.ends(
         4,
         &[
             &format!("would fail Service {ns}/old"),

@@ -66,8 +66,11 @@ async fn files_of_settings_are_read_as_windows_saves_them_and_endless_ones_are_r
         user.run(&format!("{deploy}{all_flags}")).await.ends(0, &["succeeded"]);
     }
     for (flag, _) in files.iter().filter(|(flag, _)| *flag != "registry") {
-        let ran = user.run(&format!("{deploy} --{flag} /dev/zero")).await;
-        assert!(ran.code != 0 && ran.err.contains("larger than 64 MiB"), "{flag}: {ran:?}");
+        let output = user.run(&format!("{deploy} --{flag} /dev/zero")).await;
+        assert!(
+            output.code != 0 && output.err.contains("larger than 64 MiB"),
+            "{flag}: {output:?}"
+        );
     }
 }
 
@@ -105,10 +108,10 @@ async fn plan_with_the_limit_of_objects_is_accepted_for_a_run() {
     let user = User::new("contexts: [{name: east, context: {cluster: absent}}]");
     user.write("many.yaml", &small_objects(MAX_STEPS, ""));
 
-    let ran = user.run("switchyard deploy many -f many.yaml -n shop --context east --yes").await;
+    let output = user.run("switchyard deploy many -f many.yaml -n shop --context east --yes").await;
 
     // Clusters are checked only once the whole plan has been accepted.
-    ran.ends(3, &[]).notes(&["cluster east: "]);
+    output.ends(3, &[]).notes(&["cluster east: "]);
 }
 
 #[tokio::test]

@@ -21,8 +21,9 @@ fn state_folder(user: &User) -> PathBuf {
 
 /// Runs a line that deploys, and returns the id that its summary shows.
 async fn deploy_with_id(user: &User, line: &str) -> String {
-    let ran = user.run(line).await;
-    ran.ends(0, &[])
+    let output = user.run(line).await;
+    output
+        .ends(0, &[])
         .out
         .lines()
         .find_map(|line| line.strip_prefix("run "))
@@ -31,8 +32,8 @@ async fn deploy_with_id(user: &User, line: &str) -> String {
 }
 
 async fn list_runs(user: &User, flags: &str) -> Vec<Value> {
-    let ran = user.run(&format!("switchyard runs -o json {flags}")).await;
-    ran.ends(0, &[]).json().into_iter().map(|mut line| line["run"].take()).collect()
+    let output = user.run(&format!("switchyard runs -o json {flags}")).await;
+    output.ends(0, &[]).json().into_iter().map(|mut line| line["run"].take()).collect()
 }
 
 async fn run_ids(user: &User, flags: &str) -> Vec<String> {
@@ -128,22 +129,22 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
         .ends(0, &[&change, r#""b" → "a""#, "1 left over"]);
     assert_eq!(mode().await, "b");
 
-    let mut going = user.on_terminal(&format!("{rollback} --force-conflicts")).await;
-    going.until("[y/N]").await;
+    let mut running = user.on_terminal(&format!("{rollback} --force-conflicts")).await;
+    running.until("[y/N]").await;
     maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}})))
         .await
         .unwrap();
-    going.types("y\n").await;
-    going.end().await.ends(3, &["hotfix"]);
+    running.types("y\n").await;
+    running.end().await.ends(3, &["hotfix"]);
     user.run(&format!("{rollback} -y")).await.ends(4, &["[CONFLICT]"]);
     let forced = user.run(&format!("{rollback} -y --force-conflicts")).await;
     forced.ends(0, &["1 configured"]).notes(&["1 object that other runs have added stays"]);
     assert!(mode().await == "a" && maps.get_opt("two").await.unwrap().is_some());
 
-    let mut going = user.on_terminal(&format!("{rollback} --prune")).await;
-    going.until("[y/N]").await;
-    going.types("y\n").await;
-    going.end().await.ends(0, &["1 to DELETE", "1 deleted"]);
+    let mut running = user.on_terminal(&format!("{rollback} --prune")).await;
+    running.until("[y/N]").await;
+    running.types("y\n").await;
+    running.end().await.ends(0, &["1 to DELETE", "1 deleted"]);
     assert!(maps.get_opt("two").await.unwrap().is_none());
     user.run("switchyard runs").await.ends(0, &[&format!("rollback to {first:.8}")]);
 
@@ -194,10 +195,10 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
         })
         .collect();
     user.write("a.yaml", NEVER_READY);
-    let mut going =
+    let mut running =
         user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
     let mut ids = join_all(lines.iter().map(|line| deploy_with_id(&user, line))).await;
-    going.until("Deployment shop/web on ").await;
+    running.until("Deployment shop/web on ").await;
 
     let mut listed = run_ids(&user, "--verdict succeeded").await;
     ids.sort();
@@ -207,7 +208,7 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
     let mut watcher = user.start(&format!("switchyard watch {active}")).await;
     watcher.until(&format!("run {active}")).await;
     user.run(&format!("switchyard cancel {active:.8}")).await.ends(0, &[active]);
-    going.end().await.ends(4, &["stopped by: caller"]);
+    running.end().await.ends(4, &["stopped by: caller"]);
     watcher.end().await.ends(4, &["stopped by: caller"]);
 }
 
@@ -219,11 +220,11 @@ async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
         "  annotations: {config.kubernetes.io/depends-on: apps/namespaces/shop/Deployment/web}";
     let after = config_map("after", "a").replace("\ndata:", &format!("\n{depends}\ndata:"));
     user.write("a.yaml", &(config_map("one", "a") + NEVER_READY + &after));
-    let mut going =
+    let mut running =
         user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
-    going.until("shop/one").await;
-    going.until("Deployment shop/web on ").await;
-    going.kill().await;
+    running.until("shop/one").await;
+    running.until("Deployment shop/web on ").await;
+    running.kill().await;
 
     eventually("the run to end", async || run_ids(&user, "--active").await.is_empty()).await;
 
@@ -243,8 +244,8 @@ async fn default_store_may_be_missing_but_not_damaged() {
         .await
         .ends(3, &[])
         .notes(&["--store none"]);
-    let ran = user.run(&format!("{deploy} --store mysql://me:hunter2@localhost/runs")).await;
-    assert!(!ran.ends(3, &[]).notes(&["--store none"]).err.contains("hunter2"), "{ran:?}");
+    let output = user.run(&format!("{deploy} --store mysql://me:hunter2@localhost/runs")).await;
+    assert!(!output.ends(3, &[]).notes(&["--store none"]).err.contains("hunter2"), "{output:?}");
     user.run(&format!("env -u HOME -u XDG_STATE_HOME {deploy}"))
         .await
         .ends(0, &["1 created"])
@@ -262,8 +263,11 @@ async fn default_store_may_be_missing_but_not_damaged() {
         .await
         .ends(2, &[])
         .notes(&["typo.db does not exist"]);
-    let ran = user.run("switchyard runs --store sqlite://me:hunter2@localhost/runs").await;
-    assert!(!ran.ends(3, &[]).notes(&["the path of a file"]).err.contains("hunter2"), "{ran:?}");
+    let output = user.run("switchyard runs --store sqlite://me:hunter2@localhost/runs").await;
+    assert!(
+        !output.ends(3, &[]).notes(&["the path of a file"]).err.contains("hunter2"),
+        "{output:?}"
+    );
     user.run(&format!("{deploy} --store sqlite://~/runs.db"))
         .await
         .ends(3, &[])

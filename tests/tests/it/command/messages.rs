@@ -13,9 +13,9 @@ use switchyard_tests::{
 async fn help_fits_a_terminal_and_has_examples() {
     let user = User::new("");
     for verb in ["", "validate", "plan", "diff", "deploy", "undeploy", "test", "rollback", "runs"] {
-        let ran = user.run(&format!("COLUMNS=80 switchyard {verb} --help")).await;
-        ran.ends(0, &["Examples:", &format!("switchyard {verb}")]);
-        assert_eq!(ran.out.lines().find(|line| line.chars().count() > 80), None, "{verb}");
+        let finished = user.run(&format!("COLUMNS=80 switchyard {verb} --help")).await;
+        finished.ends(0, &["Examples:", &format!("switchyard {verb}")]);
+        assert_eq!(finished.out.lines().find(|line| line.chars().count() > 80), None, "{verb}");
     }
 }
 
@@ -52,14 +52,14 @@ async fn wrong_value_of_a_flag_is_reported_with_that_flag() {
         ("--instance", "A_B"),
         ("--only", "two"),
     ] {
-        let ran = user
+        let finished = user
             .run(&format!("switchyard deploy words-flags -f a.yaml --dry-run {flag} {value}"))
             .await;
-        ran.ends(2, &[]).notes(&[flag]);
+        finished.ends(2, &[]).notes(&[flag]);
         assert!(
-            !["options.", "start.", "request"].iter().any(|word| ran.err.contains(word)),
+            !["options.", "start.", "request"].iter().any(|word| finished.err.contains(word)),
             "{}",
-            ran.err
+            finished.err
         );
     }
 }
@@ -69,10 +69,10 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
     let (user, _cluster) = User::with_scripted_cluster().await;
     user.write("a.yaml", &config_map("one", "a"));
     let error = async |flags: &str, code: i32| {
-        let ran = user
+        let finished = user
             .run(&format!("switchyard deploy -f a.yaml --name words-refusal -o json {flags}"))
             .await;
-        let [only] = &ran.ends(code, &[]).json()[..] else { panic!("{ran:?}") };
+        let [only] = &finished.ends(code, &[]).json()[..] else { panic!("{finished:?}") };
         assert_eq!(only["error"]["exitCode"], code);
         only["error"].clone()
     };
@@ -80,11 +80,15 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
     let unknown = error("-y -n shop --context nowhere", 3).await;
     assert!(unknown["reason"].is_string() && unknown.to_string().contains("nowhere"), "{unknown}");
 
-    let ran = user
+    let finished = user
         .run("COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n shop-absent")
         .await;
-    ran.ends(4, &["--create-namespace"]);
-    assert!(!ran.out.contains("create_namespaces") && !ran.out.contains("\\\""), "{}", ran.out);
+    finished.ends(4, &["--create-namespace"]);
+    assert!(
+        !finished.out.contains("create_namespaces") && !finished.out.contains("\\\""),
+        "{}",
+        finished.out
+    );
 }
 
 #[tokio::test]
@@ -121,9 +125,10 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(log))));
 
     let deploy = "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout 4s";
-    let ran = user.run(&format!("{deploy} --report r.html")).await;
+    let finished = user.run(&format!("{deploy} --report r.html")).await;
 
-    ran.ends(4, &["not ready: Deployment shop/web", "| login with [redacted]", "| no such table"]);
+    finished
+        .ends(4, &["not ready: Deployment shop/web", "| login with [redacted]", "| no such table"]);
     let report = user.run("cat r.html").await.out;
     assert!(report.contains("no such table") && !report.contains("canary"));
 
@@ -164,10 +169,10 @@ async fn results_and_tables_fit_a_narrow_terminal() {
         ("runs".into(), "succeeded"),
         ("plan -f a.yaml".into(), object),
     ] {
-        let ran = user.run(&format!("switchyard {line}")).await;
+        let finished = user.run(&format!("switchyard {line}")).await;
 
-        ran.ends(0, &[wanted]);
-        assert_eq!(ran.out.lines().find(|line| line.chars().count() > 80), None, "{line}");
+        finished.ends(0, &[wanted]);
+        assert_eq!(finished.out.lines().find(|line| line.chars().count() > 80), None, "{line}");
     }
 }
 

@@ -56,10 +56,10 @@ async fn check(topic: &str, kubeconfig: &str) {
         }
 
         let advice = line.strip_prefix("then ");
-        let ran = user.run(advice.unwrap_or(&line)).await;
-        assert!(advice.is_none() || ran.code == 0, "{line}: {ran:?}");
-        assert_has_words_of_manifests(&format!("{}{}", ran.out, ran.err));
-        text += &entry(&line, &ran);
+        let finished = user.run(advice.unwrap_or(&line)).await;
+        assert!(advice.is_none() || finished.code == 0, "{line}: {finished:?}");
+        assert_has_words_of_manifests(&format!("{}{}", finished.out, finished.err));
+        text += &entry(&line, &finished);
     }
 
     for (pattern, replacement) in OF_CLUSTER {

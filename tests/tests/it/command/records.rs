@@ -7,8 +7,8 @@ use switchyard_tests::{
     harness::{
         clusters::cluster_with_controllers,
         manifests::config_map,
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{deployments, execute},
         },
         user::User,
@@ -66,24 +66,24 @@ async fn status_has_the_images_that_were_applied_and_not_rolled_back() {
 async fn revert_brings_the_former_images_back() {
     let folder = Folder::new("images-reverted").unwrap();
     let store = format!("--store=sqlite://{}/runs.db", folder.path().display());
-    let stage = Stage::set_with("images-reverted", &[&store]).await;
+    let testbed = Testbed::real_with("images-reverted", &[&store]).await;
     let request = |image| v1::PlanRequest {
-        name: stage.namespace.clone(),
+        name: testbed.namespace.clone(),
         options: Some(v1::RunOptions {
-            default_namespace: stage.namespace.clone(),
+            default_namespace: testbed.namespace.clone(),
             revertible: true,
             ..Default::default()
         }),
         ..client::deploy(workload("web", image), &["east", "west"])
     };
-    let images = async || deployments(&stage, &stage.namespace).await.remove(0).images;
+    let images = async || deployments(&testbed, &testbed.namespace).await.remove(0).images;
 
-    stage.run_design(request("web:1")).await;
-    let run_id = stage.run_design(request("web:2")).await.summary.run_id;
+    testbed.run_design(request("web:1")).await;
+    let run_id = testbed.run_design(request("web:2")).await.summary.run_id;
     assert_eq!(images().await, ["web:2"]);
 
     let action = Some(Action::Revert(v1::FollowUpRevert::default()));
-    execute(&stage, vec![Part::FollowUp(v1::FollowUp { run_id, action })]).await.unwrap();
+    execute(&testbed, vec![Part::FollowUp(v1::FollowUp { run_id, action })]).await.unwrap();
     assert_eq!(images().await, ["web:1"]);
 }
 
@@ -100,8 +100,8 @@ async fn commands_say_that_the_last_run_stored_no_revision() {
 
         user.run("switchyard diff bare").await.ends(5, &["it keeps no revisions", "--history-max"]);
         for command in ["deploy bare -y", "get manifests bare"] {
-            let ran = user.run(&format!("switchyard {command}")).await;
-            ran.ends(3, &[]).notes(&["bare keeps no revisions", "--history-max"]);
+            let output = user.run(&format!("switchyard {command}")).await;
+            output.ends(3, &[]).notes(&["bare keeps no revisions", "--history-max"]);
         }
     }
 

@@ -82,22 +82,23 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
             ("alone 2.0.0 mesh.example/v1 Route", "127.0.0.1:3", "no kind \"Route\""),
         ] {
             design(&user, &[component("a", what)]);
-            let ran =
+            let output =
                 user.run(&format!("switchyard plan -f design.yml --registry {registry}")).await;
             assert_eq!(
-                ran.ends(0, &[target]).notes(&[warning]).err.contains("MODEL_CHOSEN"),
+                output.ends(0, &[target]).notes(&[warning]).err.contains("MODEL_CHOSEN"),
                 !warning.is_empty(),
-                "{what}: {ran:?}"
+                "{what}: {output:?}"
             );
         }
-        let ran = user.run(&format!("switchyard registry list --registry {registry}")).await;
+        let output = user.run(&format!("switchyard registry list --registry {registry}")).await;
         assert!(
-            !ran.ends(
-                0,
-                &["tool 10.2.0 and 2 more 1 the executor", "charts.example/tool-10.2.0.tgz"]
-            )
-            .out
-            .contains("planted")
+            !output
+                .ends(
+                    0,
+                    &["tool 10.2.0 and 2 more 1 the executor", "charts.example/tool-10.2.0.tgz"]
+                )
+                .out
+                .contains("planted")
         );
     }
     let listing = user.run("switchyard registry list tool --registry imported -o json").await;
@@ -117,8 +118,8 @@ async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_th
     let (user, namespace) = User::of(Sandbox::shared().await.unwrap().east(), "imported").await;
     let group = format!("{namespace}.example.com");
     user.write("crd.json", &chart::widget_crd(&group).to_string());
-    let ran = user.run(&format!("switchyard deploy -f crd.json --name {namespace} --yes")).await;
-    assert!(!ran.ends(0, &[]).out.contains("MODEL"), "manifests have no models: {ran:?}");
+    let output = user.run(&format!("switchyard deploy -f crd.json --name {namespace} --yes")).await;
+    assert!(!output.ends(0, &[]).out.contains("MODEL"), "manifests have no models: {output:?}");
     user.run("mkdir registry; switchyard registry import > registry/east.json")
         .await
         .ends(0, &[])
@@ -134,17 +135,22 @@ async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_th
             component("b", "kubernetes v1.25.2 v1 ConfigMap"),
         ],
     );
-    let ran = user
+    let output = user
         .run(
             "switchyard deploy -f design.yml --registry registry --yes --report run.html && grep \
              -o 'model gadgetry[^<]*' run.html",
         )
         .await;
-    ran.ends(
-        0,
-        &["/one gadgetry east succeeded", "/one kubernetes east succeeded", "model gadgetry 1.0.0"],
-    )
-    .notes(&["cluster \"east\" serves it"]);
+    output
+        .ends(
+            0,
+            &[
+                "/one gadgetry east succeeded",
+                "/one kubernetes east succeeded",
+                "model gadgetry 1.0.0",
+            ],
+        )
+        .notes(&["cluster \"east\" serves it"]);
     for what in
         [format!("gadgetry 1.0.0 {group}/v1 Other"), "gadgetry 1.0.0 apps/v1 Deployment".into()]
     {
@@ -162,8 +168,8 @@ async fn the_chart_of_a_design_is_offered_as_a_line_that_the_registry_takes() {
     let mut tool = component("a", "tool 1.0.0 v1 ConfigMap");
     tool["metadata"] = json!({"source_uri": "https://me:planted@charts.example/tool-1.0.0.tgz"});
     design(&user, &[tool]);
-    let ran = user.run("switchyard deploy -f design.yml --include-dependencies --dry-run").await;
-    let line = ran
+    let output = user.run("switchyard deploy -f design.yml --include-dependencies --dry-run").await;
+    let line = output
         .ends(0, &[])
         .err
         .lines()

@@ -18,7 +18,7 @@ use switchyard_tests::{
 use super::{deployments::deployments_named, mode, records};
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
-    let found = deployments_named(&user, name).await;
+    let found = deployments_named(user, name).await;
     found[0]["revisions"]
         .as_array()
         .into_iter()

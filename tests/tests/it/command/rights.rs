@@ -37,18 +37,18 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
     for (first, second, version) in [(&admin, &developer, "a"), (&developer, &admin, "b")] {
         first.write("a.yaml", &(config_map("one", version) + NEVER_READY));
         second.write("a.yaml", &config_map("one", "never"));
-        let mut going =
+        let mut running =
             first.start(&format!("{deploy} --wait --timeout 1h --app-version {version}")).await;
-        going.until(&format!("Deployment {ns}/web on ")).await;
+        running.until(&format!("Deployment {ns}/web on ")).await;
         second
             .run(&deploy)
             .await
             .ends(3, &[])
             .notes(&[&format!("is already working on the deployment {ns} on cluster ")]);
-        going.interrupt();
-        assert!(!going.end().await.ends(130, &[]).out.contains("Lease"));
+        running.interrupt();
+        assert!(!running.end().await.ends(130, &[]).out.contains("Lease"));
         assert_eq!(
-            (&deployments_named(&second, &ns).await[0]["version"], &*mode(cluster, &ns).await),
+            (&deployments_named(second, &ns).await[0]["version"], &*mode(cluster, &ns).await),
             (&version.into(), version)
         );
     }

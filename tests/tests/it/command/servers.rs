@@ -42,21 +42,21 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
     );
     user.run(&deploy).await.ends(2, &[]).notes(&["--executor needs --context"]);
 
-    let mut going =
+    let mut running =
         user.start(&format!("{deploy} --context east --wait --timeout 1h --labels team=web")).await;
-    going.until("shop/one").await;
+    running.until("shop/one").await;
     relay.cut();
-    going.until("connecting again").await;
+    running.until("connecting again").await;
     let runs = user.run(&format!("switchyard runs {remote} -l team=web --active -o json")).await;
     let id = runs.ends(0, &[]).json()[0]["run"]["runId"].as_str().unwrap().to_owned();
     user.run(&format!("switchyard cancel {id} {remote}")).await.ends(0, &[&id]);
 
-    let ran = going.end().await;
+    let output = running.end().await;
     assert_eq!(
-        ran.ends(4, &["stopped by: caller"]).out.matches("shop/one").count(),
+        output.ends(4, &["stopped by: caller"]).out.matches("shop/one").count(),
         1,
         "{}",
-        ran.out
+        output.out
     );
     let created = "created ConfigMap shop/one";
     user.run(&format!("switchyard watch {id} {remote}"))

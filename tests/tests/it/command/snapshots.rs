@@ -8,7 +8,7 @@ use switchyard_tests::harness::{
     clusters::scripted,
     manifests::config_map,
     recordings,
-    user::{Ran, User},
+    user::{CommandOutput, User},
 };
 
 /// What differs between two runs of the same command, and what stands for it.
@@ -29,13 +29,13 @@ async fn transcript(user: &User, lines: &[&str]) -> String {
 }
 
 /// Returns a line with its output and its exit code. Lines of standard error begin with `2>`.
-pub(super) fn entry(line: &str, ran: &Ran) -> String {
+pub(super) fn entry(line: &str, output: &CommandOutput) -> String {
     let mut text = format!("$ {line}\n");
-    for note in ran.err.lines() {
+    for note in output.err.lines() {
         text += format!("2> {note}").trim_end();
         text += "\n";
     }
-    text + &format!("{}[exit code {}]\n\n", ran.out, ran.code)
+    text + &format!("{}[exit code {}]\n\n", output.out, output.code)
 }
 
 pub(super) fn without_varying(mut text: String) -> String {

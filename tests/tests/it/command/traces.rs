@@ -30,13 +30,13 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
     let remote = format!("--executor {} --context east", executor.address());
 
     for (flags, service) in [("", "switchyard"), (&*remote, "switchyard-executor")] {
-        let ran = user.run(&format!("{} {flags}", deploy(&collector.otlp_http_url()))).await;
-        let events = ran.ends(0, &[]).json();
-        assert!(!ran.err.contains("INFO"), "{}", ran.err);
+        let output = user.run(&format!("{} {flags}", deploy(&collector.otlp_http_url()))).await;
+        let events = output.ends(0, &[]).json();
+        assert!(!output.err.contains("INFO"), "{}", output.err);
         let id = events
             .iter()
             .find_map(|event| event["runStarted"]["traceId"].as_str())
-            .expect(&ran.out);
+            .expect(&output.out);
         let whole = collector.wait_for(id, LIMIT, |trace| {
             let below_command =
                 |span| trace.named("deploy traces").any(|command| trace.is_below(span, command));
@@ -47,6 +47,6 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
 
     let down = TcpSocket::new_v4().unwrap();
     down.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let ran = user.run(&deploy(&format!("http://{}", down.local_addr().unwrap()))).await;
-    assert!(!ran.ends(0, &[]).notes(&["no response from the collector"]).json().is_empty());
+    let output = user.run(&deploy(&format!("http://{}", down.local_addr().unwrap()))).await;
+    assert!(!output.ends(0, &[]).notes(&["no response from the collector"]).json().is_empty());
 }

@@ -7,7 +7,7 @@ use switchyard_tests::{
     harness::{
         console::start,
         manifests::config_map,
-        rollouts::{Site, fleet, web},
+        rollouts::{RolloutFixture, fleet, web},
     },
     prerequisites::{Prerequisite, chromium},
 };
@@ -28,15 +28,18 @@ async fn is_true(tab: &Tab<'_>, condition: &str) -> bool {
 async fn run_is_followed_while_it_fails_and_goes_back_and_the_page_stays_as_the_user_has_it() {
     let Some(chromium) = chromium() else { return Prerequisite::Chromium.skip() };
     let browser = Browser::start(&chromium).unwrap();
-    let site = Site::scripted("followed").await;
+    let fixture = RolloutFixture::scripted("followed").await;
     let settings = |value| (0..30).map(move |ix| config_map(&format!("settings-{ix}"), value));
-    site.deploy(&(String::from_iter(settings("1")) + &web("1")), "--context a").await.ends(0, &[]);
-    let (_console, url) = start(&site.user, "").await;
+    fixture
+        .deploy(&(String::from_iter(settings("1")) + &web("1")), "--context a")
+        .await
+        .ends(0, &[]);
+    let (_console, url) = start(&fixture.user, "").await;
     let tab = browser.open(&url.replace("/?", "/runs?")).await.unwrap();
 
-    site.user.write("next.yaml", &(String::from_iter(settings("2")) + &web("fails")));
+    fixture.user.write("next.yaml", &(String::from_iter(settings("2")) + &web("fails")));
     let line = "switchyard deploy followed -f next.yaml -n followed --context a --atomic --yes";
-    let deploying = site.user.start(&format!("{line} --timeout 10m")).await;
+    let deploying = fixture.user.start(&format!("{line} --timeout 10m")).await;
     tab.until_text("table", "in progress").await.unwrap();
     tab.press("td a").await.unwrap();
     tab.until_text("#waits", "waits for the object to be ready").await.unwrap();
@@ -51,11 +54,14 @@ async fn run_is_followed_while_it_fails_and_goes_back_and_the_page_stays_as_the_
     tab.evaluate(&format!("{in_view}.scrollIntoView()")).await.unwrap();
     let top_before = tab.evaluate(&top).await.unwrap().as_i64().unwrap();
 
-    site.proxies[0].scripted().edit("/apis/apps/v1/namespaces/followed/deployments/web", |web| {
-        web["status"]["conditions"] = json!([
-            {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"},
-        ]);
-    });
+    fixture.proxies[0].scripted().edit(
+        "/apis/apps/v1/namespaces/followed/deployments/web",
+        |web| {
+            web["status"]["conditions"] = json!([
+                {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"},
+            ]);
+        },
+    );
     tab.until_text("#verdict", "failed, rolled back").await.unwrap();
 
     assert!(tab.text("#failures").await.unwrap().contains("Deployment followed/web"));
@@ -74,11 +80,11 @@ async fn run_is_followed_while_it_fails_and_goes_back_and_the_page_stays_as_the_
 async fn approval_is_void_after_a_change_and_the_next_diff_is_only_approved_once_it_was_shown() {
     let Some(chromium) = chromium() else { return Prerequisite::Chromium.skip() };
     let browser = Browser::start(&chromium).unwrap();
-    let site = Site::scripted("approved").await;
-    site.deploy(&config_map("one", "1"), "--context a,b,c").await.ends(0, &[]);
+    let fixture = RolloutFixture::scripted("approved").await;
+    fixture.deploy(&config_map("one", "1"), "--context a,b,c").await.ends(0, &[]);
     let stages = fleet(["", "approval: true", ""], "");
-    site.roll_out(&config_map("one", "2"), &stages).await.ends(6, &[]);
-    let (_console, url) = start(&site.user, "--allow-actions").await;
+    fixture.roll_out(&config_map("one", "2"), &stages).await.ends(6, &[]);
+    let (_console, url) = start(&fixture.user, "--allow-actions").await;
     let tab = browser.open(&url).await.unwrap();
     tab.until_text("#rollouts", "awaiting approval").await.unwrap();
     tab.press("#rollouts td a").await.unwrap();
@@ -88,10 +94,10 @@ async fn approval_is_void_after_a_change_and_the_next_diff_is_only_approved_once
     other_tab.until_text("#approval", "Approve stage second").await.unwrap();
 
     let one = "/api/v1/namespaces/approved/configmaps/one";
-    site.proxies[1].scripted().edit(one, |object| object["data"]["mode"] = "by hand".into());
+    fixture.proxies[1].scripted().edit(one, |object| object["data"]["mode"] = "by hand".into());
     other_tab.press(APPROVE).await.unwrap();
     other_tab.until_text("header", "The approval is void").await.unwrap();
-    assert_eq!(site.contents().await, ["one=2", "one=by hand", "one=1"]);
+    assert_eq!(fixture.contents().await, ["one=2", "one=by hand", "one=1"]);
 
     tab.call("Page.bringToFront", json!({})).await.unwrap();
     tab.until_text("#approval", "This diff is out of date").await.unwrap();
@@ -106,7 +112,7 @@ async fn approval_is_void_after_a_change_and_the_next_diff_is_only_approved_once
     tab.press(APPROVE).await.unwrap();
     tab.until_text("#verdict", "succeeded").await.unwrap();
     assert_eq!(tab.text("#approval").await.unwrap(), "");
-    assert_eq!(site.contents().await, ["one=2"; 3]);
+    assert_eq!(fixture.contents().await, ["one=2"; 3]);
     assert_eq!(browser.errors(), [""; 0]);
 }
 
@@ -115,8 +121,8 @@ async fn approval_is_void_after_a_change_and_the_next_diff_is_only_approved_once
 async fn hidden_tab_asks_for_nothing_and_a_silent_console_shows_within_five_seconds() {
     let Some(chromium) = chromium() else { return Prerequisite::Chromium.skip() };
     let browser = Browser::start(&chromium).unwrap();
-    let site = Site::scripted("cut").await;
-    let (mut console, url) = start(&site.user, "").await;
+    let fixture = RolloutFixture::scripted("cut").await;
+    let (mut console, url) = start(&fixture.user, "").await;
     let hidden = browser.open(&url).await.unwrap();
     let shown = browser.open(&url).await.unwrap();
     hidden.until("document.hidden").await.unwrap();

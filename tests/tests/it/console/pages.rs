@@ -6,7 +6,7 @@ use switchyard_tests::{
     harness::{
         console::{all_pages, link, page_with, visit},
         manifests::{NEVER_READY, config_map},
-        rollouts::{Site, fleet},
+        rollouts::{RolloutFixture, fleet},
         user::User,
     },
     sandbox::Sandbox,
@@ -46,7 +46,7 @@ async fn deployment_shows_its_causes_its_drift_and_the_diff_of_its_revisions() {
 
 #[tokio::test]
 async fn no_page_has_a_secret_value_or_the_markup_of_a_user() {
-    let site = Site::scripted("marked").await;
+    let fixture = RolloutFixture::scripted("marked").await;
     let values = ["canary-of-the-first", "canary-of-the-second", "canary-of-the-third"];
     let manifests = |value: &str| {
         let secret = json!({
@@ -65,16 +65,16 @@ async fn no_page_has_a_secret_value_or_the_markup_of_a_user() {
     };
     let flags = format!("--app-version '{MARKUP}' --labels 'note={MARKUP}' --show-diff");
     for value in &values[..2] {
-        site.deploy(&manifests(value), &format!("--context a {flags}")).await.ends(0, &[]);
+        fixture.deploy(&manifests(value), &format!("--context a {flags}")).await.ends(0, &[]);
     }
-    let line = site.line(&manifests(values[2]), &fleet(["approval: true", "", ""], ""));
-    site.user.run(&format!("{line} --yes --context a,b {flags}")).await.ends(6, &[]);
-    site.rollout(&format!("pause --reason '{MARKUP}'")).await.ends(0, &[]);
-    site.proxies[0].scripted().edit("/api/v1/namespaces/marked/secrets/login", |secret| {
+    let line = fixture.line(&manifests(values[2]), &fleet(["approval: true", "", ""], ""));
+    fixture.user.run(&format!("{line} --yes --context a,b {flags}")).await.ends(6, &[]);
+    fixture.rollout(&format!("pause --reason '{MARKUP}'")).await.ends(0, &[]);
+    fixture.proxies[0].scripted().edit("/api/v1/namespaces/marked/secrets/login", |secret| {
         secret["data"]["password"] = STANDARD.encode("canary-by-hand").into();
     });
 
-    let (_console, visitor) = visit(&site.user, "--allow-actions").await;
+    let (_console, visitor) = visit(&fixture.user, "--allow-actions").await;
     let pages = all_pages(&visitor).await;
 
     let secrets = values.into_iter().chain(["canary-by-hand"]);
@@ -102,12 +102,12 @@ async fn no_page_has_a_secret_value_or_the_markup_of_a_user() {
 
 #[tokio::test]
 async fn project_is_a_group_in_the_order_of_its_needs_and_filters_are_in_the_url() {
-    let site = Site::scripted("grouped").await;
-    site.deploy(&config_map("alone", "1"), "--context a,b,c --app-version 1").await.ends(0, &[]);
-    site.deploy(&config_map("alone", "2"), "--context c --app-version 2").await.ends(0, &[]);
-    site.user.write("api.yaml", &config_map("api", "1"));
-    site.user.write("db.yaml", &config_map("db", "1"));
-    site.user.write(
+    let fixture = RolloutFixture::scripted("grouped").await;
+    fixture.deploy(&config_map("alone", "1"), "--context a,b,c --app-version 1").await.ends(0, &[]);
+    fixture.deploy(&config_map("alone", "2"), "--context c --app-version 2").await.ends(0, &[]);
+    fixture.user.write("api.yaml", &config_map("api", "1"));
+    fixture.user.write("db.yaml", &config_map("db", "1"));
+    fixture.user.write(
         "switchyard.yaml",
         "name: shop
 environments: {prod: {clusters: [{name: a}, {name: b}, {name: c}]}}
@@ -116,8 +116,8 @@ deployments:
 - {name: db, namespace: grouped, manifests: [db.yaml]}
 ",
     );
-    site.user.run("switchyard deploy -e prod --yes").await.ends(0, &[]);
-    let (_console, visitor) = visit(&site.user, "").await;
+    fixture.user.run("switchyard deploy -e prod --yes").await.ends(0, &[]);
+    let (_console, visitor) = visit(&fixture.user, "").await;
 
     let text = page_with(&visitor, "/", "Deployment a, b c Project shop prod db").await.text();
     let rest = text.split_once(" api grouped ").expect(&text).1;

@@ -7,7 +7,7 @@ use switchyard_tests::{
     harness::{
         console::{digest_on, link, page_with, start, visit},
         manifests::config_map,
-        rollouts::{Site, fleet},
+        rollouts::{RolloutFixture, fleet},
         user::User,
         wait::eventually,
     },
@@ -20,10 +20,10 @@ fn is_list_of_records(request: &Seen) -> bool {
 
 #[tokio::test]
 async fn nothing_is_shown_or_done_without_the_code_the_own_host_and_origin_and_the_flag() {
-    let site = Site::scripted("guarded").await;
-    site.roll_out(&config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
-    let (_reading, reader) = visit(&site.user, "").await;
-    let (_acting, url) = start(&site.user, "--allow-actions").await;
+    let fixture = RolloutFixture::scripted("guarded").await;
+    fixture.roll_out(&config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
+    let (_reading, reader) = visit(&fixture.user, "").await;
+    let (_acting, url) = start(&fixture.user, "--allow-actions").await;
     let owner = Visitor::sign_in(&url).await.unwrap();
     let path = link(&page_with(&owner, "/rollouts", "guarded").await, "/rollouts/");
     let page = page_with(&owner, &path, "Approve stage first").await;
@@ -53,18 +53,18 @@ async fn nothing_is_shown_or_done_without_the_code_the_own_host_and_origin_and_t
         assert_eq!(reader.post(&path, form).await.unwrap().status, 403);
     }
     page_with(&owner, &format!("{path}?{approval}"), "Approve stage first").await;
-    site.rollout("status").await.ends(0, &["awaiting approval"]);
-    assert_eq!(site.contents().await, [""; 3]);
+    fixture.rollout("status").await.ends(0, &["awaiting approval"]);
+    assert_eq!(fixture.contents().await, [""; 3]);
 }
 
 #[tokio::test]
 async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_request() {
-    let site = Site::scripted("hanging").await;
-    site.deploy(&config_map("one", "1"), "--context a,b,c --app-version 1.0").await.ends(0, &[]);
+    let fixture = RolloutFixture::scripted("hanging").await;
+    fixture.deploy(&config_map("one", "1"), "--context a,b,c --app-version 1.0").await.ends(0, &[]);
     let gate = Gate::shut();
-    site.proxies[0].forget();
-    site.proxies[0].add(Rule::get("/leases", Fault::Hold(gate.clone())));
-    let (_console, visitor) = visit(&site.user, "").await;
+    fixture.proxies[0].forget();
+    fixture.proxies[0].add(Rule::get("/leases", Fault::Hold(gate.clone())));
+    let (_console, visitor) = visit(&fixture.user, "").await;
 
     let tabs = (0..10).map(|_| page_with(&visitor, "/", "Deployment b, c a hanging"));
     for page in join_all(tabs).await {
@@ -73,8 +73,8 @@ async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_
         assert!(text.contains(" by sandbox-admin unknown"), "{text}");
         assert!(text.contains("a: The cluster has not answered yet"), "{text}");
     }
-    site.proxies[0].wait_for(1, is_list_of_records).await.unwrap();
-    assert_eq!(site.proxies[0].count(is_list_of_records), 1);
+    fixture.proxies[0].wait_for(1, is_list_of_records).await.unwrap();
+    assert_eq!(fixture.proxies[0].count(is_list_of_records), 1);
 
     gate.open();
     page_with(&visitor, "/", "Deployment a, b, c hanging").await;
@@ -82,10 +82,10 @@ async fn cluster_that_hangs_is_unknown_beside_the_others_and_ten_tabs_share_its_
 
 #[tokio::test]
 async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
-    let site = Site::scripted("steered").await;
+    let fixture = RolloutFixture::scripted("steered").await;
     let stages = fleet(["approval: true, soak: 10h", "", ""], "");
-    site.roll_out(&config_map("one", "1"), &stages).await.ends(6, &[]);
-    let (console, visitor) = visit(&site.user, "--allow-actions").await;
+    fixture.roll_out(&config_map("one", "1"), &stages).await.ends(6, &[]);
+    let (console, visitor) = visit(&fixture.user, "--allow-actions").await;
     let path = link(&page_with(&visitor, "/rollouts", "steered").await, "/rollouts/");
     let order = async |visitor: &Visitor, form: &str| {
         let reply = visitor.post(&path, form).await.unwrap();
@@ -104,29 +104,29 @@ async fn rollout_is_steered_and_the_end_of_the_console_pauses_it() {
 
     console.interrupt();
     console.end().await.ends(0, &["paused"]);
-    site.rollout("status").await.ends(0, &["paused"]);
+    fixture.rollout("status").await.ends(0, &["paused"]);
 
-    let (_console, visitor) = visit(&site.user, "--allow-actions").await;
+    let (_console, visitor) = visit(&fixture.user, "--allow-actions").await;
     let asking = link(&page_with(&visitor, &path, "Abort…").await, "confirm=abort");
     page_with(&visitor, &asking, "On a, going back DELETES ConfigMap steered/one").await;
-    assert_eq!(site.contents().await, ["one=1", "", ""]);
+    assert_eq!(fixture.contents().await, ["one=1", "", ""]);
     order(&visitor, "order=abort").await;
     page_with(&visitor, "/rollouts", "steered aborted").await;
-    assert_eq!(site.contents().await, [""; 3]);
+    assert_eq!(fixture.contents().await, [""; 3]);
 }
 
 #[tokio::test]
 async fn server_has_a_console_and_one_beside_it_says_when_the_server_is_gone() {
-    let site = Site::scripted("served").await;
-    let serve = programs::serve(site.user.folder.path());
+    let fixture = RolloutFixture::scripted("served").await;
+    let serve = programs::serve(fixture.user.folder.path());
     let jaeger = "--jaeger=http://127.0.0.1:1/jaeger/";
     let serve = serve.arg("--console").arg("--console-listen=127.0.0.1:0").arg(jaeger);
     let mut server = serve.start_serving().await.unwrap();
     let url = console::printed_url(server.process()).await.unwrap();
     let executor = format!("--executor {}", server.url());
-    site.deploy(&config_map("one", "1"), &format!("--context b {executor}")).await.ends(0, &[]);
+    fixture.deploy(&config_map("one", "1"), &format!("--context b {executor}")).await.ends(0, &[]);
 
-    let (_console, beside) = visit(&site.user, &format!("{executor} {jaeger}")).await;
+    let (_console, beside) = visit(&fixture.user, &format!("{executor} {jaeger}")).await;
     for visitor in [&Visitor::sign_in(&url).await.unwrap(), &beside] {
         page_with(visitor, "/", "Deployment b a, c served").await;
         let run = link(&page_with(visitor, "/runs", "served succeeded").await, "/runs/");
@@ -142,18 +142,19 @@ async fn server_has_a_console_and_one_beside_it_says_when_the_server_is_gone() {
 
 #[tokio::test]
 async fn only_the_current_context_is_contacted_and_a_browser_gets_the_url() {
-    let mut site = Site::scripted("current").await;
-    let kubeconfig = site.user.folder.path().join(".kube/config");
+    let mut fixture = RolloutFixture::scripted("current").await;
+    let kubeconfig = fixture.user.folder.path().join(".kube/config");
     let text = std::fs::read_to_string(&kubeconfig).unwrap();
     let others = text.lines().filter(|line| !line.starts_with("current-context"));
-    site.user
+    fixture
+        .user
         .write(".kube/config", &(Vec::from_iter(others).join("\n") + "\ncurrent-context: b\n"));
-    site.user.write("browser", "#!/bin/sh\necho \"$1\" > opening && mv opening opened\n");
-    site.user.run("chmod +x browser").await.ends(0, &[]);
-    site.user.set("BROWSER", "./browser");
+    fixture.user.write("browser", "#!/bin/sh\necho \"$1\" > opening && mv opening opened\n");
+    fixture.user.run("chmod +x browser").await.ends(0, &[]);
+    fixture.user.set("BROWSER", "./browser");
 
-    let _console = site.user.start("switchyard console --store none --listen 127.0.0.1:0").await;
-    let opened = site.user.folder.path().join("opened");
+    let _console = fixture.user.start("switchyard console --store none --listen 127.0.0.1:0").await;
+    let opened = fixture.user.folder.path().join("opened");
     eventually("the browser", async || opened.exists()).await;
     let visitor = Visitor::sign_in(std::fs::read_to_string(opened).unwrap().trim()).await.unwrap();
 
@@ -161,7 +162,7 @@ async fn only_the_current_context_is_contacted_and_a_browser_gets_the_url() {
     assert!(page.text().contains("--all-contexts"), "{}", page.text());
     page_with(&visitor, "/rollouts", "there is none; give --store").await;
     assert_eq!(
-        site.proxies.iter().map(|proxy| proxy.dials().min(1)).collect::<Vec<_>>(),
+        fixture.proxies.iter().map(|proxy| proxy.dials().min(1)).collect::<Vec<_>>(),
         [0, 1, 0]
     );
 }

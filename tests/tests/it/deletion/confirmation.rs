@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Change, Evidence, Outcome, Prune, Verdict};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
-    harness::{outcomes::assert_failed, stage::Stage, wait::eventually},
+    harness::{outcomes::assert_failed, testbed::Testbed, wait::eventually},
     plan::Draft,
 };
 
@@ -16,29 +16,29 @@ const ONCE: usize = 12;
 
 /// A design whose ConfigMaps have been deployed, so that its Lease has a record of it.
 struct Deployed {
-    stage: Stage,
+    testbed: Testbed,
 }
 
 impl Deployed {
     async fn new(test: &str, names: &[&str]) -> Self {
-        Self::on(Stage::set_with(test, &[]).await, names).await
+        Self::on(Testbed::real_with(test, &[]).await, names).await
     }
 
     async fn in_memory(names: &[&str]) -> Self {
-        Self::on(Stage::in_memory_with(&[]).await, names).await
+        Self::on(Testbed::in_memory_with(&[]).await, names).await
     }
 
-    async fn on(stage: Stage, names: &[&str]) -> Self {
-        let deployed = Self { stage };
+    async fn on(testbed: Testbed, names: &[&str]) -> Self {
+        let deployed = Self { testbed };
         let draft =
             names.iter().fold(deployed.draft(), |draft, name| deployed.add(draft, name, &[]));
-        assert_eq!(deployed.stage.run(&draft).await.verdict(), Verdict::Succeeded);
-        deployed.stage.east.forget();
+        assert_eq!(deployed.testbed.run(&draft).await.verdict(), Verdict::Succeeded);
+        deployed.testbed.east.forget();
         deployed
     }
 
     fn draft(&self) -> Draft {
-        Draft::on(&["east"]).design(&self.stage.design_id())
+        Draft::on(&["east"]).design(&self.testbed.design_id())
     }
 
     fn add(&self, draft: Draft, name: &str, depends_on: &[&str]) -> Draft {
@@ -46,22 +46,22 @@ impl Deployed {
     }
 
     fn owned_config_map(&self, name: &str) -> Value {
-        self.stage.with_ownership_metadata(self.stage.config_map(name), name)
+        self.testbed.with_ownership_metadata(self.testbed.config_map(name), name)
     }
 
     fn path(&self, name: &str) -> String {
-        self.stage.path("v1/configmaps", name)
+        self.testbed.path("v1/configmaps", name)
     }
 
     async fn has(&self, name: &str) -> bool {
-        self.stage.object("v1/configmaps", name).await.is_some()
+        self.testbed.object("v1/configmaps", name).await.is_some()
     }
 
     /// Returns the numbers of reads and DELETEs of an object.
     fn requests(&self, name: &str) -> (usize, usize) {
         let path = self.path(name);
         let count = |method: Method| {
-            self.stage.east.count(|seen| seen.method == method && seen.path == path)
+            self.testbed.east.count(|seen| seen.method == method && seen.path == path)
         };
         (count(Method::GET), count(Method::DELETE))
     }
@@ -70,7 +70,7 @@ impl Deployed {
     async fn hold(&self, names: &[&str], finalizers: &[&str]) {
         for name in names {
             let object = with_metadata(name, &json!({"finalizers": finalizers}));
-            self.stage.apply_as("controller", &self.path(name), &object).await;
+            self.testbed.apply_as("controller", &self.path(name), &object).await;
         }
     }
 }
@@ -103,12 +103,12 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
         .iter()
         .fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
     let began = std::time::Instant::now();
-    assert_removed(&deployed.stage.run(&down).await, Evidence::Written);
+    assert_removed(&deployed.testbed.run(&down).await, Evidence::Written);
     let took = began.elapsed();
 
     let prefix = deployed.path("");
     let (of_objects, others): (Vec<_>, Vec<_>) =
-        deployed.stage.east.seen().into_iter().partition(|seen| seen.path.starts_with(&prefix));
+        deployed.testbed.east.seen().into_iter().partition(|seen| seen.path.starts_with(&prefix));
     assert!(of_objects.iter().all(|seen| seen.method == Method::DELETE));
     assert_eq!(of_objects.len(), names.len());
     let others: Vec<_> =
@@ -136,30 +136,30 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
 async fn object_that_has_changed_since_the_list_is_checked_again() {
     let rest = ["edited", "taken", "deleted", "anew"];
     let deployed = Deployed::new("changed", &["first", "edited", "taken", "deleted", "anew"]).await;
-    let stage = &deployed.stage;
+    let testbed = &deployed.testbed;
     let down = deployed.add(deployed.draft().undeploy(), "first", &[]);
     let down = rest.iter().fold(down, |draft, name| deployed.add(draft, name, &["first"]));
     let gate = Gate::shut();
-    stage.east.add(Rule::delete("/configmaps/first", Fault::Hold(gate.clone())));
+    testbed.east.add(Rule::delete("/configmaps/first", Fault::Hold(gate.clone())));
     let others = async {
-        stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
+        testbed.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
         let edit = with_metadata("edited", &json!({"annotations": {"other": "value"}}));
-        stage.apply_as("somebody", &deployed.path("edited"), &edit).await;
+        testbed.apply_as("somebody", &deployed.path("edited"), &edit).await;
         let ownership_label =
             with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
-        stage.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
+        testbed.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
         for name in ["deleted", "anew"] {
-            stage.east.api().remove(&deployed.path(name)).await;
+            testbed.east.api().remove(&deployed.path(name)).await;
         }
         let maps = deployed.path("");
-        stage
+        testbed
             .east
             .api()
             .create(maps.trim_end_matches('/'), &deployed.owned_config_map("anew"))
             .await;
         gate.open();
     };
-    let (outcome, ()) = tokio::join!(stage.run(&down), others);
+    let (outcome, ()) = tokio::join!(testbed.run(&down), others);
     for name in ["edited", "deleted", "anew"] {
         assert_eq!(
             outcome.target(name, "east").unwrap().change(),
@@ -187,17 +187,17 @@ async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
         .iter()
         .fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
     let controller = async {
-        deployed.stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+        deployed.testbed.east.wait_for(1, Seen::is_watch).await.unwrap();
         for name in names {
             eventually("the DELETE", async || {
-                let object = deployed.stage.object("v1/configmaps", name).await.unwrap();
+                let object = deployed.testbed.object("v1/configmaps", name).await.unwrap();
                 object["metadata"]["deletionTimestamp"].is_string()
             })
             .await;
         }
         deployed.hold(&names, &[]).await;
     };
-    let (outcome, ()) = tokio::join!(deployed.stage.run(&down), controller);
+    let (outcome, ()) = tokio::join!(deployed.testbed.run(&down), controller);
     assert_removed(&outcome, Evidence::Read);
     for name in names {
         let (gets, deletes) = deployed.requests(name);
@@ -205,20 +205,20 @@ async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
         // begun too late for it.
         assert!(gets <= 1 && deletes == 1, "{name}: {gets} GETs, {deletes} DELETEs");
     }
-    assert_eq!(deployed.stage.east.count(Seen::is_watch), 1);
+    assert_eq!(deployed.testbed.east.count(Seen::is_watch), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
     let deployed = Deployed::in_memory(&["a"]).await;
     let path = deployed.path("a");
-    let cluster = deployed.stage.east.scripted();
+    let cluster = deployed.testbed.east.scripted();
     cluster.edit(&path, |map| map["metadata"]["finalizers"] = json!(["example.com/cleanup"]));
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    deployed.stage.east.add(Rule::watch("/configmaps", Fault::Respond(refusal)));
+    deployed.testbed.east.add(Rule::watch("/configmaps", Fault::Respond(refusal)));
     let controller = async {
         deployed
-            .stage
+            .testbed
             .east
             .wait_for(3, |seen| seen.method == Method::GET && seen.path == path)
             .await
@@ -226,7 +226,7 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
         cluster.edit(&path, |map| map["metadata"]["finalizers"] = json!([]));
     };
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
-    let (outcome, ()) = tokio::join!(deployed.stage.run(&down), controller);
+    let (outcome, ()) = tokio::join!(deployed.testbed.run(&down), controller);
     assert_removed(&outcome, Evidence::Read);
 }
 
@@ -235,12 +235,12 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
 async fn objects_are_read_first_where_they_cannot_be_listed() {
     let deployed = Deployed::in_memory(&["a"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    deployed.stage.east.add(
+    deployed.testbed.east.add(
         Rule::get(deployed.path("").trim_end_matches('/'), Fault::Respond(refusal.clone())).whole(),
     );
-    deployed.stage.east.add(Rule::get("/api/v1/configmaps", Fault::Respond(refusal)).whole());
+    deployed.testbed.east.add(Rule::get("/api/v1/configmaps", Fault::Respond(refusal)).whole());
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
-    let outcome = deployed.stage.run(&deployed.add(down, "never-there", &[])).await;
+    let outcome = deployed.testbed.run(&deployed.add(down, "never-there", &[])).await;
     let change = |name| outcome.target(name, "east").unwrap().change();
     assert_eq!(
         (change("a"), change("never-there")),
@@ -258,7 +258,7 @@ async fn left_overs_cost_one_delete_each() {
     let less = deployed
         .add(deployed.draft(), "a", &[])
         .options(|options| options.set_prune(Prune::Delete));
-    let outcome = deployed.stage.run(&less).await;
+    let outcome = deployed.testbed.run(&less).await;
     assert_eq!((outcome.verdict(), outcome.summary.left_overs), (Verdict::Succeeded, 3));
     assert_eq!(outcome.outcomes()["a"], Outcome::Succeeded);
     assert_eq!(["b", "c", "d"].map(|name| deployed.requests(name)), [(0, 1); 3]);

@@ -9,8 +9,8 @@ use switchyard_tests::{
         objects::{CRD, PVC, RBAC, bound, in_shop, object, owned_by, path, with, workload},
         outcomes::{deleted_data, left_overs, warnings},
         request::{Request, manifests},
-        stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
         team::Team,
+        testbed::{Testbed, create_owned, define_widgets, exists},
         wait::eventually,
     },
 };
@@ -44,9 +44,9 @@ fn kept(outcome: &Outcome) -> String {
 }
 
 /// Runs a request after its dry run, and checks that both agree on the verdict and the data.
-async fn preview_and_run(stage: &Stage, request: PlanRequest) -> Outcome {
-    let preview = stage.run_design(PlanRequest { dry_run: true, ..request.clone() }).await;
-    let run = stage.run_design(request).await;
+async fn preview_and_run(testbed: &Testbed, request: PlanRequest) -> Outcome {
+    let preview = testbed.run_design(PlanRequest { dry_run: true, ..request.clone() }).await;
+    let run = testbed.run_design(request).await;
 
     assert_eq!(preview.verdict(), run.verdict(), "{:#?}\n{:#?}", preview.summary, run.summary);
     assert_eq!(deleted_data(&preview), deleted_data(&run));
@@ -75,38 +75,38 @@ async fn bound_claim_stays_with_its_volume_and_holds_back_nothing_else() {
     let doomed = [&class, &data, &disk, &unbound];
 
     for removal in removals(&doomed, &other) {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&[&class, &data, &disk, &unbound, &other]).0).await;
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&[&class, &data, &disk, &unbound, &other]).0).await;
 
-        let run = preview_and_run(&stage, removal.clone()).await;
+        let run = preview_and_run(&testbed, removal.clone()).await;
 
         assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
         assert_eq!(kept(&run).matches("HOLDS_DATA").count(), 2, "{}", kept(&run));
-        assert_eq!(doomed.map(|object| exists(&stage, object)), [false, true, true, false]);
+        assert_eq!(doomed.map(|object| exists(&testbed, object)), [false, true, true, false]);
 
-        let run = preview_and_run(&stage, with_data(repeated(removal))).await;
+        let run = preview_and_run(&testbed, with_data(repeated(removal))).await;
 
         assert_eq!((run.verdict(), deleted_data(&run)), (Verdict::Succeeded, vec!["data"]));
-        assert_eq!(doomed.map(|object| exists(&stage, object)), [false; 4]);
+        assert_eq!(doomed.map(|object| exists(&testbed, object)), [false; 4]);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn name_permits_only_that_loss_and_a_keep_annotation_wins() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let [cache, data, precious] =
         ["cache", "data", "precious"].map(|name| bound(&in_shop(PVC, name)));
     let precious = with(&precious, "metadata annotations switchyard.dev/keep", "true");
     let all = [&cache, &data, &precious];
-    stage.run_design(manifests(&all).0).await;
+    testbed.run_design(manifests(&all).0).await;
 
     let named = manifests(&all).undeploy().options(|options| {
         options.delete_data_of = vec!["pvc/cache".into(), "pvc/precious".into()];
     });
-    let run = preview_and_run(&stage, named.0).await;
+    let run = preview_and_run(&testbed, named.0).await;
 
     assert_eq!(deleted_data(&run), ["cache"]);
-    assert_eq!(all.map(|claim| exists(&stage, claim)), [false, true, true]);
+    assert_eq!(all.map(|claim| exists(&testbed, claim)), [false, true, true]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,14 +121,14 @@ async fn loss_of_data_is_unconfirmed_until_its_owner_is_known_to_be_gone() {
             (on_delete(Fault::Lose(Loss::Reset)).times(1), true),
             (on_delete(Fault::Cut).times(1), true),
         ] {
-            let stage = controlled_stage().await;
-            stage.run_design(manifests(&[&login, &other]).0).await;
-            create_owned(&stage, &login, &bound(&in_shop(PVC, "data")));
-            stage.east.add(rule);
+            let testbed = Testbed::with_controllers().await;
+            testbed.run_design(manifests(&[&login, &other]).0).await;
+            create_owned(&testbed, &login, &bound(&in_shop(PVC, "data")));
+            testbed.east.add(rule);
 
-            let run = stage.run_design(with_data(removal.clone())).await;
+            let run = testbed.run_design(with_data(removal.clone())).await;
 
-            assert_eq!(exists(&stage, &login), !is_deleted, "{:#?}", run.events);
+            assert_eq!(exists(&testbed, &login), !is_deleted, "{:#?}", run.events);
             assert_eq!(deleted_data(&run), ["data"]);
             assert_eq!(run.summary.deleted_data[0].unconfirmed, !is_deleted, "{:#?}", run.events);
         }
@@ -157,23 +157,23 @@ async fn owner_of_data_stays_and_fails_the_run() {
     let link = in_shop("ServiceAccount", "link");
 
     for removal in removals(&[&widget], &other) {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
-        stage.run_design(manifests(&[&widget, &other]).0).await;
-        create_owned(&stage, &widget, &link);
-        create_owned(&stage, &link, &bound(&in_shop(PVC, "data")));
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
+        testbed.run_design(manifests(&[&widget, &other]).0).await;
+        create_owned(&testbed, &widget, &link);
+        create_owned(&testbed, &link, &bound(&in_shop(PVC, "data")));
 
-        let run = preview_and_run(&stage, removal.clone()).await;
+        let run = preview_and_run(&testbed, removal.clone()).await;
 
         assert_ne!(run.verdict(), Verdict::Succeeded);
         let wanted = "shop/data; data is deleted only with `delete_data: true`";
         assert!(kept(&run).contains(wanted), "{}", kept(&run));
-        assert!(exists(&stage, &widget));
+        assert!(exists(&testbed, &widget));
 
-        let run = preview_and_run(&stage, with_data(repeated(removal))).await;
+        let run = preview_and_run(&testbed, with_data(repeated(removal))).await;
 
         assert_eq!((run.verdict(), deleted_data(&run)), (Verdict::Succeeded, vec!["data"]));
-        assert!(!exists(&stage, &widget));
+        assert!(!exists(&testbed, &widget));
     }
 }
 
@@ -201,30 +201,33 @@ async fn namespace_stays_for_the_data_of_others_even_if_foreign_objects_may_go()
 
 #[tokio::test(start_paused = true)]
 async fn rollback_keeps_a_new_volume_whatever_the_run_may_delete() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let data = bound(&in_shop(PVC, "data"));
     let settings = in_shop("ConfigMap", "settings");
     let web = workload(&in_shop("Deployment", "web"), "never", &[&data, &settings]);
 
-    let run = stage.run_design(with_data(atomic(&[&data, &settings, &web]).0)).await;
+    let run = testbed.run_design(with_data(atomic(&[&data, &settings, &web]).0)).await;
 
     assert_eq!(run.summary.state(), DeploymentState::RolledBack, "{:#?}", run.summary);
     assert!(kept(&run).starts_with("HOLDS_DATA"), "{}", kept(&run));
-    assert_eq!([&data, &settings, &web].map(|object| exists(&stage, object)), [true, false, false]);
+    assert_eq!(
+        [&data, &settings, &web].map(|object| exists(&testbed, object)),
+        [true, false, false]
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn hook_deletes_no_bound_claim() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let policy =
         json!({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
     let data = with(&bound(&in_shop(PVC, "data")), "metadata annotations", policy);
 
-    let run = stage.run_design(manifests(&[&data, &in_shop("ConfigMap", "other")]).0).await;
+    let run = testbed.run_design(manifests(&[&data, &in_shop("ConfigMap", "other")]).0).await;
 
     assert_eq!(run.verdict(), Verdict::Succeeded);
     assert!(warnings(&run).contains("it holds data"), "{}", warnings(&run));
-    assert!(exists(&stage, &data));
+    assert!(exists(&testbed, &data));
 }
 
 #[tokio::test(start_paused = true)]
@@ -250,19 +253,19 @@ async fn object_stays_for_any_user_that_stays() {
         (&claim, stateful_set(&idle(&other), 0, "whenDeleted")),
     ] {
         for removal in removals(&[used], &in_shop("ConfigMap", "unused")) {
-            let stage = controlled_stage().await;
-            stage.run_design(manifests(&[used, &in_shop("ConfigMap", "unused")]).0).await;
-            stage.east.scripted().create(&user);
+            let testbed = Testbed::with_controllers().await;
+            testbed.run_design(manifests(&[used, &in_shop("ConfigMap", "unused")]).0).await;
+            testbed.east.scripted().create(&user);
 
-            let run = preview_and_run(&stage, removal.clone()).await;
+            let run = preview_and_run(&testbed, removal.clone()).await;
 
             assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
             assert!(kept(&run).contains("which is not part of the"), "{user}: {}", kept(&run));
-            assert!(exists(&stage, used));
+            assert!(exists(&testbed, used));
 
-            stage.east.api().remove(&path(&user)).await;
-            stage.run_design(repeated(removal)).await;
-            assert!(!exists(&stage, used), "{user}");
+            testbed.east.api().remove(&path(&user)).await;
+            testbed.run_design(repeated(removal)).await;
+            assert!(!exists(&testbed, used), "{user}");
         }
     }
 }
@@ -276,19 +279,19 @@ async fn owner_stays_for_a_dependent_that_others_use_but_not_for_its_own_pods() 
 
     for is_its_own in [false, true] {
         for removal in removals(&[&widget], &other) {
-            let stage = controlled_stage().await;
-            define_widgets(&stage);
-            stage.run_design(manifests(&[&widget, &other]).0).await;
-            create_owned(&stage, &widget, &login);
+            let testbed = Testbed::with_controllers().await;
+            define_widgets(&testbed);
+            testbed.run_design(manifests(&[&widget, &other]).0).await;
+            create_owned(&testbed, &widget, &login);
             match is_its_own {
-                true => create_owned(&stage, &widget, &user),
-                false => stage.east.scripted().create(&user),
+                true => create_owned(&testbed, &widget, &user),
+                false => testbed.east.scripted().create(&user),
             };
 
-            let run = preview_and_run(&stage, removal).await;
+            let run = preview_and_run(&testbed, removal).await;
 
             assert_eq!(run.verdict(), Verdict::Succeeded, "{:#?}", run.summary);
-            assert_eq!(exists(&stage, &widget), !is_its_own, "{}", kept(&run));
+            assert_eq!(exists(&testbed, &widget), !is_its_own, "{}", kept(&run));
         }
     }
 }
@@ -304,55 +307,55 @@ async fn failed_search_permits_no_deletion() {
         (&login, "/persistentvolumeclaims"),
         (&widget, "/services"),
     ] {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
-        stage.run_design(manifests(&[doomed]).0).await;
-        stage.east.add(Rule::get(failing, Fault::Respond(Canned::status(500))));
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
+        testbed.run_design(manifests(&[doomed]).0).await;
+        testbed.east.add(Rule::get(failing, Fault::Respond(Canned::status(500))));
 
-        let run = stage.run_design(manifests(&[doomed]).undeploy().0).await;
+        let run = testbed.run_design(manifests(&[doomed]).undeploy().0).await;
 
         assert_eq!(run.verdict(), Verdict::Failed, "{failing}");
-        assert!(exists(&stage, doomed), "{failing}");
+        assert!(exists(&testbed, doomed), "{failing}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn hook_is_deleted_after_a_search_that_failed_for_a_moment() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let policy =
         json!({"helm.sh/hook": "post-install", "helm.sh/hook-delete-policy": "hook-succeeded"});
     let hook = with(&in_shop("Secret", "temporary"), "metadata annotations", policy);
     let failure = Fault::Respond(Canned::status(500));
-    stage.east.add(Rule::get("/persistentvolumeclaims", failure).times(2));
+    testbed.east.add(Rule::get("/persistentvolumeclaims", failure).times(2));
 
-    let run = stage.run_design(manifests(&[&in_shop("ConfigMap", "app"), &hook]).0).await;
+    let run = testbed.run_design(manifests(&[&in_shop("ConfigMap", "app"), &hook]).0).await;
 
     assert_eq!(run.verdict(), Verdict::Succeeded);
-    assert!(!exists(&stage, &hook), "{}", warnings(&run));
+    assert!(!exists(&testbed, &hook), "{}", warnings(&run));
 }
 
 #[tokio::test(start_paused = true)]
 async fn rollback_leaves_the_new_owner_of_an_older_secret_but_not_of_its_own() {
     for is_older in [true, false] {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
         let sealed = in_shop("Widget", "sealed");
         let web = workload(&in_shop("Deployment", "web"), "never", &[]);
         let login = in_shop("Secret", "login");
         let controller = async {
             sleep(Duration::from_secs(1)).await;
-            create_owned(&stage, &sealed, &login);
+            create_owned(&testbed, &sealed, &login);
             let created = if is_older { "2020-01-01T00:00:00Z" } else { "2999-01-01T00:00:00Z" };
             let set_time =
                 |login: &mut Value| login["metadata"]["creationTimestamp"] = created.into();
-            stage.east.scripted().edit(&path(&login), set_time);
+            testbed.east.scripted().edit(&path(&login), set_time);
         };
 
-        let (run, ()) = tokio::join!(stage.run_design(atomic(&[&sealed, &web]).0), controller);
+        let (run, ()) = tokio::join!(testbed.run_design(atomic(&[&sealed, &web]).0), controller);
 
         let state =
             if is_older { DeploymentState::PartlyChanged } else { DeploymentState::RolledBack };
-        assert_eq!((run.summary.state(), exists(&stage, &sealed)), (state, is_older));
+        assert_eq!((run.summary.state(), exists(&testbed, &sealed)), (state, is_older));
     }
 }
 
@@ -555,6 +558,6 @@ async fn recreation_that_fails_before_the_deletion_reports_no_loss() {
 
     let changed = with(&claim, "spec accessModes", json!(["ReadWriteMany"]));
     let flags = "--recreate-immutable --delete-data --kubeconfig proxied -o json";
-    let ran = team.run_with(&format!("deploy {flags} -n {}", team.id), &[&changed]).await;
-    assert!(!ran.ends(4, &["no delete"]).out.contains("deletedData"), "{}", ran.out);
+    let output = team.run_with(&format!("deploy {flags} -n {}", team.id), &[&changed]).await;
+    assert!(!output.ends(4, &["no delete"]).out.contains("deletedData"), "{}", output.out);
 }

@@ -15,9 +15,9 @@ use switchyard_tests::{
         api::ClusterApi,
         clusters::DEPLOYER,
         control_planes::heavy,
-        objects::{CRD, documents, object, path, text, with, workload},
+        objects::{CRD, PVC, documents, object, path, text, with, workload},
         outcomes::left_overs,
-        random::Dice,
+        random::Rng,
         request::Request,
         seeds::{has_fixed_seeds, seeds},
         services::Services,
@@ -28,7 +28,6 @@ use switchyard_tests::{
 const RUNS: usize = 5;
 const AT_ONCE: usize = 6;
 const GROUP: &str = "losses";
-const PVC: &str = "PersistentVolumeClaim";
 const KINDS: [&str; 5] = [PVC, "Secret", "ConfigMap", "Widget", "Deployment"];
 const KEEP: &str = "switchyard.dev/keep";
 const DESIGN: &str = "design.meshery.io/id";
@@ -64,7 +63,7 @@ type Snapshot = BTreeMap<String, Value>;
 struct History {
     services: &'static Services,
     api: ClusterApi,
-    dice: Dice,
+    rng: Rng,
     /// The name of the namespace and of the first deployment.
     id: String,
     rights: Rights,
@@ -86,13 +85,13 @@ async fn no_data_and_no_kept_foreign_or_needed_object_disappears() {
     api.restore(&object(CRD, "", GROUP)).await.unwrap();
 
     let histories = stream::iter(seeds(6, 0..40)).map(async |seed| {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let rights =
-            *dice.one_of(&[Rights::Administrator, Rights::OneNamespace, Rights::BlindToClaims]);
+            *rng.one_of(&[Rights::Administrator, Rights::OneNamespace, Rights::BlindToClaims]);
         let mut history = History {
             services,
             api: api.clone(),
-            dice,
+            rng,
             id: format!("losses-{seed}"),
             rights,
             made: 0,
@@ -123,7 +122,7 @@ impl History {
 
         for _ in 0..RUNS {
             let deployed = self.deploy().await?;
-            for _ in 0..self.dice.below(4) {
+            for _ in 0..self.rng.below(4) {
                 self.interfere().await?;
             }
             self.delete_somehow(deployed).await?;
@@ -170,7 +169,7 @@ impl History {
             immutable("ConfigMap", "settings"),
             self.placed("Widget", "db"),
         ];
-        objects.retain(|_| self.dice.percent(85));
+        objects.retain(|_| self.rng.percent(85));
         objects.push(self.placed("ConfigMap", "anchor"));
 
         // This also takes back a PVC that has moved, and undoes a recreation.
@@ -194,11 +193,11 @@ impl History {
             snapshot.values().filter(|live| live["kind"] != "Deployment").collect();
         let mut objects: Vec<_> = objects.into_iter().filter(|live| !is_record(live)).collect();
         objects.sort_by_key(|live| path(live));
-        let chosen = *self.dice.one_of(&objects);
+        let chosen = *self.rng.one_of(&objects);
         let kind = text(&chosen["kind"]);
         let is_ours = chosen["metadata"]["annotations"]["switchyard.dev/tracking-id"].is_string();
 
-        let what = match self.dice.below(5) {
+        let what = match self.rng.below(5) {
             0 if kind != "Widget" => {
                 self.made += 1;
                 let user = self.placed("Deployment", &format!("user-{}", self.made));
@@ -238,7 +237,7 @@ impl History {
         // Kubernetes' own kinds own no PVCs, apart from StatefulSets, so a run that may not list
         // PVCs does not suspect that they do.
         let may_own_claims = self.rights != Rights::BlindToClaims || owner["kind"] == "Widget";
-        let kind = *self.dice.one_of(&KINDS[usize::from(!may_own_claims)..3]);
+        let kind = *self.rng.one_of(&KINDS[usize::from(!may_own_claims)..3]);
         let dependent = self.placed(kind, &format!("dependent-{}", self.made));
         let dependent = with(&dependent, "metadata ownerReferences", references_to(owner));
 
@@ -250,9 +249,9 @@ impl History {
 
     async fn delete_somehow(&mut self, deployed: Vec<Value>) -> anyhow::Result<()> {
         let ways = [Way::Prune, Way::Undeploy, Way::UndeployByName, Way::Rollback, Way::Recreate];
-        let way = *self.dice.one_of(&ways);
+        let way = *self.rng.one_of(&ways);
         let permissions = [Permission::None, Permission::None, Permission::All, Permission::Named];
-        let permission = *self.dice.one_of(&permissions);
+        let permission = *self.rng.one_of(&permissions);
         let request = self.request_for(way, deployed).timeout(5).options(|options| {
             options.delete_data = permission == Permission::All;
             options
@@ -262,7 +261,7 @@ impl History {
 
         let (proxy, kubeconfig) = self.proxy().await?;
         let lists = ["persistentvolumeclaims", "secrets", "configmaps", "deployments", "pods"];
-        let failing = self.dice.percent(20).then(|| *self.dice.one_of(&lists));
+        let failing = self.rng.percent(20).then(|| *self.rng.one_of(&lists));
         if let Some(plural) = failing {
             let root = if plural == "deployments" { "apis/apps/v1" } else { "api/v1" };
             let list = format!("/{root}/namespaces/{}/{plural}", self.id);
@@ -271,7 +270,7 @@ impl History {
 
         let gate = Gate::shut();
         proxy.add(Rule::patch("/configmaps/broken", Fault::Hold(gate.clone())));
-        let adoptee = (way == Way::Rollback && self.dice.percent(60)).then(|| {
+        let adoptee = (way == Way::Rollback && self.rng.percent(60)).then(|| {
             self.made += 1;
             self.placed("Secret", &format!("adoptee-{}", self.made))
         });
@@ -302,7 +301,7 @@ impl History {
         match way {
             Way::Prune => {
                 objects.retain(|object| {
-                    object["metadata"]["name"] == "anchor" || self.dice.percent(30)
+                    object["metadata"]["name"] == "anchor" || self.rng.percent(30)
                 });
                 self.request(&self.id, &objects).prune()
             }

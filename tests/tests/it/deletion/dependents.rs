@@ -10,7 +10,7 @@ use switchyard_tests::{
         objects::{CRD, FINALIZER, in_shop, object, path, pod, with, workload},
         outcomes::warnings,
         request::manifests,
-        stage::{Stage, controlled_stage, create_owned, define_widgets, exists},
+        testbed::{Testbed, create_owned, define_widgets, exists},
     },
 };
 use tokio::time::{Instant, sleep};
@@ -30,13 +30,13 @@ fn with_finalizer(object: &Value) -> Value {
 }
 
 /// Does what the garbage collector and the operator do with an object whose owner is gone.
-async fn finalize(stage: &Stage, object: &Value) {
-    stage
+async fn finalize(testbed: &Testbed, object: &Value) {
+    testbed
         .east
         .scripted()
         .edit(&path(object), |object| object["metadata"]["finalizers"] = json!([]));
-    if exists(stage, object) {
-        stage.east.api().remove(&path(object)).await;
+    if exists(testbed, object) {
+        testbed.east.api().remove(&path(object)).await;
     }
 }
 
@@ -53,19 +53,19 @@ async fn service_account_and_dependency_outlast_the_pods_of_a_workload() {
         (&server, with(&web, "metadata annotations", dependency)),
     ] {
         for undeploy in undeploys(&[needed, &web]) {
-            let stage = controlled_stage().await;
-            stage.run_design(manifests(&[needed, &web]).0).await;
-            stage.east.scripted().create(&pod());
+            let testbed = Testbed::with_controllers().await;
+            testbed.run_design(manifests(&[needed, &web]).0).await;
+            testbed.east.scripted().create(&pod());
             let kubelet = async {
                 sleep(A_WHILE).await;
-                assert!(!exists(&stage, &web) && exists(&stage, needed));
-                stage.east.api().remove(&path(&pod())).await;
+                assert!(!exists(&testbed, &web) && exists(&testbed, needed));
+                testbed.east.api().remove(&path(&pod())).await;
             };
 
-            let (outcome, ()) = tokio::join!(stage.run_design(undeploy), kubelet);
+            let (outcome, ()) = tokio::join!(testbed.run_design(undeploy), kubelet);
 
             assert_eq!((outcome.verdict(), &*warnings(&outcome)), (Verdict::Succeeded, ""));
-            assert!(!exists(&stage, needed));
+            assert!(!exists(&testbed, needed));
         }
     }
 }
@@ -77,13 +77,13 @@ async fn pods_are_waited_for_only_if_something_follows_and_only_until_the_timeou
     let web = with(&web, "spec template spec serviceAccountName", "robot");
 
     for (objects, waits) in [(&[&web][..], false), (&[&account, &web], true)] {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(objects).0).await;
-        stage.east.scripted().create(&with_finalizer(&pod()));
-        stage.east.api().remove(&path(&pod())).await;
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(objects).0).await;
+        testbed.east.scripted().create(&with_finalizer(&pod()));
+        testbed.east.api().remove(&path(&pod())).await;
         let began = Instant::now();
 
-        let outcome = stage.run_design(manifests(objects).undeploy().timeout(40).0).await;
+        let outcome = testbed.run_design(manifests(objects).undeploy().timeout(40).0).await;
 
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         assert_eq!(began.elapsed().as_secs(), if waits { 39 } else { 0 });
@@ -100,21 +100,21 @@ async fn operator_stays_until_it_has_finalized_what_a_resource_has_owned() {
     let task = with_finalizer(&in_shop("Widget", "task"));
 
     for undeploy in undeploys(&[&operator, &order]) {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
-        stage.run_design(manifests(&[&operator, &order]).0).await;
-        create_owned(&stage, &order, &link);
-        create_owned(&stage, &link, &task);
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
+        testbed.run_design(manifests(&[&operator, &order]).0).await;
+        create_owned(&testbed, &order, &link);
+        create_owned(&testbed, &link, &task);
         let controllers = async {
             sleep(A_WHILE).await;
-            assert!(!exists(&stage, &order) && exists(&stage, &operator));
-            finalize(&stage, &task).await;
+            assert!(!exists(&testbed, &order) && exists(&testbed, &operator));
+            finalize(&testbed, &task).await;
         };
 
-        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), controllers);
+        let (outcome, ()) = tokio::join!(testbed.run_design(undeploy), controllers);
 
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-        assert!(!exists(&stage, &operator));
+        assert!(!exists(&testbed, &operator));
     }
 }
 
@@ -126,36 +126,36 @@ async fn operator_stays_for_a_terminating_object_of_its_kinds_until_a_later_run(
     let task = with(&with_finalizer(&in_shop("Widget", "task")), "metadata namespace", "default");
 
     for undeploy in undeploys(&[&crd, &operator]) {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&[&crd, &operator]).0).await;
-        stage.east.scripted().create(&task);
-        stage.east.api().remove(&path(&task)).await;
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&[&crd, &operator]).0).await;
+        testbed.east.scripted().create(&task);
+        testbed.east.api().remove(&path(&task)).await;
 
-        let stuck = stage.run_design(undeploy.clone()).await;
+        let stuck = testbed.run_design(undeploy.clone()).await;
         assert_ne!(stuck.verdict(), Verdict::Succeeded);
         assert!(format!("{:?}", stuck.events).contains("default/task, which its operator has not"));
-        assert!(exists(&stage, &operator));
+        assert!(exists(&testbed, &operator));
 
-        finalize(&stage, &task).await;
-        assert_eq!(stage.run_design(undeploy).await.verdict(), Verdict::Succeeded);
-        assert!(!exists(&stage, &operator));
+        finalize(&testbed, &task).await;
+        assert_eq!(testbed.run_design(undeploy).await.verdict(), Verdict::Succeeded);
+        assert!(!exists(&testbed, &operator));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn kind_whose_conversion_is_broken_does_not_delay_the_undeploy_of_others() {
-    let stage = controlled_stage().await;
-    define_widgets(&stage);
+    let testbed = Testbed::with_controllers().await;
+    define_widgets(&testbed);
     let settings = in_shop("ConfigMap", "settings");
-    stage.run_design(manifests(&[&settings]).0).await;
+    testbed.run_design(manifests(&[&settings]).0).await;
     let message = "storage is (re)initializing: conversion webhook for shop/v1, Kind=Widget failed";
     let refusal = Canned::refusal(429, "TooManyRequests", message, Value::Null).retry_after(5);
-    stage.east.add(Rule::get("/widgets", Fault::Respond(refusal)));
+    testbed.east.add(Rule::get("/widgets", Fault::Respond(refusal)));
     let began = Instant::now();
 
-    let outcome = stage.run_design(manifests(&[&settings]).undeploy().prune().0).await;
+    let outcome = testbed.run_design(manifests(&[&settings]).undeploy().prune().0).await;
 
-    assert!(began.elapsed() < Duration::from_secs(1) && !exists(&stage, &settings));
+    assert!(began.elapsed() < Duration::from_secs(1) && !exists(&testbed, &settings));
     assert!(warnings(&outcome).contains("its conversion webhook does not work"));
 }
 
@@ -171,19 +171,19 @@ async fn pods_of_many_workloads_shut_down_at_the_same_time() {
     let objects: Vec<_> = objects.iter().collect();
 
     for undeploy in undeploys(&objects) {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&objects).0).await;
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&objects).0).await;
         for name in &names {
             let mut pod = with(&pod(), "metadata name", &**name);
             pod["metadata"]["ownerReferences"][0]["name"] = format!("{name}-5d").into();
-            stage.east.scripted().create(&pod);
+            testbed.east.scripted().create(&pod);
         }
         let midway = async {
             sleep(A_WHILE).await;
-            objects.iter().filter(|object| exists(&stage, object)).count()
+            objects.iter().filter(|object| exists(&testbed, object)).count()
         };
 
-        let (_, remaining) = tokio::join!(stage.run_design(undeploy), midway);
+        let (_, remaining) = tokio::join!(testbed.run_design(undeploy), midway);
 
         assert_eq!(remaining, 1, "only the ServiceAccount is left");
     }
@@ -210,23 +210,23 @@ async fn failed_request_does_not_prove_that_everything_is_finalized() {
         ("conversion", Rule::get("/widgets", Fault::Respond(broken_conversion)), false),
     ] {
         let objects = [&crd, &operator, &order];
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&objects).0).await;
-        create_owned(&stage, &order, &task);
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&objects).0).await;
+        create_owned(&testbed, &order, &task);
         let outage = async {
             sleep(A_WHILE).await;
-            stage.east.add(rule);
-            stage.east.scripted().edit(&path(&task), |task| {
+            testbed.east.add(rule);
+            testbed.east.scripted().edit(&path(&task), |task| {
                 task["metadata"]["finalizers"] = json!([]);
             });
-            stage.east.api().remove(&path(&task)).await;
+            testbed.east.api().remove(&path(&task)).await;
         };
 
         let undeploy = manifests(&objects).undeploy().timeout(40).0;
-        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), outage);
+        let (outcome, ()) = tokio::join!(testbed.run_design(undeploy), outage);
 
         let events = format!("{:?}", outcome.events);
-        assert_eq!(exists(&stage, &operator), operator_stays, "{case}: {events}");
+        assert_eq!(exists(&testbed, &operator), operator_stays, "{case}: {events}");
         assert_eq!(events.contains("the search for those has failed"), operator_stays);
     }
 }
@@ -238,22 +238,22 @@ async fn failed_list_does_not_prove_that_pods_have_ended() {
     let web = with(&web, "spec template spec serviceAccountName", "robot");
 
     for (status, waits) in [(500, true), (403, false)] {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&[&account, &web]).0).await;
-        stage.east.scripted().create(&pod());
-        stage.east.add(Rule::get("/pods", Fault::Respond(Canned::status(status))));
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&[&account, &web]).0).await;
+        testbed.east.scripted().create(&pod());
+        testbed.east.add(Rule::get("/pods", Fault::Respond(Canned::status(status))));
         let outage = async {
             sleep(A_WHILE).await;
-            assert_eq!(exists(&stage, &account), waits);
-            stage.east.clear();
-            stage.east.api().remove(&path(&pod())).await;
+            assert_eq!(exists(&testbed, &account), waits);
+            testbed.east.clear();
+            testbed.east.api().remove(&path(&pod())).await;
         };
 
         let undeploy = manifests(&[&account, &web]).undeploy().timeout(40).0;
-        let (outcome, ()) = tokio::join!(stage.run_design(undeploy), outage);
+        let (outcome, ()) = tokio::join!(testbed.run_design(undeploy), outage);
 
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
-        assert!(!exists(&stage, &account));
+        assert!(!exists(&testbed, &account));
     }
 }
 
@@ -267,15 +267,15 @@ async fn failed_request_does_not_hide_a_kept_object_from_the_deletion_of_its_own
     let discovery = failing("/api").whole().after(1);
 
     for (case, rule) in [("list", failing("/shop/services").times(1)), ("discovery", discovery)] {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
-        stage.run_design(manifests(&[&order]).0).await;
-        create_owned(&stage, &order, &record);
-        stage.east.add(rule);
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
+        testbed.run_design(manifests(&[&order]).0).await;
+        create_owned(&testbed, &order, &record);
+        testbed.east.add(rule);
 
-        stage.run_design(manifests(&[&order]).undeploy().0).await;
+        testbed.run_design(manifests(&[&order]).undeploy().0).await;
 
-        assert!(exists(&stage, &order), "{case}");
+        assert!(exists(&testbed, &order), "{case}");
     }
 }
 
@@ -298,21 +298,21 @@ async fn kept_resource_keeps_its_operator_only_if_it_cannot_do_without() {
         ("is not kept", &converted_crd, &[&claim, &task], false),
     ] {
         for undeploy in undeploys(&[crd, &operator]) {
-            let stage = controlled_stage().await;
-            stage.run_design(manifests(&[crd, &operator]).0).await;
-            stage.east.scripted().create(&order);
+            let testbed = Testbed::with_controllers().await;
+            testbed.run_design(manifests(&[crd, &operator]).0).await;
+            testbed.east.scripted().create(&order);
             for object in owned {
-                create_owned(&stage, &order, object);
+                create_owned(&testbed, &order, object);
             }
 
             for dry_run in [true, false] {
-                let outcome = stage.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
+                let outcome = testbed.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
 
                 let events = format!("{:?}", outcome.events);
                 let names_it = events.contains("shop/order, which is kept, and needs its operator");
                 assert_eq!(names_it, operator_stays, "{case}: {events}");
             }
-            assert_eq!(exists(&stage, &operator), operator_stays, "{case}");
+            assert_eq!(exists(&testbed, &operator), operator_stays, "{case}");
         }
     }
 }
@@ -320,16 +320,16 @@ async fn kept_resource_keeps_its_operator_only_if_it_cannot_do_without() {
 #[tokio::test(start_paused = true)]
 async fn unreadable_kind_of_others_is_not_taken_for_an_own_kind_of_the_same_name() {
     for (group, is_own) in [("other.example", false), ("shop.example", true)] {
-        let stage = controlled_stage().await;
-        define_widgets(&stage);
-        stage.east.scripted().create(&object(CRD, "other", "other"));
+        let testbed = Testbed::with_controllers().await;
+        define_widgets(&testbed);
+        testbed.east.scripted().create(&object(CRD, "other", "other"));
         let settings = in_shop("ConfigMap", "settings");
-        stage.run_design(manifests(&[&settings, &in_shop("Widget", "order")]).0).await;
+        testbed.run_design(manifests(&[&settings, &in_shop("Widget", "order")]).0).await;
         let failure = Fault::Respond(Canned::status(500));
-        stage.east.add(Rule::get(&format!("/apis/{group}/v1/widgets"), failure).whole());
+        testbed.east.add(Rule::get(&format!("/apis/{group}/v1/widgets"), failure).whole());
 
         let by_name = PlanRequest { design: None, ..manifests(&[]).undeploy().prune().0 };
-        let outcome = stage.run_design(by_name).await;
+        let outcome = testbed.run_design(by_name).await;
 
         assert!(warnings(&outcome).contains("search for left-overs"), "{group}");
         assert_eq!(outcome.summary.state() == DeploymentState::Unknown, is_own, "{group}");

@@ -21,7 +21,7 @@ use switchyard_tests::{
         design::design,
         objects::{object, with},
         outcomes::left_overs,
-        random::Dice,
+        random::Rng,
         request::Request,
         seeds::{has_fixed_seeds, seeds},
         wait::HISTORY_TIMEOUT,
@@ -31,7 +31,7 @@ use switchyard_tests::{
 };
 
 use self::{
-    cluster::{COMPONENTS, Site, namespace, placed},
+    cluster::{COMPONENTS, ModelledCluster, namespace, placed},
     model::Run,
 };
 
@@ -45,9 +45,9 @@ const DEPLOYMENTS: [(&str, &str, usize); 4] =
     [("a", "", 0), ("a", "", 1), ("a", "two", 1), ("b", "", 0)];
 
 struct History<'a> {
-    sites: [Site<'a>; 2],
+    sites: [ModelledCluster<'a>; 2],
     client: &'a Client,
-    dice: Dice,
+    rng: Rng,
     tag: String,
     log: Vec<String>,
     fates: Vec<String>,
@@ -66,14 +66,14 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     let apis = &join_all(clusters.iter().map(Cluster::api)).await;
     let histories = stream::iter(seeds(3, 12..24)).map(async |seed| {
         let tag = format!("h{seed}");
-        let sites = [0, 1].map(|ix| Site::new(&clusters[ix], &apis[ix], &tag));
+        let sites = [0, 1].map(|ix| ModelledCluster::new(&clusters[ix], &apis[ix], &tag));
         let mut history =
-            History { sites, client, dice: Dice(seed), tag, log: Vec::new(), fates: Vec::new() };
+            History { sites, client, rng: Rng(seed), tag, log: Vec::new(), fates: Vec::new() };
         let result = history.play().await;
         if let Err(error) = &result {
             eprintln!("seed {seed}: {error:#}\n  {}", history.log.join("\n  "));
         }
-        join_all(history.sites.iter().map(Site::clean_up)).await;
+        join_all(history.sites.iter().map(ModelledCluster::clean_up)).await;
         println!("seed {seed} is done");
         (result.err().map(|_| seed), history.fates)
     });
@@ -97,21 +97,21 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
 
 impl History<'_> {
     async fn play(&mut self) -> anyhow::Result<()> {
-        let few = [(); 3].map(|()| self.dice.below(DEPLOYMENTS.len()));
+        let few = [(); 3].map(|()| self.rng.below(DEPLOYMENTS.len()));
         for site in &mut self.sites {
             site.begin_with(
-                (0..COMPONENTS.len()).filter(|&ix| self.dice.percent(if ix < 3 { 40 } else { 85 })),
+                (0..COMPONENTS.len()).filter(|&ix| self.rng.percent(if ix < 3 { 40 } else { 85 })),
             );
         }
         for number in 0..RUNS {
-            let who = *self.dice.one_of(&few);
+            let who = *self.rng.one_of(&few);
             let id = self.id(who);
             for site in &mut self.sites {
-                for _ in 0..self.dice.below(3).min(number) {
-                    site.edit(who, &mut self.dice);
+                for _ in 0..self.rng.below(3).min(number) {
+                    site.edit(who, &mut self.rng);
                 }
-                for _ in 0..self.dice.below(3) {
-                    let done = site.disturb(id.clone(), self.log.len(), &mut self.dice).await;
+                for _ in 0..self.rng.below(3) {
+                    let done = site.disturb(id.clone(), self.log.len(), &mut self.rng).await;
                     self.log.extend(done.map(|what| format!("{}: {what}", site.cluster.name())));
                 }
             }
@@ -134,10 +134,10 @@ impl History<'_> {
     async fn run(&mut self, who: usize, number: usize) -> anyhow::Result<Vec<Run>> {
         let (name, instance, side) = DEPLOYMENTS[who];
         let default_namespace = namespace(&self.tag, side);
-        let undeploys = number > 1 && self.dice.percent(35);
-        let prunes = number > 0 && self.dice.percent(60);
-        let rolls_back = self.dice.percent(20);
-        let existing = *self.dice.one_of(&[
+        let undeploys = number > 1 && self.rng.percent(35);
+        let prunes = number > 0 && self.rng.percent(60);
+        let rolls_back = self.rng.percent(20);
+        let existing = *self.rng.one_of(&[
             Existing::Share,
             Existing::Share,
             Existing::Share,
@@ -154,8 +154,8 @@ impl History<'_> {
         let mut plans = Vec::new();
         for site in &mut self.sites {
             // Now and then a design has no objects, as after a typo.
-            let mut objects = if self.dice.percent(4) { Vec::new() } else { site.objects(who) };
-            if !undeploys && self.dice.percent(if rolls_back { 35 } else { 3 }) {
+            let mut objects = if self.rng.percent(4) { Vec::new() } else { site.objects(who) };
+            if !undeploys && self.rng.percent(if rolls_back { 35 } else { 3 }) {
                 objects.push(broken_after(&objects));
             }
             let plan = placed(&objects, &default_namespace);
@@ -209,26 +209,26 @@ impl History<'_> {
     /// Returns the outcomes of the dry run and of the run. Now and then, a cluster throttles a list
     /// during the run.
     async fn try_and_run(&mut self, mut request: Request) -> anyhow::Result<(Outcome, Outcome)> {
-        let direct = |site: &Site<'_>| {
+        let direct = |site: &ModelledCluster<'_>| {
             client::kubeconfig(site.cluster.name(), site.cluster.kubeconfig_admin().to_string())
         };
         let mut access: Vec<ClusterAccess> = self.sites.iter().map(direct).collect();
         let dry = self.client.run(request.dry(), access.clone()).await.context("dry run")?;
         // Only the run waits for a finalizer. A dry run that timed out would not name all that the
         // run deletes.
-        if self.sites.iter().any(Site::has_finalizer) {
+        if self.sites.iter().any(ModelledCluster::has_finalizer) {
             request = request.timeout(HISTORY_TIMEOUT);
         }
         let mut proxy = None;
-        if self.dice.percent(10) {
-            let list = self.dice.one_of(&[
+        if self.rng.percent(10) {
+            let list = self.rng.one_of(&[
                 "/api/v1/persistentvolumeclaims",
                 "/apis/apps/v1/deployments",
                 "/api/v1/namespaces",
             ]);
             let throttle = Rule::get(list, Fault::Respond(Canned::status(429).retry_after(0)))
                 .whole()
-                .times(1 + self.dice.below(3) as u32);
+                .times(1 + self.rng.below(3) as u32);
             let proxy = proxy.insert(Proxy::before(self.sites[0].cluster).await?);
             proxy.add(throttle);
             access[0] = client::kubeconfig(CLUSTERS[0], proxy.kubeconfig().to_string());

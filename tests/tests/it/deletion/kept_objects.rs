@@ -15,7 +15,7 @@ use switchyard_tests::{
         request::Request,
         services::Services,
         team::Team,
-        wait::{RUNS_OUT, eventually},
+        wait::{SHORT_TIMEOUT, eventually},
     },
 };
 
@@ -313,9 +313,9 @@ async fn operator_stays_as_long_as_its_resource_is_terminating() {
     let widget = with(&team.object("Widget", "w"), "metadata finalizers", ["example.com/cleanup"]);
     team.request(&[&crd, &operator, &widget]).run(Succeeded).await;
     let next = team.request(&[&crd]).prune();
-    next.clone().timeout(RUNS_OUT).run(Partial).await;
+    next.clone().timeout(SHORT_TIMEOUT).run(Partial).await;
     next.clone()
-        .timeout(RUNS_OUT)
+        .timeout(SHORT_TIMEOUT)
         .expect(Partial, &[(&widget, "FINALIZERS_PENDING"), (&operator, "RUN_INCOMPLETE")])
         .await;
     team.api.edit(&widget, json!({"finalizers": null})).await;

@@ -9,8 +9,8 @@ use switchyard_tests::{
         objects::{CRD, FINALIZER, PVC, RBAC, in_shop, object, path, with, workload},
         outcomes::{changed, left_overs},
         request::manifests,
-        stage::controlled_stage,
         team::Team,
+        testbed::Testbed,
         wait::eventually,
     },
     sandbox::Cluster,
@@ -64,25 +64,25 @@ async fn volume_of_a_kept_claim_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
-    let stage = controlled_stage().await;
-    let cluster = stage.east.scripted();
+    let testbed = Testbed::with_controllers().await;
+    let cluster = testbed.east.scripted();
     let widget = with(&in_shop("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
     let account = in_shop("ServiceAccount", "operator");
     let operator = in_shop("Deployment", "operator");
     let operator = with(&operator, "spec template spec serviceAccountName", "operator");
     let all = [&object(CRD, "", "shop"), &widget, &account, &operator];
-    assert_eq!(stage.run_design(manifests(&all).0).await.verdict(), Verdict::Succeeded);
+    assert_eq!(testbed.run_design(manifests(&all).0).await.verdict(), Verdict::Succeeded);
 
     let mut by_name = manifests(&[]).prune().options(|options| options.allow_prune_all = true);
     by_name.0.design = Some(Design { source: Some(Source::Files(Files::default())) });
     for request in [manifests(&all), by_name] {
-        assert_finalizers_pending(&stage.run_design(request.undeploy().0).await);
+        assert_finalizers_pending(&testbed.run_design(request.undeploy().0).await);
         assert!(cluster.get(&path(&operator)).is_some() && cluster.get(&path(&account)).is_some());
     }
 
     // Without the CRD, which a scripted cluster does not delete.
     cluster.edit(&path(&widget), |widget| widget["metadata"]["finalizers"] = json!([]));
-    let outcome = stage.run_design(manifests(&all[1..]).undeploy().0).await;
+    let outcome = testbed.run_design(manifests(&all[1..]).undeploy().0).await;
     assert_eq!((outcome.verdict(), changed(&outcome, Change::Removed)), (Verdict::Succeeded, 2));
 }
 
@@ -119,22 +119,22 @@ async fn rollback_deletes_a_resource_before_its_operator() {
     let widget = with(&team.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
     let operator = workload(&team.object("Deployment", "operator"), "never", &[]);
     let all = [&team.crd(json!({})), &widget, &operator];
-    let going = team.start_with("deploy --atomic --timeout 10m", &all).await;
+    let running = team.start_with("deploy --atomic --timeout 10m", &all).await;
     eventually("the Widget and its operator", async || {
         team.api.has(&widget).await && team.api.has(&operator).await
     })
     .await;
-    going.interrupt();
+    running.interrupt();
     eventually("the deletion of the Widget", async || !team.api.has(&widget).await).await;
     assert!(team.api.has(&operator).await);
     team.api.edit(&widget, json!({"finalizers": null})).await;
-    going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
+    running.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
     assert!(!team.api.has(&operator).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn rollback_keeps_an_operator_whose_resource_does_not_go() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let widget = with(&in_shop("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
     let operator = workload(&in_shop("Deployment", "operator"), "never", &[]);
     let request = manifests(&[&object(CRD, "", "shop"), &widget, &operator]).options(|options| {
@@ -142,8 +142,8 @@ async fn rollback_keeps_an_operator_whose_resource_does_not_go() {
         options.set_on_failure(OnFailure::RollBack);
     });
 
-    assert_finalizers_pending(&stage.run_design(request.0).await);
-    assert!(stage.east.scripted().get(&path(&operator)).is_some());
+    assert_finalizers_pending(&testbed.run_design(request.0).await);
+    assert!(testbed.east.scripted().get(&path(&operator)).is_some());
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use switchyard_tests::{
         objects::{CRD, PVC, bound, in_shop, object, with, workload},
         outcomes::{deleted_data, left_overs, warnings},
         request::{Request, manifests},
-        stage::{controlled_stage, create_owned, define_widgets, exists},
+        testbed::{Testbed, create_owned, define_widgets, exists},
     },
 };
 use tokio::time::{Duration, sleep};
@@ -41,14 +41,15 @@ async fn owner_of_a_kept_object_stays_at_any_depth_with_what_it_uses() {
         (&widget, in_shop("Widget", "state")),
     ] {
         for removal in removals(&[&settings, &web, &widget], &other) {
-            let stage = controlled_stage().await;
-            define_widgets(&stage);
-            stage.run_design(manifests(&[&settings, &web, &widget, &other]).0).await;
-            create_owned(&stage, owner, &link);
-            create_owned(&stage, &link, &kept(&owned));
+            let testbed = Testbed::with_controllers().await;
+            define_widgets(&testbed);
+            testbed.run_design(manifests(&[&settings, &web, &widget, &other]).0).await;
+            create_owned(&testbed, owner, &link);
+            create_owned(&testbed, &link, &kept(&owned));
 
-            let preview = stage.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
-            let run = stage.run_design(removal).await;
+            let preview =
+                testbed.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
+            let run = testbed.run_design(removal).await;
 
             for outcome in [preview, run] {
                 assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -60,7 +61,7 @@ async fn owner_of_a_kept_object_stays_at_any_depth_with_what_it_uses() {
                 );
                 assert!(reasons.any(|kept| kept.message.contains(&name)), "{:#?}", outcome.events);
             }
-            let staying = [&web, &settings, &widget].map(|object| exists(&stage, object));
+            let staying = [&web, &settings, &widget].map(|object| exists(&testbed, object));
             assert_eq!(staying, [*owner == web, *owner != widget, *owner == widget]);
         }
     }
@@ -72,28 +73,28 @@ async fn only_the_claims_of_the_owner_itself_count_and_not_those_of_its_pods() {
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
 
     for removal in removals(&[&web], &other) {
-        let stage = controlled_stage().await;
-        stage.run_design(manifests(&[&web, &other]).0).await;
-        create_owned(&stage, &web, &bound(&in_shop(PVC, "data")));
+        let testbed = Testbed::with_controllers().await;
+        testbed.run_design(manifests(&[&web, &other]).0).await;
+        create_owned(&testbed, &web, &bound(&in_shop(PVC, "data")));
         // A ReplicaSet keeps the annotations that its Deployment once had.
         let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web-1", "namespace": "shop"}});
-        create_owned(&stage, &web, &kept(&set));
+        create_owned(&testbed, &web, &kept(&set));
         let pod = with(&with(&set, "apiVersion", "v1"), "kind", "Pod");
-        create_owned(&stage, &set, &pod);
-        create_owned(&stage, &pod, &kept(&bound(&in_shop(PVC, "scratch"))));
+        create_owned(&testbed, &set, &pod);
+        create_owned(&testbed, &pod, &kept(&bound(&in_shop(PVC, "scratch"))));
 
         let removal = Request(removal).options(|options| options.delete_data = true).0;
-        let preview = stage.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
+        let preview = testbed.run_design(PlanRequest { dry_run: true, ..removal.clone() }).await;
         assert_eq!(deleted_data(&preview), ["data"], "{:#?}", preview.events);
 
-        assert_eq!(stage.run_design(removal).await.verdict(), Verdict::Succeeded);
-        assert!(!exists(&stage, &web));
+        assert_eq!(testbed.run_design(removal).await.verdict(), Verdict::Succeeded);
+        assert!(!exists(&testbed, &web));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn rollback_leaves_a_new_owner_of_a_kept_claim() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let web = workload(&in_shop("Deployment", "web"), "never", &[]);
     let atomic = manifests(&[&web]).options(|options| {
         options.require_ready = true;
@@ -101,56 +102,56 @@ async fn rollback_leaves_a_new_owner_of_a_kept_claim() {
     });
     let controller = async {
         sleep(Duration::from_secs(1)).await;
-        create_owned(&stage, &web, &kept(&in_shop(PVC, "data")));
+        create_owned(&testbed, &web, &kept(&in_shop(PVC, "data")));
     };
 
-    let (outcome, ()) = tokio::join!(stage.run_design(atomic.timeout(10).0), controller);
+    let (outcome, ()) = tokio::join!(testbed.run_design(atomic.timeout(10).0), controller);
 
     assert!(outcome.summary.rows[0].because.contains("shop/data"), "{:#?}", outcome.summary);
-    assert!(exists(&stage, &web));
+    assert!(exists(&testbed, &web));
 }
 
 #[tokio::test(start_paused = true)]
 async fn possible_owner_of_claims_stays_while_they_cannot_be_checked() {
-    let stage = controlled_stage().await;
-    define_widgets(&stage);
+    let testbed = Testbed::with_controllers().await;
+    define_widgets(&testbed);
     let widget = in_shop("Widget", "one");
     let undeploy_with = async |status| {
-        stage.east.clear();
-        stage
+        testbed.east.clear();
+        testbed
             .east
             .add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(status))));
-        stage.run_design(manifests(&[&widget]).undeploy().0).await
+        testbed.run_design(manifests(&[&widget]).undeploy().0).await
     };
-    stage.run_design(manifests(&[&widget]).0).await;
+    testbed.run_design(manifests(&[&widget]).0).await;
 
     let failed = undeploy_with(500).await;
     assert!(failed.summary.rows[0].because.contains("cannot check what it owns"));
-    assert!(exists(&stage, &widget));
+    assert!(exists(&testbed, &widget));
 
     let forbidden = undeploy_with(403).await;
     let right = "`list` on persistentvolumeclaims in namespace shop";
     assert!(forbidden.summary.rows[0].because.contains(right), "{:#?}", forbidden.summary);
-    assert!(exists(&stage, &widget));
+    assert!(exists(&testbed, &widget));
 }
 
 #[tokio::test(start_paused = true)]
 async fn crd_stays_if_a_resource_that_would_go_with_it_owns_a_kept_claim() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let crd = object(CRD, "shop", "shop");
-    stage.run_design(manifests(&[&crd]).0).await;
-    let widget = stage.east.scripted().create(&in_shop("Widget", "theirs"));
-    create_owned(&stage, &widget, &kept(&in_shop(PVC, "data")));
+    testbed.run_design(manifests(&[&crd]).0).await;
+    let widget = testbed.east.scripted().create(&in_shop("Widget", "theirs"));
+    create_owned(&testbed, &widget, &kept(&in_shop(PVC, "data")));
 
     let undeploy = manifests(&[&crd]).undeploy().options(|options| options.delete_foreign = true);
-    let outcome = stage.run_design(undeploy.0).await;
+    let outcome = testbed.run_design(undeploy.0).await;
 
     assert!(
         warnings(&outcome).contains("widgets shop/theirs would go with it"),
         "{:#?}",
         outcome.events
     );
-    assert!(exists(&stage, &crd));
+    assert!(exists(&testbed, &crd));
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,7 +159,7 @@ async fn rollback_is_complete_if_a_new_namespace_stays_only_for_a_secret() {
     for (kind, state) in
         [("Secret", DeploymentState::RolledBack), (PVC, DeploymentState::PartlyChanged)]
     {
-        let stage = controlled_stage().await;
+        let testbed = Testbed::with_controllers().await;
         let namespace = object("Namespace", "own", "");
         let web = workload(&in_shop("Deployment", "web"), "never", &[]);
         let atomic = manifests(&[&namespace, &web]).options(|options| {
@@ -167,14 +168,14 @@ async fn rollback_is_complete_if_a_new_namespace_stays_only_for_a_secret() {
         });
         let operator = async {
             sleep(Duration::from_secs(1)).await;
-            stage.east.scripted().create(&with(
+            testbed.east.scripted().create(&with(
                 &in_shop(kind, "left"),
                 "metadata namespace",
                 "own",
             ));
         };
 
-        let (outcome, ()) = tokio::join!(stage.run_design(atomic.timeout(10).0), operator);
+        let (outcome, ()) = tokio::join!(testbed.run_design(atomic.timeout(10).0), operator);
 
         assert_eq!(outcome.summary.state(), state);
         assert!(outcome.summary.rows[0].because.contains("own/left"), "{:#?}", outcome.summary);

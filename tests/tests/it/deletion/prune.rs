@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule},
-    harness::stage::Stage,
+    harness::testbed::Testbed,
     plan::Draft,
 };
 
@@ -16,43 +16,44 @@ use super::contents::delete_during_restart;
 
 /// A design whose components can be dropped.
 struct Design {
-    stage: Stage,
+    testbed: Testbed,
 }
 
 impl Design {
     async fn new(test: &str) -> Self {
-        Self { stage: Stage::set_with(test, &[]).await }
+        Self { testbed: Testbed::real_with(test, &[]).await }
     }
 
     async fn in_memory() -> Self {
-        Self { stage: Stage::in_memory_with(&[]).await }
+        Self { testbed: Testbed::in_memory_with(&[]).await }
     }
 
     /// Returns a plan with these ConfigMaps, each of which depends on the previous one.
     fn chain(&self, names: &[&str]) -> Draft {
-        self.add(Draft::on(&["east"]).design(&self.stage.design_id()), names)
+        self.add(Draft::on(&["east"]).design(&self.testbed.design_id()), names)
     }
 
     fn add(&self, draft: Draft, names: &[&str]) -> Draft {
         let mut before: Option<&str> = None;
         names.iter().fold(draft, |draft, name| {
-            let object = self.stage.with_ownership_metadata(self.stage.config_map(name), name);
+            let object = self.testbed.with_ownership_metadata(self.testbed.config_map(name), name);
             draft.apply(name, before.replace(name).as_slice(), &object)
         })
     }
 
     async fn run(&self, draft: Draft) -> client::Outcome {
-        self.stage.east.forget();
-        self.stage.run(&draft).await
+        self.testbed.east.forget();
+        self.testbed.run(&draft).await
     }
 
     async fn has(&self, name: &str) -> bool {
-        self.stage.object("v1/configmaps", name).await.is_some()
+        self.testbed.object("v1/configmaps", name).await.is_some()
     }
 
     /// Returns the names of objects in the order of their DELETEs.
     fn deleted(&self) -> Vec<String> {
-        let seen = self.stage.east.seen().into_iter().filter(|seen| seen.method == Method::DELETE);
+        let seen =
+            self.testbed.east.seen().into_iter().filter(|seen| seen.method == Method::DELETE);
         seen.map(|seen| seen.path.rsplit('/').next().unwrap().to_owned()).collect()
     }
 }
@@ -96,13 +97,13 @@ async fn what_the_plan_no_longer_has_is_reported_and_stays() {
     let other = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": {"name": "theirs", "namespace": design.stage.namespace},
+        "metadata": {"name": "theirs", "namespace": design.testbed.namespace},
     });
     design
-        .stage
+        .testbed
         .east
         .api()
-        .create(&design.stage.path("v1/configmaps", "x").replace("/x", ""), &other)
+        .create(&design.testbed.path("v1/configmaps", "x").replace("/x", ""), &other)
         .await;
     let outcome = design.run(design.chain(&["a"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -120,7 +121,8 @@ async fn what_the_plan_no_longer_has_is_removed_dependents_first_when_that_is_as
     let design = Design::new("pruned").await;
     design.run(design.chain(&["a", "b", "c", "d"])).await;
     let annotations =
-        design.stage.object("v1/configmaps", "c").await.unwrap()["metadata"]["annotations"].clone();
+        design.testbed.object("v1/configmaps", "c").await.unwrap()["metadata"]["annotations"]
+            .clone();
     assert_eq!(annotations["switchyard.dev/depends-on"], "b");
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", left_overs(&outcome));
@@ -136,13 +138,13 @@ async fn what_the_plan_no_longer_has_is_removed_dependents_first_when_that_is_as
 #[tokio::test]
 async fn namespace_with_components_of_the_plan_is_not_pruned() {
     let design = Design::new("pruned-space").await;
-    let space = format!("{}-own", design.stage.namespace);
+    let space = format!("{}-own", design.testbed.namespace);
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": space}});
-    let mut map = design.stage.with_ownership_metadata(design.stage.config_map("map"), "map");
+    let mut map = design.testbed.with_ownership_metadata(design.testbed.config_map("map"), "map");
     map["metadata"]["namespace"] = json!(space);
-    let plan = || Draft::on(&["east"]).design(&design.stage.design_id());
+    let plan = || Draft::on(&["east"]).design(&design.testbed.design_id());
     let both = plan()
-        .apply("space", &[], &design.stage.with_ownership_metadata(namespace, "space"))
+        .apply("space", &[], &design.testbed.with_ownership_metadata(namespace, "space"))
         .apply("map", &["space"], &map);
     assert_eq!(design.run(both).await.verdict(), Verdict::Succeeded);
     for deletes_foreign in [false, true] {
@@ -153,7 +155,7 @@ async fn namespace_with_components_of_the_plan_is_not_pruned() {
         let error = left_overs(&outcome)[0].error.clone().unwrap();
         assert!(error.message.contains(&format!("configmaps {space}/map")), "{error:?}");
         let path = format!("/api/v1/namespaces/{space}/configmaps/map");
-        assert!(design.stage.east.api().read(&path).await.is_some());
+        assert!(design.testbed.east.api().read(&path).await.is_some());
     }
 }
 
@@ -164,18 +166,18 @@ async fn objects_of_kinds_that_the_plan_has_no_more_are_found() {
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": "secret", "namespace": design.stage.namespace},
+        "metadata": {"name": "secret", "namespace": design.testbed.namespace},
         "stringData": {"key": "canary"},
     });
     let both = design.chain(&["a"]).apply(
         "secret",
         &[],
-        &design.stage.with_ownership_metadata(secret, "secret"),
+        &design.testbed.with_ownership_metadata(secret, "secret"),
     );
     design.run(both).await;
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(reported(&outcome), [("secret".to_owned(), Outcome::Succeeded, Change::Removed)]);
-    assert!(design.stage.object("v1/secrets", "secret").await.is_none());
+    assert!(design.testbed.object("v1/secrets", "secret").await.is_none());
 }
 
 #[tokio::test]
@@ -203,7 +205,7 @@ async fn nothing_is_removed_unless_every_component_succeeded() {
     let design = Design::in_memory().await;
     design.run(design.chain(&["a", "b"])).await;
     let invalid = Canned::recorded("key of a ConfigMap");
-    design.stage.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
+    design.testbed.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
     let draft = design.add(pruned(design.chain(&["a"])), &["wrong"]);
     let outcome = design.run(draft).await;
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Cancelled, Change::Unspecified)]);
@@ -217,7 +219,7 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
     let design = Design::in_memory().await;
     design.run(design.chain(&["a", "b", "c"])).await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    design.stage.east.add(Rule::delete("/c", Fault::Respond(forbidden)));
+    design.testbed.east.add(Rule::delete("/c", Fault::Respond(forbidden)));
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     let unspecified = Change::Unspecified;
     let wanted = [
@@ -233,32 +235,32 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
 #[tokio::test(start_paused = true)]
 async fn pod_that_went_before_the_list_restarted_keeps_nothing_that_it_used() {
     let design = Design::in_memory().await;
-    let stage = &design.stage;
+    let testbed = &design.testbed;
     let set = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet",
-        "metadata": {"name": "db", "namespace": stage.namespace},
+        "metadata": {"name": "db", "namespace": testbed.namespace},
     });
-    let set = stage.with_ownership_metadata(set, "db");
+    let set = testbed.with_ownership_metadata(set, "db");
     design.run(design.chain(&["old"]).apply("db", &[], &set)).await;
-    let uid = &stage.object("apps/v1/statefulsets", "db").await.unwrap()["metadata"]["uid"];
+    let uid = &testbed.object("apps/v1/statefulsets", "db").await.unwrap()["metadata"]["uid"];
     let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": uid});
     for ix in 0..=500 {
         let name = format!("db-{ix}");
-        stage.east.scripted().create(&json!({
+        testbed.east.scripted().create(&json!({
             "apiVersion": "v1", "kind": "Pod",
-            "metadata": {"name": name, "namespace": stage.namespace, "ownerReferences": [owner]},
+            "metadata": {"name": name, "namespace": testbed.namespace, "ownerReferences": [owner]},
         }));
     }
-    let first = stage.path("v1/pods", "db-0");
+    let first = testbed.path("v1/pods", "db-0");
     let volumes = json!([{"name": "settings", "configMap": {"name": "old"}}]);
-    stage.east.scripted().edit(&first, |pod| pod["spec"]["volumes"] = volumes);
+    testbed.east.scripted().edit(&first, |pod| pod["spec"]["volumes"] = volumes);
     let next = pruned(design.chain(&[]).apply("db", &[], &set));
     design.run(next.clone()).await;
     assert!(design.has("old").await, "the pod uses it");
 
-    stage.east.forget();
-    let restart = delete_during_restart(stage, first.trim_end_matches("/db-0"), &first);
-    let ((), outcome) = tokio::join!(restart, stage.run(&next));
+    testbed.east.forget();
+    let restart = delete_during_restart(testbed, first.trim_end_matches("/db-0"), &first);
+    let ((), outcome) = tokio::join!(restart, testbed.run(&next));
 
     let removed = ("old".to_owned(), Outcome::Succeeded, Change::Removed);
     assert_eq!(reported(&outcome), [removed], "{:#?}", left_overs(&outcome));
@@ -270,14 +272,14 @@ async fn pod_that_went_before_the_list_restarted_keeps_nothing_that_it_used() {
 async fn what_others_have_applied_or_taken_is_left() {
     let design = Design::new("of-others").await;
     design.run(design.chain(&["a", "taken"])).await;
-    let made = design.stage.with_ownership_metadata(design.stage.config_map("made"), "made");
-    let path = design.stage.path("v1/configmaps", "made");
-    design.stage.apply_as("adapter", &path, &made).await;
-    let mut taken = design.stage.config_map("taken");
+    let made = design.testbed.with_ownership_metadata(design.testbed.config_map("made"), "made");
+    let path = design.testbed.path("v1/configmaps", "made");
+    design.testbed.apply_as("adapter", &path, &made).await;
+    let mut taken = design.testbed.config_map("taken");
     taken["metadata"]["labels"] = json!({"design.meshery.io/id": "another"});
     design
-        .stage
-        .seize_as("switchyard/another", &design.stage.path("v1/configmaps", "taken"), &taken)
+        .testbed
+        .seize_as("switchyard/another", &design.testbed.path("v1/configmaps", "taken"), &taken)
         .await;
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(
@@ -302,12 +304,12 @@ async fn undeploy_reports_what_earlier_versions_left_and_removes_it_when_asked()
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Succeeded, Change::Removed)]);
     assert!(!design.has("b").await);
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-    let leases = design.stage.east.api().read(leases).await.unwrap();
+    let leases = design.testbed.east.api().read(leases).await.unwrap();
     let is_its = |lease: &Value| {
         let purpose = lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"]
             .as_str()
             .unwrap_or_default();
-        purpose.contains(&design.stage.design_id())
+        purpose.contains(&design.testbed.design_id())
     };
     assert!(
         !leases["items"].as_array().unwrap().iter().any(is_its),
@@ -326,9 +328,10 @@ async fn renamed_component_is_left_over_under_its_old_name() {
         step.id = "old".into();
         assert!(matches!(step.route, Some(Route::Direct(_))));
     }
-    let access = design.stage.access().into_iter().filter(|access| access.name == "east").collect();
+    let access =
+        design.testbed.access().into_iter().filter(|access| access.name == "east").collect();
     let outcome = design
-        .stage
+        .testbed
         .client
         .execute(renamed.resealed(), access)
         .await

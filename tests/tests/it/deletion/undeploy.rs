@@ -14,8 +14,8 @@ use switchyard_tests::{
     harness::{
         design::Design,
         services::Services,
-        stage::Stage,
-        wait::{LIMIT, RUNS_OUT, eventually, within},
+        testbed::Testbed,
+        wait::{LIMIT, SHORT_TIMEOUT, eventually, within},
     },
 };
 
@@ -34,9 +34,9 @@ fn on_east(request: PlanRequest) -> PlanRequest {
 }
 
 /// Sets the finalizers of a ConfigMap on the scripted cluster.
-fn set_finalizers(stage: &Stage, name: &str, finalizers: &[&str]) {
-    let path = stage.path("v1/configmaps", name);
-    stage.east.scripted().edit(&path, |map| map["metadata"]["finalizers"] = json!(finalizers));
+fn set_finalizers(testbed: &Testbed, name: &str, finalizers: &[&str]) {
+    let path = testbed.path("v1/configmaps", name);
+    testbed.east.scripted().edit(&path, |map| map["metadata"]["finalizers"] = json!(finalizers));
 }
 
 /// Dependents first, until they are proven gone; a second undeploy is harmless; deploying again
@@ -85,20 +85,20 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
 /// changed; when they have been cleared, the same undeploy completes.
 #[tokio::test(start_paused = true)]
 async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
-    let stage = Stage::in_memory().await;
-    let namespace = &stage.namespace;
+    let testbed = Testbed::in_memory().await;
+    let namespace = &testbed.namespace;
     let design = Design::new()
         .config_map("db", namespace, &[])
         .config_map("api", namespace, &["db"])
         .config_map("web", namespace, &["api"])
         .config_map("other", namespace, &[]);
-    stage.run_design(on_east(deploy(&design))).await;
-    set_finalizers(&stage, "api", &["example.com/protect"]);
+    testbed.run_design(on_east(deploy(&design))).await;
+    set_finalizers(&testbed, "api", &["example.com/protect"]);
 
     let mut request = on_east(undeploy(&design));
     request.options.as_mut().unwrap().step_timeout =
-        Some(prost_types::Duration { seconds: RUNS_OUT, nanos: 0 });
-    let down = stage.run_design(request).await;
+        Some(prost_types::Duration { seconds: SHORT_TIMEOUT, nanos: 0 });
+    let down = testbed.run_design(request).await;
     let outcomes = down.outcomes();
     assert_eq!(outcomes["web"], Outcome::Succeeded);
     assert_eq!(outcomes["other"], Outcome::Succeeded);
@@ -108,34 +108,34 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     assert_eq!(failure.reason, "FINALIZERS_PENDING");
     assert!(failure.message.contains("example.com/protect"), "{}", failure.message);
     assert_eq!(down.result("db").unwrap().withheld.as_ref().unwrap().component, "api");
-    assert!(stage.object("v1/configmaps", "db").await.is_some());
-    let lingering = stage.object("v1/configmaps", "api").await.unwrap();
+    assert!(testbed.object("v1/configmaps", "db").await.is_some());
+    let lingering = testbed.object("v1/configmaps", "api").await.unwrap();
     assert_eq!(lingering["metadata"]["finalizers"], json!(["example.com/protect"]));
 
-    set_finalizers(&stage, "api", &[]);
-    let rest = stage.run_design(on_east(undeploy(&design))).await;
+    set_finalizers(&testbed, "api", &[]);
+    let rest = testbed.run_design(on_east(undeploy(&design))).await;
     assert_eq!(rest.verdict(), Verdict::Succeeded, "{:#?}", rest.summary);
-    assert!(stage.object("v1/configmaps", "db").await.is_none());
+    assert!(testbed.object("v1/configmaps", "db").await.is_none());
 }
 
 /// A cancel ends the wait for a lingering object, whose removal is then indeterminate.
 #[tokio::test(start_paused = true)]
 async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
-    let stage = Stage::in_memory().await;
-    let namespace = &stage.namespace;
+    let testbed = Testbed::in_memory().await;
+    let namespace = &testbed.namespace;
     let design =
         Design::new().config_map("db", namespace, &[]).config_map("api", namespace, &["db"]);
-    stage.run_design(on_east(deploy(&design))).await;
-    set_finalizers(&stage, "api", &["example.com/protect"]);
+    testbed.run_design(on_east(deploy(&design))).await;
+    set_finalizers(&testbed, "api", &["example.com/protect"]);
 
     let mut request = on_east(undeploy(&design));
     request.options.as_mut().unwrap().step_timeout =
         Some(prost_types::Duration { seconds: 600, nanos: 0 });
     let plan = client::plan_in_process(request).await.unwrap();
-    let access = vec![client::kubeconfig("east", stage.east.kubeconfig().to_string())];
-    let mut execution = stage.client.execute(plan, access).await.unwrap();
+    let access = vec![client::kubeconfig("east", testbed.east.kubeconfig().to_string())];
+    let mut execution = testbed.client.execute(plan, access).await.unwrap();
     eventually("the deletion to begin", async || {
-        let lingering = stage.object("v1/configmaps", "api").await.unwrap();
+        let lingering = testbed.object("v1/configmaps", "api").await.unwrap();
         lingering["metadata"]["deletionTimestamp"].is_string()
     })
     .await;

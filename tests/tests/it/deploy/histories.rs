@@ -18,7 +18,7 @@ use switchyard_tests::{
         api::ClusterApi,
         control_planes::heavy,
         objects::{CRD, FINALIZER, PVC, documents, lease, object, path, text, with, workload},
-        random::Dice,
+        random::Rng,
         seeds::{has_fixed_seeds, seeds},
         wait::{HISTORY_TIMEOUT, eventually},
     },
@@ -45,9 +45,9 @@ struct History<'a> {
     clusters: &'a [Cluster],
     apis: &'a [ClusterApi],
     client: &'a Client,
-    dice: Dice,
+    rng: Rng,
     /// Draws the design of west, if that differs.
-    dice_of_west: Option<Dice>,
+    dice_of_west: Option<Rng>,
     /// The name of the deployment and of its namespace.
     id: String,
     log: Vec<String>,
@@ -84,12 +84,12 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         let id = format!("h{seed}");
         let log = Vec::new();
         let seen = Vec::new();
-        let dice_of_west = (seed % 2 == 1).then_some(Dice(!seed));
+        let dice_of_west = (seed % 2 == 1).then_some(Rng(!seed));
         let mut history = History {
             clusters,
             apis,
             client,
-            dice: Dice(seed),
+            rng: Rng(seed),
             dice_of_west,
             id: id.clone(),
             log,
@@ -157,13 +157,13 @@ impl History<'_> {
         }
         let mut plans = [Vec::new(), Vec::new()];
         for number in 0..RUNS {
-            let undeploys = number > 1 && self.dice.percent(25);
+            let undeploys = number > 1 && self.rng.percent(25);
             if !undeploys {
-                let east = Self::design(&mut self.dice, &self.id, number, &plans[0]);
+                let east = Self::design(&mut self.rng, &self.id, number, &plans[0]);
                 let west = self
                     .dice_of_west
                     .as_mut()
-                    .map(|dice| Self::design(dice, &self.id, number, &plans[1]));
+                    .map(|rng| Self::design(rng, &self.id, number, &plans[1]));
                 plans = [east.clone(), west.unwrap_or(east)];
             }
             self.run(plans.clone(), undeploys, number == 0).await?;
@@ -173,7 +173,7 @@ impl History<'_> {
 
     /// Returns the next version of the design. What the workload mounts is kept, edited, renamed or
     /// dropped.
-    fn design(dice: &mut Dice, id: &str, number: usize, former: &[Value]) -> Vec<Value> {
+    fn design(rng: &mut Rng, id: &str, number: usize, former: &[Value]) -> Vec<Value> {
         let versioned =
             |object: &Value| with(object, "metadata labels version", number.to_string());
         let mut objects = Vec::new();
@@ -181,7 +181,7 @@ impl History<'_> {
             let new = placed(id, kind, &format!("{}-{number}", kind.to_lowercase()));
             let new = if kind == PVC { with(&new, "spec storageClassName", "late") } else { new };
             objects.extend(
-                match (former.iter().find(|object| object["kind"] == kind), dice.below(5)) {
+                match (former.iter().find(|object| object["kind"] == kind), rng.below(5)) {
                     (_, 0) => None,
                     (Some(kept), 1) => Some(kept.clone()),
                     (Some(kept), 2) => Some(versioned(kept)),
@@ -190,11 +190,11 @@ impl History<'_> {
             );
         }
         let image =
-            if number > 0 && dice.percent(25) { "never".into() } else { format!("v{number}") };
+            if number > 0 && rng.percent(25) { "never".into() } else { format!("v{number}") };
         let web =
             workload(&placed(id, "Deployment", "web"), &image, &objects.iter().collect::<Vec<_>>());
         objects.push(versioned(&web));
-        if dice.percent(60) {
+        if rng.percent(60) {
             let widget =
                 with(&placed(id, "Widget", "widget"), "metadata finalizers", json!([FINALIZER]));
             // Without the dependency, a widget may be written whose operator never was.
@@ -212,9 +212,9 @@ impl History<'_> {
         undeploys: bool,
         is_first: bool,
     ) -> anyhow::Result<()> {
-        let rolls_back = !undeploys && self.dice.percent(60);
-        let prunes = self.dice.percent(60);
-        if !undeploys && !is_first && self.dice.percent(30) {
+        let rolls_back = !undeploys && self.rng.percent(60);
+        let prunes = self.rng.percent(60);
+        if !undeploys && !is_first && self.rng.percent(30) {
             let web = format!("apps/namespaces/{}/Deployment/web", self.id);
             let broken =
                 with(&placed(&self.id, "ConfigMap", "broken"), "data", json!({"no such key!": ""}));
@@ -225,12 +225,12 @@ impl History<'_> {
                 .take(1 + usize::from(is_equal))
                 .for_each(|plan| plan.push(broken.clone()));
         }
-        let waits = is_first || self.dice.percent(if rolls_back { 80 } else { 30 });
+        let waits = is_first || self.rng.percent(if rolls_back { 80 } else { 30 });
         let options = RunOptions {
             default_namespace: self.id.clone(),
             step_timeout: Some(prost_types::Duration { seconds: HISTORY_TIMEOUT, nanos: 0 }),
             require_ready: waits && !undeploys,
-            force_conflicts: self.dice.percent(80),
+            force_conflicts: self.rng.percent(80),
             prune: if prunes { Prune::Delete } else { Prune::Report }.into(),
             on_failure: if rolls_back { OnFailure::RollBack } else { OnFailure::Continue }.into(),
             ..RunOptions::default()
@@ -247,9 +247,9 @@ impl History<'_> {
             ));
         }
         let trouble =
-            *self.dice.one_of(&[Trouble::Paused, Trouble::LosesLease, Trouble::EditedByHand]);
-        let moment = if is_first { usize::MAX } else { self.dice.below(16) };
-        let at = self.dice.below(CLUSTERS.len());
+            *self.rng.one_of(&[Trouble::Paused, Trouble::LosesLease, Trouble::EditedByHand]);
+        let moment = if is_first { usize::MAX } else { self.rng.below(16) };
+        let at = self.rng.below(CLUSTERS.len());
 
         let before = self.snapshots().await;
         let (outcome, is_disturbed) = self.disturbed(request, trouble, at, moment).await?;

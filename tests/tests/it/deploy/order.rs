@@ -13,8 +13,8 @@ use switchyard_tests::{
         objects::{PVC, image, in_shop, object, path, with, workload},
         outcomes::{changed, left_overs},
         request::manifests,
-        stage::{Stage, controlled_stage},
         team::Team,
+        testbed::Testbed,
         wait::eventually,
     },
 };
@@ -28,18 +28,18 @@ fn invalid_settings() -> Rule {
 /// Without the account, Kubernetes deletes the Secret instead of filling it.
 #[tokio::test(start_paused = true)]
 async fn token_secret_is_written_after_its_account() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let token = with(&in_shop("Secret", "token"), "type", "kubernetes.io/service-account-token");
     let annotations = json!({"kubernetes.io/service-account.name": "robot"});
     let token = with(&token, "metadata annotations", annotations);
     let delay = Duration::from_secs(2);
-    stage.east.add(Rule::patch("/serviceaccounts/robot", Fault::Delay(delay)));
+    testbed.east.add(Rule::patch("/serviceaccounts/robot", Fault::Delay(delay)));
 
     let request = manifests(&[&token, &in_shop("ServiceAccount", "robot")]);
-    let outcome = stage.run_design(request.0).await;
+    let outcome = testbed.run_design(request.0).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    let seen = stage.east.seen();
+    let seen = testbed.east.seen();
     let sent = |end| seen.iter().find(|seen| seen.is_apply_of(end)).unwrap().at;
     assert!(sent("/secrets/token") > sent("/serviceaccounts/robot") + delay);
 }
@@ -65,40 +65,40 @@ async fn workload_is_withheld_if_its_config_map_is_refused_unless_that_is_option
 
 #[tokio::test(start_paused = true)]
 async fn in_a_meshery_design_a_refused_config_map_withholds_nothing() {
-    let stage = Stage::in_memory().await;
-    stage.east.add(invalid_settings());
+    let testbed = Testbed::in_memory().await;
+    testbed.east.add(invalid_settings());
     let settings = in_shop("ConfigMap", "settings");
     let web = workload(&in_shop("Deployment", "web"), "v1", &[&settings]);
 
     let design = design("shop", &[&web, &settings]);
-    let outcome = stage.run_design(client::deploy(design.to_string(), &["east"])).await;
+    let outcome = testbed.run_design(client::deploy(design.to_string(), &["east"])).await;
 
     assert_eq!(outcome.verdict(), Verdict::Partial, "{:#?}", outcome.summary);
-    assert!(stage.east.scripted().get(&path(&web)).is_some());
+    assert!(testbed.east.scripted().get(&path(&web)).is_some());
 }
 
 /// Any other webhook is given up after 30 s.
 #[tokio::test(start_paused = true)]
 async fn write_waits_for_a_webhook_of_the_same_manifests() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let service = with(&in_shop("Service", "hook"), "spec ports", json!([{"port": 443}]));
     let message =
         r#"failed calling webhook "a.test": Post "https://hook.shop.svc:443/": no endpoints"#;
     let refusal = Canned::refusal(500, "InternalError", message, json!(null)).retry_after(8);
-    stage.east.add(Rule::patch("/configmaps/checked", Fault::Respond(refusal)).times(4));
+    testbed.east.add(Rule::patch("/configmaps/checked", Fault::Respond(refusal)).times(4));
     let request = manifests(&[&service, &in_shop("ConfigMap", "checked")])
         .options(|options| options.step_timeout = Duration::from_secs(120).try_into().ok());
 
-    let outcome = stage.run_design(request.0).await;
+    let outcome = testbed.run_design(request.0).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    assert_eq!(stage.east.applies("/configmaps/checked"), 5);
+    assert_eq!(testbed.east.applies("/configmaps/checked"), 5);
 }
 
 #[tokio::test(start_paused = true)]
 async fn webhook_configuration_does_not_wait_until_its_operator_is_ready() {
-    let stage = controlled_stage().await;
-    let cluster = stage.east.scripted();
+    let testbed = Testbed::with_controllers().await;
+    let cluster = testbed.east.scripted();
     let operator = workload(&in_shop("Deployment", "operator"), "never", &[]);
     let hook = object("ValidatingWebhookConfiguration", "hook", "");
     let hook = with(&hook, "apiVersion", "admissionregistration.k8s.io/v1");
@@ -111,7 +111,7 @@ async fn webhook_configuration_does_not_wait_until_its_operator_is_ready() {
         });
     };
 
-    let (outcome, ()) = tokio::join!(stage.run_design(request.0), start_operator);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request.0), start_operator);
 
     assert_eq!((outcome.verdict(), changed(&outcome, Change::Created)), (Verdict::Succeeded, 2));
 }
@@ -245,17 +245,20 @@ async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed
 
 #[tokio::test(start_paused = true)]
 async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
-    let stage = Stage::in_memory().await;
-    let cluster = stage.east.scripted();
+    let testbed = Testbed::in_memory().await;
+    let cluster = testbed.east.scripted();
     let spec = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": 30123}]});
     let [old, new] =
         ["old", "new"].map(|name| with(&in_shop("Service", name), "spec", spec.clone()));
     let config = in_shop("ConfigMap", "c");
-    assert_eq!(stage.run_design(manifests(&[&config, &old]).0).await.verdict(), Verdict::Succeeded);
+    assert_eq!(
+        testbed.run_design(manifests(&[&config, &old]).0).await.verdict(),
+        Verdict::Succeeded
+    );
     let finalizers = json!(["example.com/load-balancer"]);
     cluster.edit(&path(&old), |old| old["metadata"]["finalizers"] = finalizers);
     let taken = Fault::Respond(Canned::recorded("node port is taken"));
-    stage.east.add(Rule::patch("/services/new", taken));
+    testbed.east.add(Rule::patch("/services/new", taken));
 
     let load_balancer = async {
         let is_terminating = |old: Value| old["metadata"]["deletionTimestamp"].is_string();
@@ -266,10 +269,10 @@ async fn renamed_service_is_written_although_the_former_one_takes_long_to_go() {
         // Longer than other refusals are retried.
         sleep(Duration::from_secs(40)).await;
         cluster.edit(&path(&old), |old| old["metadata"]["finalizers"] = json!([]));
-        stage.east.clear();
+        testbed.east.clear();
     };
     let request = manifests(&[&config, &new]).prune();
-    let (outcome, ()) = tokio::join!(stage.run_design(request.0), load_balancer);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request.0), load_balancer);
 
     assert_eq!((outcome.verdict(), changed(&outcome, Change::Created)), (Verdict::Succeeded, 1));
     let pruned: Vec<_> = left_overs(&outcome).map(|left_over| left_over.change()).collect();

@@ -16,7 +16,7 @@ use switchyard_tests::{
         control_planes::heavy,
         design::design,
         objects::{object, text, with},
-        random::Dice,
+        random::Rng,
         request::Request,
         seeds::{has_fixed_seeds, seeds},
     },
@@ -29,7 +29,7 @@ use self::versions::{KINDS, Version};
 const RUNS: usize = 6;
 const OF_OTHERS: &str = "example.com/note";
 
-struct Place {
+struct EditFixture {
     api: ClusterApi,
     client: Client,
     kubeconfig: String,
@@ -42,14 +42,14 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().start().await.unwrap();
-    let place = &Place {
+    let fixture = &EditFixture {
         api: control_plane.first().api().await,
         client: Client::connect(&planner.url(), &executor.url()).await.unwrap(),
         kubeconfig: control_plane.first().kubeconfig_admin().to_string(),
     };
 
     let histories = stream::iter(seeds(2, 0..12)).map(async |seed| {
-        place.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}"))
+        fixture.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}"))
     });
     let results: Vec<_> = histories.buffer_unordered(4).collect().await;
 
@@ -61,21 +61,21 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
     }
 }
 
-impl Place {
+impl EditFixture {
     /// Returns the kinds that were rolled back.
     async fn play(&self, seed: u64) -> anyhow::Result<Vec<&'static str>> {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let tag = format!("edits-{seed}");
-        let mut deployed = Version::draw(&mut dice);
+        let mut deployed = Version::draw(&mut rng);
         let mut rolled_back = Vec::new();
         self.deploy(&tag, &deployed).await?;
         for number in 0..RUNS {
-            let next = deployed.edited(&mut dice);
-            let noted = dice.one_of(&deployed.objects(&tag)).clone();
+            let next = deployed.edited(&mut rng);
+            let noted = rng.one_of(&deployed.objects(&tag)).clone();
             self.api.edit(&noted, json!({"annotations": {OF_OTHERS: number.to_string()}})).await;
             let before = self.state(&tag, &deployed).await;
             let story = || format!("run {number}, from {deployed:?} to {next:?}");
-            if dice.percent(50) {
+            if rng.percent(50) {
                 let outcome = self.fail(&tag, &next).await?;
                 for result in &outcome.results {
                     let is_back = result

@@ -14,7 +14,7 @@ use switchyard_tests::{
     embedded::Executor,
     fault::{Canned, Fault, Loss, Proxy, Rule},
     harness::{
-        control_planes::heavy, design::Design, random::Dice, seeds::seeds, services::Services,
+        control_planes::heavy, design::Design, random::Rng, seeds::seeds, services::Services,
         wait::LIMIT,
     },
     sandbox::ControlPlane,
@@ -67,9 +67,9 @@ struct Drawn {
     needs: Vec<Vec<usize>>,
 }
 
-fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
-    let count = 4 + dice.below(16);
-    let sparse = dice.percent(50);
+fn draw(rng: &mut Rng, namespace: &str, clusters_differ: bool) -> Drawn {
+    let count = 4 + rng.below(16);
+    let sparse = rng.percent(50);
     let empty = Design::new();
     let mut designs = CLUSTERS.map(|_| empty.next_version().drawing("picture"));
     let mut components = Vec::<Component>::new();
@@ -77,20 +77,20 @@ fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
     for index in 0..count {
         let most = if sparse { 1 } else { 3 };
         let is_on = match index {
-            1.. if clusters_differ && dice.percent(40) => *dice.one_of(&SOME_CLUSTERS),
+            1.. if clusters_differ && rng.percent(40) => *rng.one_of(&SOME_CLUSTERS),
             _ => [true; 3],
         };
         let mut needed: Vec<usize> = match index {
             0 => Vec::new(),
-            _ => (0..dice.below(most + 1)).map(|_| dice.below(index)).collect(),
+            _ => (0..rng.below(most + 1)).map(|_| rng.below(index)).collect(),
         };
         needed.retain(|&need| {
             (0..CLUSTERS.len()).any(|cluster| is_on[cluster] && components[need].is_on[cluster])
         });
         // A dependency on a drawing is always satisfied.
-        let drawing = dice.percent(10).then_some("picture");
-        let (version, kind, collection) = KINDS[dice.below(KINDS.len())];
-        let is_invalid = kind == "ConfigMap" && dice.percent(12);
+        let drawing = rng.percent(10).then_some("picture");
+        let (version, kind, collection) = KINDS[rng.below(KINDS.len())];
+        let is_invalid = kind == "ConfigMap" && rng.percent(12);
         let data = match (kind, is_invalid) {
             (_, true) => ", data: {'no such key!': x}",
             ("ConfigMap", _) => ", data: {a: b}",
@@ -132,11 +132,11 @@ fn site(clusters_differ: bool, component: usize, cluster: usize) -> &'static str
 }
 
 /// Draws the proxy's rules for one object in a deploy, and the expected result.
-fn trouble_up(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
+fn trouble_up(rng: &mut Rng, path: &str) -> (Vec<Rule>, Fate) {
     let respond =
         |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
     let patch = |fault| Rule::patch(path, fault).whole();
-    match dice.below(100) {
+    match rng.below(100) {
         0..5 => (vec![patch(respond(403, "Forbidden"))], Fate::Refused),
         5..9 => (vec![patch(respond(422, "Invalid"))], Fate::Refused),
         // Repeatedly closed connections would also affect other objects, which the model does not
@@ -155,10 +155,10 @@ fn has_leases(seed: u64) -> bool {
 }
 
 /// Draws the same for an existing object in an undeploy.
-fn trouble_down(dice: &mut Dice, path: &str, has_leases: bool) -> (Vec<Rule>, Fate) {
+fn trouble_down(rng: &mut Rng, path: &str, has_leases: bool) -> (Vec<Rule>, Fate) {
     let respond =
         |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
-    match dice.below(100) {
+    match rng.below(100) {
         0..6 => (vec![Rule::delete(path, respond(403, "Forbidden")).whole()], Fate::Refused),
         // With Leases an undeploy reads an object only after a lost response, so whether this hits
         // would be chance.
@@ -190,7 +190,7 @@ struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    async fn new(clusters: &'a ControlPlane, seed: u64, dice: &mut Dice) -> Self {
+    async fn new(clusters: &'a ControlPlane, seed: u64, rng: &mut Rng) -> Self {
         let namespace =
             format!("random-{seed}-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
         let mut proxies = Vec::new();
@@ -202,7 +202,7 @@ impl<'a> Trial<'a> {
         let executor = Executor::start(&["--run-lock", lock]).await.unwrap();
         let client =
             Client::connect(&Services::shared().await.planner.url(), executor.url()).await.unwrap();
-        let drawn = draw(dice, &namespace, clusters_differ(seed));
+        let drawn = draw(rng, &namespace, clusters_differ(seed));
         let there = vec![[Some(false); 3]; drawn.components.len()];
         Self { clusters, seed, drawn, proxies, client, there, _executor: executor }
     }
@@ -426,11 +426,11 @@ impl<'a> Trial<'a> {
     }
 
     /// Gives some objects the ownership label of another design, and returns them.
-    async fn make_strangers(&self, dice: &mut Dice) -> Vec<(usize, usize)> {
+    async fn make_strangers(&self, rng: &mut Rng) -> Vec<(usize, usize)> {
         let mut strangers = Vec::new();
         for (index, component) in self.drawn.components.iter().enumerate() {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
-                if self.there[index][place] == Some(true) && dice.percent(2) {
+                if self.there[index][place] == Some(true) && rng.percent(2) {
                     let label =
                         json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
                     cluster.api().await.write("PATCH", &component.path, &label).await;
@@ -443,13 +443,13 @@ impl<'a> Trial<'a> {
 }
 
 async fn try_one(clusters: &ControlPlane, seed: u64) {
-    let mut dice = Dice(seed);
-    let mut trial = Trial::new(clusters, seed, &mut dice).await;
-    trial.up(|path| trouble_up(&mut dice, path)).await;
+    let mut rng = Rng(seed);
+    let mut trial = Trial::new(clusters, seed, &mut rng).await;
+    trial.up(|path| trouble_up(&mut rng, path)).await;
     // Again without faults: withheld components are applied, and existing objects stay.
     trial.up(|_| (Vec::new(), Fate::Done)).await;
-    let strangers = trial.make_strangers(&mut dice).await;
-    trial.down(&strangers, |path| trouble_down(&mut dice, path, has_leases(seed))).await;
+    let strangers = trial.make_strangers(&mut rng).await;
+    trial.down(&strangers, |path| trouble_down(&mut rng, path, has_leases(seed))).await;
     trial.down(&strangers, |_| (Vec::new(), Fate::Done)).await;
 }
 

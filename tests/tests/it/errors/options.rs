@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Failure, NamedOption, Operation, PlanRequest, execute
 use switchyard_service::status::named_options;
 use switchyard_tests::{
     client,
-    harness::{manifests::config_map, request::with_options, stage::Stage, user::User},
+    harness::{manifests::config_map, request::with_options, testbed::Testbed, user::User},
     programs::Program,
 };
 
@@ -35,12 +35,12 @@ fn option(name: &str, value: &str) -> NamedOption {
 
 /// Returns the first error of a run, and the options that its summary lists.
 async fn failure(
-    stage: &Stage,
+    testbed: &Testbed,
     request: PlanRequest,
     namespace: &str,
 ) -> (Option<Failure>, Vec<NamedOption>) {
     let request = with_options(request, |options| options.default_namespace = namespace.into());
-    let outcome = stage.run_design(request).await;
+    let outcome = testbed.run_design(request).await;
 
     let error = outcome.events.iter().find_map(|response| match &response.event {
         Some(Event::TargetResult(result)) => result.error.clone(),
@@ -52,18 +52,18 @@ async fn failure(
 
 #[tokio::test(start_paused = true)]
 async fn caller_of_the_api_gets_the_same_words_for_any_input_and_the_option_as_data() {
-    let stage = Stage::in_memory().await;
-    assert_eq!(failure(&stage, manifests("first"), &stage.namespace).await, (None, Vec::new()));
+    let testbed = Testbed::in_memory().await;
+    assert_eq!(failure(&testbed, manifests("first"), &testbed.namespace).await, (None, Vec::new()));
 
     for input in [design, manifests] {
         let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..input("second") };
         let undeploy = with_options(undeploy, |options| {
-            options.default_namespace = stage.namespace.clone();
+            options.default_namespace = testbed.namespace.clone();
         });
-        let events = format!("{:?}", stage.run_design(undeploy).await.events);
+        let events = format!("{:?}", testbed.run_design(undeploy).await.events);
         assert!(events.contains("it belongs to another deployment"), "{events}");
 
-        let (error, of_summary) = failure(&stage, input("third"), "absent").await;
+        let (error, of_summary) = failure(&testbed, input("third"), "absent").await;
         let Failure { message, named_options, .. } = error.unwrap();
         assert!(message.ends_with("the input, or add `create_namespaces: true`"), "{message}");
         assert_eq!(named_options, [option("create_namespaces", "true")]);
@@ -108,10 +108,10 @@ async fn user_of_the_command_reads_flags_from_servers_and_rollouts_too() {
         for (clusters, code) in [("--context east", 4), ("--fleet fleet.yaml", 3)] {
             let flags = "-n absent -y --rollback-on-cancel";
             let line = format!("switchyard deploy shop -f a.yaml {flags} {clusters} {servers}");
-            let ran = user.run(&line).await;
+            let output = user.run(&line).await;
 
             let advice = "add it to the input, or add --create-namespace";
-            ran.ends(code, &[advice]).notes(&["--rollback-on-cancel has no effect"]);
+            output.ends(code, &[advice]).notes(&["--rollback-on-cancel has no effect"]);
         }
     }
 }
@@ -122,8 +122,9 @@ async fn text_of_the_user_stays_although_it_is_the_name_of_an_option() {
     user.write("a.yaml", &config_map("one", "a"));
 
     for name in ["a step_timeout b", "add `instance`"] {
-        let ran = user.run(&format!("switchyard deploy shop -f a.yaml -y --only '{name}'")).await;
+        let output =
+            user.run(&format!("switchyard deploy shop -f a.yaml -y --only '{name}'")).await;
 
-        ran.ends(2, &[]).notes(&[&format!("\"{name}\" is not the id or name of an object")]);
+        output.ends(2, &[]).notes(&[&format!("\"{name}\" is not the id or name of an object")]);
     }
 }

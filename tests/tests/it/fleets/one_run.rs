@@ -16,7 +16,7 @@ use switchyard_tests::{
         objects::{CRD, documents, object, path, with},
         outcomes::left_overs,
         services::Services,
-        stage::Stage,
+        testbed::Testbed,
         wait::within,
     },
     sandbox::{Sandbox, Tool},
@@ -64,16 +64,16 @@ async fn run(request: PlanRequest) -> Outcome {
 }
 
 /// Does the same on scripted clusters.
-async fn run_on(stage: &Stage, request: PlanRequest) -> Outcome {
-    let outcome = stage.run_design(request).await;
+async fn run_on(testbed: &Testbed, request: PlanRequest) -> Outcome {
+    let outcome = testbed.run_design(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     outcome
 }
 
 /// Reports whether east and west have an object.
-fn holders(stage: &Stage, object: &Value) -> [bool; 2] {
+fn holders(testbed: &Testbed, object: &Value) -> [bool; 2] {
     let has = |cluster: &Proxy| cluster.scripted().get(&path(object)).is_some();
-    [has(&stage.east), has(&stage.west)]
+    [has(&testbed.east), has(&testbed.west)]
 }
 
 async fn apis() -> [ClusterApi; 2] {
@@ -155,7 +155,7 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
 
 #[tokio::test(start_paused = true)]
 async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let name = "own-needs";
     let settings = placed(name, "ConfigMap", "settings");
     let after_settings = format!("/namespaces/{name}/ConfigMap/settings");
@@ -165,33 +165,36 @@ async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
     });
     let kept = with(&placed(name, "ConfigMap", "kept"), "metadata annotations", annotations);
     let mut both = request(name, [&[settings.clone(), kept], std::slice::from_ref(&settings)]);
-    run_on(&stage, both.clone()).await;
+    run_on(&testbed, both.clone()).await;
 
     both.set_operation(v1::Operation::Undeploy);
-    run_on(&stage, both).await;
+    run_on(&testbed, both).await;
 
-    assert_eq!(holders(&stage, &settings), [true, false]);
+    assert_eq!(holders(&testbed, &settings), [true, false]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_that_of_the_other() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let name = "own-prune";
     let [base, user, other] =
         ["base", "user", "other"].map(|object| placed(name, "ConfigMap", object));
     let after_base = format!("/namespaces/{name}/ConfigMap/base");
     let user =
         with(&user, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_base}));
-    run_on(&stage, request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]]))
-        .await;
-    stage.east.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
+    run_on(
+        &testbed,
+        request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]]),
+    )
+    .await;
+    testbed.east.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
     // On east, `base` is no step. It would fail with its dependent, and that alone would end the
     // prune.
     let mut undeploy = request(name, [std::slice::from_ref(&other), std::slice::from_ref(&base)]);
     undeploy.set_operation(v1::Operation::Undeploy);
 
     for dry_run in [true, false] {
-        let outcome = stage.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
+        let outcome = testbed.run_design(PlanRequest { dry_run, ..undeploy.clone() }).await;
 
         assert!(
             outcome.results.iter().all(|result| result.outcome() == v1::Outcome::Succeeded),
@@ -202,12 +205,12 @@ async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_th
         let why = of_west.kept.as_ref().map(|kept| kept.message.as_str());
         assert_eq!(why, Some("another left-over could not be removed"), "dry run: {dry_run}");
     }
-    assert_eq!(holders(&stage, &other), [false, true]);
+    assert_eq!(holders(&testbed, &other), [false, true]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn crd_and_namespace_that_one_cluster_gets_count_there_in_a_dry_run() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let name = "own-crd";
     let crd = object(CRD, "", "owncrd");
     let namespace = object("Namespace", name, "");
@@ -216,7 +219,7 @@ async fn crd_and_namespace_that_one_cluster_gets_count_there_in_a_dry_run() {
     both.dry_run = true;
     both.options.as_mut().unwrap().create_namespaces = false;
 
-    let outcome = stage.run_design(both).await;
+    let outcome = testbed.run_design(both).await;
 
     let of_widget = outcome.result("one").unwrap();
     let outcomes: Vec<_> = of_widget.targets.iter().map(v1::TargetResult::outcome).collect();
@@ -225,10 +228,10 @@ async fn crd_and_namespace_that_one_cluster_gets_count_there_in_a_dry_run() {
 
 #[tokio::test(start_paused = true)]
 async fn cluster_does_not_wait_for_an_object_that_only_another_has() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let name = "own-pace";
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/resourcequotas/", Fault::Hold(gate.clone())));
+    testbed.east.add(Rule::patch("/resourcequotas/", Fault::Hold(gate.clone())));
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "quota"}});
     let web = placed(name, "Deployment", "web");
     let plan =
@@ -237,10 +240,10 @@ async fn cluster_does_not_wait_for_an_object_that_only_another_has() {
             .unwrap();
     assert_eq!(plan.step("web").unwrap().runs_after.len(), 1);
 
-    let execution = stage.client.execute(plan, stage.access()).await.unwrap();
+    let execution = testbed.client.execute(plan, testbed.access()).await.unwrap();
 
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    assert_eq!(holders(&stage, &web), [false, true]);
+    assert_eq!(holders(&testbed, &web), [false, true]);
     gate.open();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
 }
@@ -308,7 +311,7 @@ async fn placed_component_leaves_the_plan_of_a_fleet_whole() {
 
 #[tokio::test(start_paused = true)]
 async fn revisions_with_different_default_namespaces_are_refused_before_any_write() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let map = [object("ConfigMap", "one", "")];
     let both = request("two-homes", [&map, &map]);
     let mut revisions = Vec::new();
@@ -316,7 +319,8 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
         let mut request = alone(&both, cluster);
         let namespace = format!("two-homes-{cluster}");
         request.options.as_mut().unwrap().default_namespace.clone_from(&namespace);
-        let design_id = run_on(&stage, request).await.started().unwrap().design.clone().unwrap().id;
+        let design_id =
+            run_on(&testbed, request).await.started().unwrap().design.clone().unwrap().id;
         revisions.push(v1::StoredRevision {
             design_id,
             namespace,
@@ -327,9 +331,9 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
     let stored =
         v1::StoredPlan { revisions, on_failure: OnFailure::Stop.into(), ..Default::default() };
 
-    let access = stage.access().into_iter().map(Part::Cluster);
+    let access = testbed.access().into_iter().map(Part::Cluster);
     let parts = access.chain([Part::Stored(stored)]).collect();
-    let execution = stage.client.open(parts).await.unwrap();
+    let execution = testbed.client.open(parts).await.unwrap();
     let status = execution.finish().await.unwrap_err();
 
     assert!(

@@ -12,7 +12,7 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     harness::{
-        clusters::scripted, manifests::config_map, objects::documents, random::Dice,
+        clusters::scripted, manifests::config_map, objects::documents, random::Rng,
         repository::examples, user::User,
     },
     sandbox::Tool,
@@ -48,11 +48,11 @@ fn file(content: &Value) -> v1::File {
 }
 
 /// Returns some of five names, in a random order.
-fn names(dice: &mut Dice) -> Vec<&'static str> {
+fn names(rng: &mut Rng) -> Vec<&'static str> {
     let mut left = vec!["a", "b", "c", "d", "e"];
-    let count = *dice.one_of(&[1, 2, 3, 4]);
+    let count = *rng.one_of(&[1, 2, 3, 4]);
     let mut take = || {
-        let name = *dice.one_of(&left);
+        let name = *rng.one_of(&left);
         left.retain(|other| *other != name);
         name
     };
@@ -60,8 +60,8 @@ fn names(dice: &mut Dice) -> Vec<&'static str> {
 }
 
 /// Returns a list whose items have a `key`, and a value in `field`.
-fn list(dice: &mut Dice, (key, field): (&str, &str), value: &str) -> Vec<Value> {
-    names(dice).into_iter().map(|name| json!({key: name, field: value})).collect()
+fn list(rng: &mut Rng, (key, field): (&str, &str), value: &str) -> Vec<Value> {
+    names(rng).into_iter().map(|name| json!({key: name, field: value})).collect()
 }
 
 /// Lists of a pod that are merged by a key, and one that is replaced, with that key and another
@@ -74,30 +74,30 @@ const LISTS: [(&str, (&str, &str)); 5] = [
     ("tolerations", ("key", "value")),
 ];
 
-fn random_pod(dice: &mut Dice, name: &str) -> Value {
+fn random_pod(rng: &mut Rng, name: &str) -> Value {
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "finalizers": names(dice)},
+        "metadata": {"name": name, "finalizers": names(rng)},
         "spec": {
             "nodeSelector": {"a": "old", "b": "old"},
-            "containers": [{"name": "app", "env": list(dice, ("name", "value"), "old")}],
+            "containers": [{"name": "app", "env": list(rng, ("name", "value"), "old")}],
         },
     });
     for (field, keys) in LISTS {
-        pod["spec"][field] = list(dice, keys, "old").into();
+        pod["spec"][field] = list(rng, keys, "old").into();
     }
     pod
 }
 
-fn random_patch(dice: &mut Dice, pod: &Value) -> Value {
+fn random_patch(rng: &mut Rng, pod: &Value) -> Value {
     let selectors = [
         json!({"a": null, "c": "new"}),
         json!({"$patch": "replace", "c": "new"}),
         json!({"$patch": "delete"}),
         json!({"$retainKeys": ["a", "c"], "c": "new"}),
     ];
-    let of_finalizers = *dice.one_of(&[
+    let of_finalizers = *rng.one_of(&[
         "finalizers",
         "$deleteFromPrimitiveList/finalizers",
         "$setElementOrder/finalizers",
@@ -105,15 +105,15 @@ fn random_patch(dice: &mut Dice, pod: &Value) -> Value {
     let mut patch = json!({
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": pod["metadata"]["name"], of_finalizers: names(dice)},
+        "metadata": {"name": pod["metadata"]["name"], of_finalizers: names(rng)},
         "spec": {
-            "nodeSelector": dice.one_of(&selectors),
-            "containers": [{"name": "app", "env": list(dice, ("name", "value"), "new")}],
+            "nodeSelector": rng.one_of(&selectors),
+            "containers": [{"name": "app", "env": list(rng, ("name", "value"), "new")}],
         },
     });
     for (field, (key, other)) in LISTS {
-        let mut items = list(dice, (key, other), "new");
-        match *dice.one_of(&["merge", "delete", "replace", "order"]) {
+        let mut items = list(rng, (key, other), "new");
+        match *rng.one_of(&["merge", "delete", "replace", "order"]) {
             _ if field == "tolerations" => {}
             "delete" => {
                 let existing = &pod["spec"][field][0][key];
@@ -138,15 +138,15 @@ fn random_patch(dice: &mut Dice, pod: &Value) -> Value {
 async fn random_patches_merge_as_with_kubectl() {
     let user = User::new("");
     user.install(Tool::Kubectl, "kubectl").await;
-    let dice = &mut Dice(58);
+    let rng = &mut Rng(58);
     let mut pods = Vec::new();
     let mut patches = Vec::new();
     let mut judge = String::new();
     for number in 0..RANDOM {
         let name = format!("p{number:02}");
-        pods.push(random_pod(dice, &name));
+        pods.push(random_pod(rng, &name));
         user.write(&format!("{name}.json"), &pods[number].to_string());
-        patches.push(random_patch(dice, &pods[number]));
+        patches.push(random_patch(rng, &pods[number]));
         user.write(&format!("{name}.patch"), &patches[number].to_string());
         judge +=
             &format!("kubectl patch --local -f {name}.json --patch-file {name}.patch -o json;");

@@ -48,15 +48,15 @@ async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() 
     let migrate = hook(&workflow("migrate"), "PreSync", "HookSucceeded");
     let smoke = hook(&workflow("smoke"), "PostSync", "HookSucceeded");
 
-    let mut going = team.start_with("deploy", &[&crd, &migrate, &config, &smoke]).await;
-    going.until("waiting for the hook").await;
+    let mut running = team.start_with("deploy", &[&crd, &migrate, &config, &smoke]).await;
+    running.until("waiting for the hook").await;
     assert!(!team.api.has(&config).await);
     end("migrate", "Succeeded").await;
     eventually("the hook smoke", async || exists("smoke").await).await;
     assert!(exists("migrate").await && team.api.has(&config).await);
     end("smoke", "Failed").await;
 
-    going.end().await.ends(4, &["a post-install hook, has failed"]);
+    running.end().await.ends(4, &["a post-install hook, has failed"]);
     assert!(!exists("migrate").await && exists("smoke").await);
 }
 

@@ -24,12 +24,12 @@ use switchyard_planner::{
     problem::{Problem, ProblemCode},
     registry::{Layers, Registry},
 };
-use switchyard_tests::sandbox::{Tool, Toolbox};
-
-use self::{
-    differences::{Met, ROWS},
-    documents::Dice,
+use switchyard_tests::{
+    harness::{random::Rng, repository},
+    sandbox::{Tool, Toolbox},
 };
+
+use self::differences::{Met, ROWS};
 
 /// Go's result for a document. Numbers are maps with one key, [`NUMBER`], and the text of the
 /// number.
@@ -167,9 +167,7 @@ async fn documents_mean_to_the_planner_what_they_mean_to_go() {
 
 #[test]
 fn every_decision_stands_in_the_documentation() {
-    let text =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/meshery/yaml.md"))
-            .unwrap();
+    let text = repository::read("docs/meshery/yaml.md");
     // One more row is about limits, which no document here reaches.
     assert_eq!(
         text.lines().filter(|line| line.starts_with("| ")).count(),
@@ -212,9 +210,9 @@ async fn designs_from_the_field_mean_the_same_to_go() {
 
 #[tokio::test]
 async fn json_is_the_same_to_every_reader() {
-    let mut dice = Dice(0x00c0_ffee_0000_0001);
+    let mut rng = Rng(0x00c0_ffee_0000_0001);
     let documents: Vec<String> =
-        (0..500).map(|_| json!({"a": value(&mut dice, 4)}).to_string()).collect();
+        (0..500).map(|_| json!({"a": value(&mut rng, 4)}).to_string()).collect();
     let mut met = Met::default();
     for (document, go) in documents.iter().zip(judged(&documents).await) {
         assert!(go.is_json, "{document}");
@@ -231,17 +229,17 @@ const TEXTS: &[&str] = &[
     "- a", "1e3", "~", "\u{a0}", "\r\n",
 ];
 
-fn value(dice: &mut Dice, depth: usize) -> Value {
-    match dice.roll(if depth == 0 { 5 } else { 7 }) {
+fn value(rng: &mut Rng, depth: usize) -> Value {
+    match rng.below(if depth == 0 { 5 } else { 7 }) {
         0 => Value::Null,
-        1 => json!(dice.roll(2) == 0),
-        2 => json!(dice.roll(1_000_000)),
-        3 => json!(dice.roll(1_000) as f64 / 8.0),
-        4 => json!(dice.one(TEXTS)),
-        5 => (0..dice.roll(4)).map(|_| value(dice, depth - 1)).collect(),
+        1 => json!(rng.below(2) == 0),
+        2 => json!(rng.below(1_000_000)),
+        3 => json!(rng.below(1_000) as f64 / 8.0),
+        4 => json!(rng.one_of(TEXTS)),
+        5 => (0..rng.below(4)).map(|_| value(rng, depth - 1)).collect(),
         _ => {
-            let entries = (0..dice.roll(4))
-                .map(|number| (format!("k{number}{}", dice.one(TEXTS)), value(dice, depth - 1)));
+            let entries = (0..rng.below(4))
+                .map(|number| (format!("k{number}{}", rng.one_of(TEXTS)), value(rng, depth - 1)));
             Value::Object(entries.collect::<Vec<_>>().into_iter().collect())
         }
     }
@@ -283,10 +281,10 @@ fn longest() -> [String; 3] {
 
 #[tokio::test]
 async fn what_the_planner_writes_is_read_by_go_as_what_was_meant() {
-    let mut dice = Dice(0x0bad_cafe_0000_0001);
-    let text = |dice: &mut Dice| -> String {
-        (0..dice.roll(12))
-            .map(|_| if dice.roll(2) == 0 { *dice.one(SPECIAL) } else { 'x' })
+    let mut rng = Rng(0x0bad_cafe_0000_0001);
+    let text = |rng: &mut Rng| -> String {
+        (0..rng.below(12))
+            .map(|_| if rng.below(2) == 0 { *rng.one_of(SPECIAL) } else { 'x' })
             .collect()
     };
     let mut meant = Vec::new();
@@ -296,8 +294,8 @@ async fn what_the_planner_writes_is_read_by_go_as_what_was_meant() {
             data[key] = json!("long");
         }
         for _ in 0..4 {
-            let key = text(&mut dice);
-            data[key] = json!(text(&mut dice));
+            let key = text(&mut rng);
+            data[key] = json!(text(&mut rng));
         }
         meant.push((format!("c{number}"), data));
     }

@@ -4,7 +4,6 @@
 
 use std::{
     fs,
-    path::Path,
     process::{Command, Output},
 };
 
@@ -13,7 +12,7 @@ use kube::Api;
 use switchyard_proto::v1::{Operation, PlanRequest, Verdict, plan_step::Route};
 use switchyard_tests::{
     client::{self, Client},
-    harness::{design::Design, services::Services},
+    harness::{design::Design, repository, services::Services},
     programs::Program,
     sandbox::{Cluster, ControlPlane, Folder, Sandbox, Tool, Toolbox},
 };
@@ -28,13 +27,6 @@ fn said(output: &Output) -> String {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     )
-}
-
-fn file(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the crate is a folder of the repository");
-    fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// Applies a folder of `k8s/` with strict validation, and returns kubectl's output.
@@ -198,8 +190,8 @@ async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_plann
 /// Building the images takes minutes and needs root, so only `.ci/release` does it.
 #[test]
 fn every_image_of_the_dockerfile_is_built_and_named_as_the_base_names_it() {
-    let dockerfile = file("k8s/Dockerfile");
-    let script = file(".ci/images");
+    let dockerfile = repository::read("k8s/Dockerfile");
+    let script = repository::read(".ci/images");
     let stages = dockerfile.lines().filter(|line| line.starts_with("FROM "));
     let targets: Vec<_> = stages.map(|line| line.split_once(" AS ").unwrap().1).collect();
     assert_eq!(targets, ["command", "planner", "executor"]);
@@ -207,7 +199,7 @@ fn every_image_of_the_dockerfile_is_built_and_named_as_the_base_names_it() {
     for name in ["planner", "executor"] {
         assert!(script.contains(&format!(" {name}:switchyard-{name}")));
         assert!(
-            file(&format!("k8s/base/{name}.yaml"))
+            repository::read(&format!("k8s/base/{name}.yaml"))
                 .contains(&format!("image: switchyard-{name}:dev\n"))
         );
     }
@@ -216,7 +208,7 @@ fn every_image_of_the_dockerfile_is_built_and_named_as_the_base_names_it() {
 #[test]
 fn nothing_is_published_before_the_gate_has_passed() {
     let workflow: serde_json::Value =
-        serde_saphyr::from_str(&file(".github/workflows/release.yml")).unwrap();
+        serde_saphyr::from_str(&repository::read(".github/workflows/release.yml")).unwrap();
     let jobs = &workflow["jobs"];
     assert_eq!(jobs["gate"]["uses"], "./.github/workflows/ci.yml");
     for (job, needed) in

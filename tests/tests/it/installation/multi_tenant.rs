@@ -24,44 +24,45 @@ async fn teams_and_auditor_share_the_services_of_the_overlay() {
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
     apply(cluster, "overlays/multi-tenant").await;
-    let stage = Stage::set(cluster).await;
+    let fixture = OverlayFixture::new(cluster).await;
 
-    let planner = stage.start(Program::Planner, true, None).await;
-    let executor = stage.start(Program::Executor, true, Some(&planner)).await;
-    stage.command_is_held_to_its_callers_rights(&planner, &executor).await;
-    stage.grpcurl_calls_as_the_manual_prints_it(&executor).await;
-    stage.deploy_passes_the_token_on_over_tls(&executor).await;
-    stage.executor_has_no_further_rights().await;
+    let planner = fixture.start(Program::Planner, true, None).await;
+    let executor = fixture.start(Program::Executor, true, Some(&planner)).await;
+    fixture.command_is_held_to_its_callers_rights(&planner, &executor).await;
+    fixture.grpcurl_calls_as_the_manual_prints_it(&executor).await;
+    fixture.deploy_passes_the_token_on_over_tls(&executor).await;
+    fixture.executor_has_no_further_rights().await;
     // The example clients have no TLS.
-    let planner = stage.start(Program::Planner, false, None).await;
-    let executor = stage.start(Program::Executor, false, Some(&planner)).await;
+    let planner = fixture.start(Program::Planner, false, None).await;
+    let executor = fixture.start(Program::Executor, false, Some(&planner)).await;
     for language in [Language::Rust].into_iter().chain(Language::OTHERS) {
-        stage.client_sends_its_token(language, &planner, &executor).await;
+        fixture.client_sends_its_token(language, &planner, &executor).await;
     }
 }
 
-struct Stage<'a> {
+struct OverlayFixture<'a> {
     cluster: &'a Cluster,
     api: ClusterApi,
     /// Has no kubeconfig, and each caller's token in a file with the name of its namespace.
     user: User,
 }
 
-impl<'a> Stage<'a> {
-    async fn set(cluster: &'a Cluster) -> Self {
-        let stage = Self { cluster, api: cluster.api().await, user: User::new("") };
+impl<'a> OverlayFixture<'a> {
+    async fn new(cluster: &'a Cluster) -> Self {
+        let fixture = Self { cluster, api: cluster.api().await, user: User::new("") };
         for (namespace, account) in
             [("team-a", "deployer"), ("team-b", "deployer"), ("audit", "auditor")]
         {
-            stage
-                .user
-                .write(namespace, &(stage.token(namespace, account, &["switchyard"]).await + "\n"));
+            fixture.user.write(
+                namespace,
+                &(fixture.token(namespace, account, &["switchyard"]).await + "\n"),
+            );
         }
         let server = cluster.authority().server(&["localhost", "127.0.0.1"]).unwrap();
-        stage.user.write("tls.crt", &server.certificate);
-        stage.user.write("tls.key", &server.key);
-        stage.user.write("ca.crt", cluster.authority().certificate());
-        stage
+        fixture.user.write("tls.crt", &server.certificate);
+        fixture.user.write("tls.key", &server.key);
+        fixture.user.write("ca.crt", cluster.authority().certificate());
+        fixture
     }
 
     async fn token(&self, namespace: &str, account: &str, audiences: &[&str]) -> String {

@@ -13,8 +13,8 @@ use switchyard_tests::{
 use super::layout::pages_in;
 
 /// Pages whose examples need more than two empty clusters. `tests/dist` runs the first;
-/// `command::ci` and `rollouts::ci` the second; `ownership::fields::migrating` and `charts::back_to_helm` the
-/// third.
+/// `command::ci` and `rollouts::ci` the second; `ownership::fields::migrating` and
+/// `charts::back_to_helm` the third.
 const RUN_BY_OTHER_TESTS: [&str; 3] =
     ["docs/start/install.md", "docs/guides/ci.md", "docs/guides/migrating.md"];
 
@@ -76,15 +76,19 @@ fn save(user: &User, page: &str, content: &str) {
 
 /// A command must print the lines that the page shows. If it shows none, the command must succeed.
 async fn run(user: &User, page: &str, script: &str, shown: &[&str]) {
-    let ran = user.run(&format!("exec 2>&1; set -e\n{script}")).await;
+    let finished = user.run(&format!("exec 2>&1; set -e\n{script}")).await;
     assert!(
-        ran.code == 0 || !shown.is_empty(),
+        finished.code == 0 || !shown.is_empty(),
         "{page}: {script}\nexits with {}:\n{}",
-        ran.code,
-        ran.out
+        finished.code,
+        finished.out
     );
     for line in shown {
-        assert!(has_line(&ran.out, line), "{page}: {script}\nlacks `{line}`:\n{}", ran.out);
+        assert!(
+            has_line(&finished.out, line),
+            "{page}: {script}\nlacks `{line}`:\n{}",
+            finished.out
+        );
     }
 }
 

@@ -15,7 +15,7 @@ use switchyard_tests::{
         design::design,
         objects::{object, path},
         repository::{examples, read, root},
-        serve::Served,
+        serve::ServeFixture,
         services::Services,
         user::User,
     },
@@ -71,19 +71,19 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
     assert!(commands.iter().any(|(line, _)| line.starts_with("switchyard deploy")), "{session}");
     for (line, printed) in commands {
         // Tests share the cluster, so each deployment needs a name of its own.
-        let ran = user.run(&line.replace(" web ", &format!(" {namespace} "))).await;
-        let out = ran
+        let finished = user.run(&line.replace(" web ", &format!(" {namespace} "))).await;
+        let out = finished
             .out
             .replace(&format!("{namespace}/"), "default/")
             .replace(&namespace, "web")
             .replace(" main", " east");
-        assert_eq!(comparable(&out), comparable(printed), "{line}\n{}", ran.err);
+        assert_eq!(comparable(&out), comparable(printed), "{line}\n{}", finished.err);
     }
 }
 
 #[tokio::test]
 async fn first_calls_of_readme_and_manual_have_the_output_that_is_printed() {
-    let served = Served::prepare(ScriptedCluster::new).await;
+    let served = ServeFixture::prepare(ScriptedCluster::new).await;
     let registry = "tests/examples/registry.yaml";
     let server =
         served.server().arg("--registry").arg(root().join(registry)).start().await.unwrap();

@@ -20,7 +20,7 @@ async fn is_unowned(team: &Team, object: &Value) -> bool {
 }
 
 /// Runs the command with the file of the last run, and without `--yes`.
-async fn run_again(team: &Team, arguments: &str) -> switchyard_tests::harness::user::Ran {
+async fn run_again(team: &Team, arguments: &str) -> switchyard_tests::harness::user::CommandOutput {
     team.user.run(&format!("switchyard {arguments} -f app.yaml --name {}", team.id)).await
 }
 
@@ -34,8 +34,8 @@ async fn existing_objects_are_refused_and_survive_the_undeploy() {
     create_by_hand(&team, &[secret, settings]).await;
 
     for flags in ["", "--force-conflicts", "--atomic", "--existing refuse-unmarked"] {
-        let ran = team.run_with(&format!("deploy {flags}"), &[secret, settings, &new]).await;
-        ran.ends(4, &["belongs to no deployment", "--existing adopt"]);
+        let output = team.run_with(&format!("deploy {flags}"), &[secret, settings, &new]).await;
+        output.ends(4, &["belongs to no deployment", "--existing adopt"]);
     }
     run_again(&team, "deploy --dry-run")
         .await
@@ -58,8 +58,8 @@ async fn approval_adopts_the_objects_that_its_preview_lists() {
     team.run_with("deploy", &[&settings]).await.ends(4, &[]);
 
     let digest_of = async |preview: &str| {
-        let ran = run_again(&team, preview).await;
-        let shown = format!("{}{}", ran.out, ran.err);
+        let output = run_again(&team, preview).await;
+        let shown = format!("{}{}", output.out, output.err);
         let digest =
             shown.split("--digest ").nth(1).and_then(|rest| rest.split_whitespace().next());
         (digest.map(str::to_owned), shown.clone())
@@ -128,8 +128,8 @@ async fn export_for_another_namespace_leaves_the_originals() {
     team.scripted_cluster().create(&settings);
     let original = team.stored(&settings).unwrap();
 
-    let ran = team.run_with("deploy -n copy", &[&settings]).await;
-    ran.ends(4, &["--namespace copy does not apply to it"]);
+    let output = team.run_with("deploy -n copy", &[&settings]).await;
+    output.ends(4, &["--namespace copy does not apply to it"]);
     team.run_with("undeploy -n copy", &[]).await.ends(0, &[]);
     assert_eq!(team.stored(&settings), Some(original));
 }

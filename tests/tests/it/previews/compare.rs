@@ -8,59 +8,59 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
-    harness::{outcomes::check, stage::Stage, wait::within},
+    harness::{outcomes::check, testbed::Testbed, wait::within},
     plan::Draft,
 };
 
-/// A stage with a design of ConfigMaps.
+/// A testbed with a design of ConfigMaps.
 struct Shop {
-    stage: Stage,
+    testbed: Testbed,
 }
 
 impl Shop {
     async fn set(test: &str) -> Self {
-        Self { stage: Stage::set_with(test, &[]).await }
+        Self { testbed: Testbed::real_with(test, &[]).await }
     }
 
     async fn in_memory() -> Self {
-        Self { stage: Stage::in_memory_with(&[]).await }
+        Self { testbed: Testbed::in_memory_with(&[]).await }
     }
 
     fn plan(&self, names: &[&str]) -> Draft {
-        names.iter().fold(Draft::on(&["east"]).design(&self.stage.design_id()), |draft, name| {
-            draft.apply(name, &[], &owned_config_map(&self.stage, name))
+        names.iter().fold(Draft::on(&["east"]).design(&self.testbed.design_id()), |draft, name| {
+            draft.apply(name, &[], &owned_config_map(&self.testbed, name))
         })
     }
 
     async fn compare(&self, draft: &Draft) -> client::Outcome {
-        self.stage.east.forget();
+        self.testbed.east.forget();
         let compared =
-            within(self.stage.client.compare(draft.seal(), self.stage.access_for(draft)))
+            within(self.testbed.client.compare(draft.seal(), self.testbed.access_for(draft)))
                 .await
                 .unwrap();
         check(&compared, draft.steps());
         assert!(compared.started().unwrap().comparison);
         let written =
-            self.stage.east.count(|seen| seen.is_write() && !seen.query.contains("dryRun=All"));
-        assert_eq!(written, 0, "{:#?}", self.stage.east.seen());
+            self.testbed.east.count(|seen| seen.is_write() && !seen.query.contains("dryRun=All"));
+        assert_eq!(written, 0, "{:#?}", self.testbed.east.seen());
         compared
     }
 
     /// Changes a value the way `kubectl edit` does.
     async fn edit(&self, name: &str, value: &str) {
-        let path = self.stage.path("v1/configmaps", name);
+        let path = self.testbed.path("v1/configmaps", name);
         let edited = json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
             "metadata": {"name": name},
             "data": {"key": value},
         });
-        self.stage.seize_as("kubectl-edit", &path, &edited).await;
+        self.testbed.seize_as("kubectl-edit", &path, &edited).await;
     }
 }
 
-fn owned_config_map(stage: &Stage, name: &str) -> Value {
-    let mut object = stage.with_ownership_metadata(stage.config_map(name), name);
+fn owned_config_map(testbed: &Testbed, name: &str) -> Value {
+    let mut object = testbed.with_ownership_metadata(testbed.config_map(name), name);
     object["metadata"]["annotations"]["design.meshery.io/version"] = json!("0.0.1");
     object
 }
@@ -87,12 +87,12 @@ fn message(target: &TargetResult) -> &str {
 async fn comparison_names_field_manager_and_time() {
     let shop = Shop::set("compared").await;
     let draft = shop.plan(&["a", "b", "c"]);
-    assert_eq!(shop.stage.run(&draft).await.verdict(), Verdict::Succeeded);
+    assert_eq!(shop.testbed.run(&draft).await.verdict(), Verdict::Succeeded);
     let compared = shop.compare(&draft).await;
     assert_eq!(compared.verdict(), Verdict::Succeeded);
     assert_eq!(target(&compared, "a", Standing::AsAsked).evidence(), Evidence::Listed);
     assert!(
-        shop.stage.east.count(|seen| seen.method == Method::PATCH) == 0,
+        shop.testbed.east.count(|seen| seen.method == Method::PATCH) == 0,
         "what the list proves needs no request"
     );
 
@@ -110,38 +110,38 @@ async fn comparison_names_field_manager_and_time() {
     assert_eq!((field.path.as_str(), by.manager.as_str()), ("data.key", "kubectl-edit"));
     assert!(by.time.is_some(), "{by:?}");
     assert_eq!(
-        shop.stage.east.count(|seen| seen.method == Method::PATCH),
+        shop.testbed.east.count(|seen| seen.method == Method::PATCH),
         1,
         "one dry run, for the object that differs"
     );
     let standings = &compared.summary.standings;
     assert_eq!((standings["as_asked"], standings["differs"]), (2, 1), "{standings:?}");
-    assert_eq!(shop.stage.object("v1/configmaps", "b").await.unwrap()["data"]["key"], "by hand");
+    assert_eq!(shop.testbed.object("v1/configmaps", "b").await.unwrap()["data"]["key"], "by hand");
 }
 
 #[tokio::test]
 async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design_or_being_deleted()
 {
     let shop = Shop::set("standings").await;
-    let stage = &shop.stage;
+    let testbed = &shop.testbed;
     let draft = shop.plan(&["a", "b", "c", "d"]);
     // Nothing is there yet.
     let compared = shop.compare(&draft).await;
     assert_eq!(compared.verdict(), Verdict::Failed);
     assert!(message(target(&compared, "a", Standing::Absent)).ends_with("does not exist"));
 
-    stage.run(&draft).await;
-    stage.east.api().remove(&stage.path("v1/configmaps", "b")).await;
+    testbed.run(&draft).await;
+    testbed.east.api().remove(&testbed.path("v1/configmaps", "b")).await;
     let own = |name: &str, metadata: Value| {
         let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
         object["metadata"]["name"] = json!(name);
         object
     };
     let theirs = own("c", json!({"labels": {"design.meshery.io/id": "other"}}));
-    stage.seize_as("other", &stage.path("v1/configmaps", "c"), &theirs).await;
+    testbed.seize_as("other", &testbed.path("v1/configmaps", "c"), &theirs).await;
     let stays = own("d", json!({"finalizers": ["switchyard.test/stays"]}));
-    stage.apply_as("other", &stage.path("v1/configmaps", "d"), &stays).await;
-    stage.east.api().remove(&stage.path("v1/configmaps", "d")).await;
+    testbed.apply_as("other", &testbed.path("v1/configmaps", "d"), &stays).await;
+    testbed.east.api().remove(&testbed.path("v1/configmaps", "d")).await;
 
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);
@@ -151,13 +151,13 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     );
     assert!(message(target(&compared, "d", Standing::BeingDeleted)).contains("is being deleted"));
     let released = own("d", json!({"finalizers": []}));
-    stage.seize_as("other", &stage.path("v1/configmaps", "d"), &released).await;
+    testbed.seize_as("other", &testbed.path("v1/configmaps", "d"), &released).await;
 }
 
 #[tokio::test]
 async fn comparison_finds_objects_that_the_plan_no_longer_has() {
     let shop = Shop::set("compared-left").await;
-    shop.stage.run(&shop.plan(&["a", "b"])).await;
+    shop.testbed.run(&shop.plan(&["a", "b"])).await;
     let compared = shop.compare(&shop.plan(&["a"])).await;
     let names = compared.events.iter().filter_map(|event| match &event.event {
         Some(Event::LeftOver(left)) => left.object.as_ref().map(|object| object.name.as_str()),
@@ -172,10 +172,10 @@ async fn comparison_finds_objects_that_the_plan_no_longer_has() {
 async fn comparison_needs_no_more_than_the_right_to_read() {
     let shop = Shop::set("compared-read").await;
     let draft = shop.plan(&["a", "b"]);
-    shop.stage.run(&draft).await;
+    shop.testbed.run(&draft).await;
     shop.edit("b", "by hand").await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    shop.stage.east.add(Rule::patch("/configmaps/", Fault::Respond(forbidden.clone())));
+    shop.testbed.east.add(Rule::patch("/configmaps/", Fault::Respond(forbidden.clone())));
     let listing = Rule::get("/configmaps", Fault::Respond(forbidden));
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);
@@ -187,16 +187,16 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
     );
 
     // A field that the design no longer has would be removed.
-    let mut object = owned_config_map(&shop.stage, "a");
+    let mut object = owned_config_map(&shop.testbed, "a");
     object["data"] = json!({"other": "x"});
-    let next = Draft::on(&["east"]).design(&shop.stage.design_id()).apply("a", &[], &object);
+    let next = Draft::on(&["east"]).design(&shop.testbed.design_id()).apply("a", &[], &object);
     let compared = shop.compare(&next).await;
     let paths =
         target(&compared, "a", Standing::Differs).diff.iter().map(|field| field.path.as_str());
     assert_eq!(paths.collect::<Vec<_>>(), ["data.other", "data.key"]);
 
     // If nothing can be read, nothing is claimed.
-    shop.stage.east.add(listing);
+    shop.testbed.east.add(listing);
     let compared = shop.compare(&draft).await;
     let unknown = compared.target("a", "east").unwrap();
     assert_eq!(
@@ -211,21 +211,23 @@ async fn comparison_runs_beside_a_deployment_and_refuses_an_undeploy() {
     let shop = Shop::in_memory().await;
     let draft = shop.plan(&["a"]);
     let gate = switchyard_tests::fault::Gate::shut();
-    shop.stage.east.add(Rule::patch("/configmaps/a", Fault::Hold(gate.clone())));
+    shop.testbed.east.add(Rule::patch("/configmaps/a", Fault::Hold(gate.clone())));
     let deploying =
-        shop.stage.client.execute(draft.seal(), shop.stage.access_for(&draft)).await.unwrap();
+        shop.testbed.client.execute(draft.seal(), shop.testbed.access_for(&draft)).await.unwrap();
     let is_apply =
         |seen: &Seen| seen.method == Method::PATCH && seen.path.ends_with("/configmaps/a");
-    shop.stage.east.wait_for(1, is_apply).await.unwrap();
-    let compared = within(shop.stage.client.compare(draft.seal(), shop.stage.access_for(&draft)))
-        .await
-        .unwrap();
+    shop.testbed.east.wait_for(1, is_apply).await.unwrap();
+    let compared =
+        within(shop.testbed.client.compare(draft.seal(), shop.testbed.access_for(&draft)))
+            .await
+            .unwrap();
     target(&compared, "a", Standing::Absent);
     gate.open();
     assert_eq!(within(deploying.finish()).await.unwrap().verdict(), Verdict::Succeeded);
 
     let undeploy = draft.undeploy();
     let refused =
-        within(shop.stage.client.compare(undeploy.seal(), shop.stage.access_for(&undeploy))).await;
+        within(shop.testbed.client.compare(undeploy.seal(), shop.testbed.access_for(&undeploy)))
+            .await;
     assert_eq!(refused.unwrap_err().code(), tonic::Code::InvalidArgument);
 }

@@ -7,7 +7,7 @@ use kube::{Api, api::ListParams};
 use switchyard_proto::v1::{Change, Operation, Outcome, PlanRequest};
 use switchyard_tests::{
     client,
-    harness::{design::Design, outcomes::assert_failed, services::Services, stage::Stage},
+    harness::{design::Design, outcomes::assert_failed, services::Services, testbed::Testbed},
     sandbox::Cluster,
 };
 
@@ -250,10 +250,10 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
 /// A dry run has the result that a deployment has after its wait for the version to be served.
 #[tokio::test(start_paused = true)]
 async fn version_that_a_crd_of_the_design_lacks_is_unknown() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let defines = "gadgets.shop.example";
     let kind = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
-    let configuration = format!("{{metadata: {{namespace: {}}}}}", stage.namespace);
+    let configuration = format!("{{metadata: {{namespace: {}}}}}", testbed.namespace);
     let design = Design::new().component(defines, kind, &[], &crd("shop.example")).component(
         "gadget",
         ("shop.example/v2", "Gadget"),
@@ -262,7 +262,7 @@ async fn version_that_a_crd_of_the_design_lacks_is_unknown() {
     );
 
     for request in [dry(&design, &["east"]), client::deploy(design.text(), &["east"])] {
-        assert_failed(&stage.run_design(request).await, "gadget", "KIND_UNKNOWN", &["v2"]);
+        assert_failed(&testbed.run_design(request).await, "gadget", "KIND_UNKNOWN", &["v2"]);
     }
 }
 

@@ -8,7 +8,7 @@ use switchyard_tests::{
     sandbox::ControlPlane,
 };
 
-use super::{INVALID, Team};
+use super::{INVALID, ProjectFixture};
 
 const APPLICATIONS: [(&str, &str); 4] = [
     ("ingress-nginx", "nginx"),
@@ -46,10 +46,13 @@ async fn corpus_applications_live_as_one_project() {
         .kwok();
     let control_plane = builder.start().await.unwrap();
     let user = User::new(&control_plane.kubeconfig().to_string());
-    let team =
-        Team::with(user, "platform".into(), &control_plane.clusters().iter().collect::<Vec<_>>())
-            .await;
-    for api in &team.clusters {
+    let fixture = ProjectFixture::with(
+        user,
+        "platform".into(),
+        &control_plane.clusters().iter().collect::<Vec<_>>(),
+    )
+    .await;
+    for api in &fixture.clusters {
         let nodes = api.send("GET", "/api/v1/nodes", &Value::Null).await.unwrap();
         let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
         api.edit(&node, json!({"labels": {"kubernetes.io/os": "linux"}})).await;
@@ -64,34 +67,40 @@ async fn corpus_applications_live_as_one_project() {
         let needs: Vec<_> = applications.iter().map(|(name, _)| *name).collect();
         let custom = format!("name: custom, manifests: custom.yaml, needs: [{}]", needs.join(", "));
         let all: Vec<_> = applications.iter().map(keys).chain([custom]).collect();
-        team.project(&all.iter().map(String::as_str).collect::<Vec<_>>(), "vars: {version: old}");
+        fixture
+            .project(&all.iter().map(String::as_str).collect::<Vec<_>>(), "vars: {version: old}");
     };
-    team.user.run(&format!("ln -s '{}'/* .", folder.display())).await.ends(0, &[]);
+    fixture.user.run(&format!("ln -s '{}'/* .", folder.display())).await.ends(0, &[]);
     project(&APPLICATIONS);
     let issuer = "---\napiVersion: cert-manager.io/v1\nkind: ClusterIssuer\nmetadata: {name: own}\n\
                   spec: {selfSigned: {}}\n";
-    team.write("custom.yaml", &format!("{CUSTOM}{issuer}"));
+    fixture.write("custom.yaml", &format!("{CUSTOM}{issuer}"));
 
-    team.run("diff")
+    fixture
+        .run("diff")
         .await
         .ends(1, &["+ create ClusterIssuer", "+ create ImageCatalog", "; 5 to install"]);
-    team.run("deploy --dry-run").await.ends(0, &["; 5 to install"]);
-    team.write("custom.yaml", CUSTOM);
-    team.run("deploy -y").await.ends(0, &["5 installed"]);
+    fixture.run("deploy --dry-run").await.ends(0, &["; 5 to install"]);
+    fixture.write("custom.yaml", CUSTOM);
+    fixture.run("deploy -y").await.ends(0, &["5 installed"]);
 
-    team.write("custom.yaml", &format!("{CUSTOM}{INVALID}"));
-    team.run("deploy -y --atomic --prune --var version=new")
+    fixture.write("custom.yaml", &format!("{CUSTOM}{INVALID}"));
+    fixture
+        .run("deploy -y --atomic --prune --var version=new")
         .await
         .ends(4, &["1 failed, 4 rolled back"]);
-    team.write("custom.yaml", CUSTOM);
-    let images = team.user.run("kubectl get deployments -A -o 'jsonpath={..image}'").await;
+    fixture.write("custom.yaml", CUSTOM);
+    let images = fixture.user.run("kubectl get deployments -A -o 'jsonpath={..image}'").await;
     images.ends(0, &["cert-manager-controller:v1.19.6", "cloudnative-pg:1.24.1"]);
 
-    team.run("deploy -y --prune --var version=new").await.ends(0, &["1 unchanged, 4 upgraded"]);
+    fixture.run("deploy -y --prune --var version=new").await.ends(0, &["1 unchanged, 4 upgraded"]);
     project(&APPLICATIONS[1..]);
-    team.run("deploy -y --prune --var version=new").await.ends(0, &["4 unchanged, 1 undeployed"]);
-    team.run("undeploy -y").await.ends(0, &["4 undeployed"]);
-    for api in &team.clusters {
+    fixture
+        .run("deploy -y --prune --var version=new")
+        .await
+        .ends(0, &["4 unchanged, 1 undeployed"]);
+    fixture.run("undeploy -y").await.ends(0, &["4 undeployed"]);
+    for api in &fixture.clusters {
         for path in
             ["/apis/apps/v1/deployments", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"]
         {

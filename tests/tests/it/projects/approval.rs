@@ -2,30 +2,30 @@
 
 use switchyard_tests::harness::manifests::config_map;
 
-use super::{Team, crd, issuer};
+use super::{ProjectFixture, crd, issuer};
 
 const ASKS: &str = "[y/N]";
 
 #[tokio::test]
 async fn one_question_covers_the_install_and_one_the_undeploy() {
-    let team = Team::new("project-ask").await;
-    team.write("a.yaml", &(config_map("a", "1") + crd()));
-    team.write("b.yaml", &issuer("{}"));
-    team.project(
+    let fixture = ProjectFixture::new("project-ask").await;
+    fixture.write("a.yaml", &(config_map("a", "1") + crd()));
+    fixture.write("b.yaml", &issuer("{}"));
+    fixture.project(
         &["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"],
         "",
     );
-    team.run("deploy").await.ends(2, &[]).notes(&["--yes"]);
+    fixture.run("deploy").await.ends(2, &[]).notes(&["--yes"]);
 
     for (line, answer, code, modes) in
         [("deploy", "n\n", 3, "-"), ("deploy", "y\n", 0, "1"), ("undeploy", "y\n", 0, "-")]
     {
-        let mut going = team.on_terminal(line).await;
-        assert!(going.until(ASKS).await.contains("Issuer"));
-        going.types(answer).await;
-        let ran = going.end().await;
+        let mut running = fixture.on_terminal(line).await;
+        assert!(running.until(ASKS).await.contains("Issuer"));
+        running.types(answer).await;
+        let output = running.end().await;
         assert_eq!(
-            (ran.ends(code, &[]).out.matches(ASKS).count(), &*team.modes(0, "a").await),
+            (output.ends(code, &[]).out.matches(ASKS).count(), &*fixture.modes(0, "a").await),
             (1, modes),
             "{line}"
         );
@@ -35,54 +35,55 @@ async fn one_question_covers_the_install_and_one_the_undeploy() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_rendered_again_after_its_need_and_a_difference_is_asked_about() {
-    let team = Team::scripted("project-ask-again", &["east"]).await;
+    let fixture = ProjectFixture::scripted("project-ask-again", &["east"]).await;
     let looked_up =
         "{{ required `no a` ((lookup `v1` `ConfigMap` .Release.Namespace `a`).data).mode }}";
-    team.user.chart(&[("templates/b.yaml", &config_map("b", looked_up))]);
-    team.write("a.yaml", &config_map("a", "1"));
-    team.project(&["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"], "");
-    team.run("diff").await.ends(5, &["no a", "rendered again once its needs are deployed"]);
-    team.run("deploy -y").await.ends(0, &["2 installed"]);
+    fixture.user.chart(&[("templates/b.yaml", &config_map("b", looked_up))]);
+    fixture.write("a.yaml", &config_map("a", "1"));
+    fixture
+        .project(&["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"], "");
+    fixture.run("diff").await.ends(5, &["no a", "rendered again once its needs are deployed"]);
+    fixture.run("deploy -y").await.ends(0, &["2 installed"]);
 
     for (mode, answer, code, modes) in [("2", "n\n", 4, "2 1"), ("3", "y\n", 0, "3 3")] {
-        team.write("a.yaml", &config_map("a", mode));
-        let mut going = team.on_terminal("deploy").await;
-        going.until(ASKS).await;
-        going.types("y\n").await;
-        assert!(going.until("Go on with").await.contains(&format!("\"1\" → \"{mode}\"")));
-        going.types(answer).await;
-        going.end().await.ends(code, &[]);
-        assert_eq!(team.modes(0, "a b").await, modes);
+        fixture.write("a.yaml", &config_map("a", mode));
+        let mut running = fixture.on_terminal("deploy").await;
+        running.until(ASKS).await;
+        running.types("y\n").await;
+        assert!(running.until("Go on with").await.contains(&format!("\"1\" → \"{mode}\"")));
+        running.types(answer).await;
+        running.end().await.ends(code, &[]);
+        assert_eq!(fixture.modes(0, "a b").await, modes);
     }
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
-    let team = Team::new("project-stale").await;
-    team.write("a.yaml", &config_map("a", "1"));
-    team.project(&["name: ID-a, manifests: a.yaml, forceConflicts: true"], "");
-    team.run("deploy -y").await.ends(0, &[]);
-    team.write("a.yaml", &config_map("a", "2"));
+    let fixture = ProjectFixture::new("project-stale").await;
+    fixture.write("a.yaml", &config_map("a", "1"));
+    fixture.project(&["name: ID-a, manifests: a.yaml, forceConflicts: true"], "");
+    fixture.run("deploy -y").await.ends(0, &[]);
+    fixture.write("a.yaml", &config_map("a", "2"));
 
-    let mut going = team.on_terminal("deploy").await;
-    going.until(ASKS).await;
-    team.given(r#"kubectl patch configmap a -p '{"data": {"mode": "hotfix"}}'"#).await;
-    going.types("y\n").await;
+    let mut running = fixture.on_terminal("deploy").await;
+    running.until(ASKS).await;
+    fixture.given(r#"kubectl patch configmap a -p '{"data": {"mode": "hotfix"}}'"#).await;
+    running.types("y\n").await;
 
-    going.end().await.ends(3, &["1 refused"]);
-    assert_eq!(team.modes(0, "a").await, "hotfix");
+    running.end().await.ends(3, &["1 refused"]);
+    assert_eq!(fixture.modes(0, "a").await, "hotfix");
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn prune_deletes_what_was_approved_and_asks_about_what_its_preview_could_not_show() {
-    let team = Team::scripted("project-ask-prune", &["east"]).await;
+    let fixture = ProjectFixture::scripted("project-ask-prune", &["east"]).await;
     let with_dropped = config_map("a", "1") + &config_map("dropped", "1");
-    team.write("b.yaml", &config_map("b", "1"));
-    team.write("c.yaml", &config_map("c", "1"));
+    fixture.write("b.yaml", &config_map("b", "1"));
+    fixture.write("c.yaml", &config_map("c", "1"));
     let looked_up = "{{ (lookup `v1` `ConfigMap` .Release.Namespace `c`).data.mode }}";
-    team.user.chart(&[("templates/d.yaml", &config_map("d", looked_up))]);
+    fixture.user.chart(&[("templates/d.yaml", &config_map("d", looked_up))]);
     let all = [
         "name: ID-a, manifests: a.yaml",
         "name: ID-b, manifests: b.yaml",
@@ -99,18 +100,18 @@ async fn prune_deletes_what_was_approved_and_asks_about_what_its_preview_could_n
             "1",
         ),
     ] {
-        team.write("a.yaml", &with_dropped);
-        team.project(&all[..2], "");
-        team.run("deploy -y").await.ends(0, &[]);
-        team.write("a.yaml", &config_map("a", "1"));
-        team.project(&all[..count], "");
+        fixture.write("a.yaml", &with_dropped);
+        fixture.project(&all[..2], "");
+        fixture.run("deploy -y").await.ends(0, &[]);
+        fixture.write("a.yaml", &config_map("a", "1"));
+        fixture.project(&all[..count], "");
 
-        let mut going = team.on_terminal("deploy --prune").await;
+        let mut running = fixture.on_terminal("deploy --prune").await;
         for (question, answer) in [(ASKS, "y\n")].iter().chain(further_questions) {
-            going.until(question).await;
-            going.types(answer).await;
+            running.until(question).await;
+            running.types(answer).await;
         }
-        going.end().await.ends(code, &[]);
-        assert_eq!(team.modes(0, "dropped").await, dropped);
+        running.end().await.ends(code, &[]);
+        assert_eq!(fixture.modes(0, "dropped").await, dropped);
     }
 }

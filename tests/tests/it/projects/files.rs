@@ -7,7 +7,7 @@ use switchyard_tests::{
     sandbox::{Tool, sops},
 };
 
-use super::Team;
+use super::ProjectFixture;
 
 const PROJECT: &str = "\
 name: platform
@@ -86,8 +86,8 @@ async fn problems_have_their_line_and_column() {
     ] {
         user.write("sub/p.yaml", &PROJECT.replace(old, new));
         let flags = if old == "tag: null" { "" } else { "--var tag=1" };
-        let ran = user.run(&format!("switchyard validate --project sub/p.yaml {flags}")).await;
-        ran.ends(2, &[]).notes(&[&format!("sub/{place}"), wanted]);
+        let output = user.run(&format!("switchyard validate --project sub/p.yaml {flags}")).await;
+        output.ends(2, &[]).notes(&[&format!("sub/{place}"), wanted]);
     }
     user.write("sub/p.yaml", PROJECT);
     for (flags, wanted) in [
@@ -124,34 +124,34 @@ async fn encrypted_variables_are_masked_and_reach_only_the_deployment_that_uses_
     if !Prerequisite::Sops.is_met() {
         return Prerequisite::Sops.skip();
     }
-    let mut team = Team::scripted("project-sops", &["east"]).await;
+    let mut fixture = ProjectFixture::scripted("project-sops", &["east"]).await;
     let [sops, keygen] = sops::programs().unwrap().map(std::path::Path::display);
-    team.write("secret.yaml", "db: {password: canary-password}");
-    team.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
-    team.given("sops --encrypt --in-place --age $(age-keygen -y key) secret.yaml").await;
-    team.write("a.yaml", &config_map("a", "url:${{ vars.db.password }}"));
-    team.write("b.yaml", &config_map("b", "1"));
-    team.project(
+    fixture.write("secret.yaml", "db: {password: canary-password}");
+    fixture.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
+    fixture.given("sops --encrypt --in-place --age $(age-keygen -y key) secret.yaml").await;
+    fixture.write("a.yaml", &config_map("a", "url:${{ vars.db.password }}"));
+    fixture.write("b.yaml", &config_map("b", "1"));
+    fixture.project(
         &["name: ID-a, manifests: a.yaml, substitute: true", "name: ID-b, manifests: b.yaml"],
         "vars: [secret.yaml]",
     );
-    team.run("validate").await.ends(0, &["2 deployments"]).notes(&["placeholders"]);
-    team.run("deploy -y").await.ends(2, &[]).notes(&["sops cannot decrypt secret.yaml"]);
+    fixture.run("validate").await.ends(0, &["2 deployments"]).notes(&["placeholders"]);
+    fixture.run("deploy -y").await.ends(2, &[]).notes(&["sops cannot decrypt secret.yaml"]);
 
-    team.user.set("SOPS_AGE_KEY_FILE", "key");
+    fixture.user.set("SOPS_AGE_KEY_FILE", "key");
     for line in [
         "render",
         "deploy -y --show-diff --report all.html",
         "get manifests ID-a",
         "status -o json",
     ] {
-        let ran = team.run(line).await;
-        assert!(!format!("{:?}", ran.ends(0, &[])).contains("canary"), "{ran:?}");
+        let output = fixture.run(line).await;
+        assert!(!format!("{:?}", output.ends(0, &[])).contains("canary"), "{output:?}");
     }
-    assert_eq!(team.modes(0, "a").await, "url:canary-password");
-    assert_eq!(team.user.run("grep -rl canary .").await.out, "");
+    assert_eq!(fixture.modes(0, "a").await, "url:canary-password");
+    assert_eq!(fixture.user.run("grep -rl canary .").await.out, "");
     let has_secret_values = async |name: &str| {
-        let listed = team.run(&format!("history {name} -o json")).await.json();
+        let listed = fixture.run(&format!("history {name} -o json")).await.json();
         listed[0]["deployment"]["revisions"][0].get("sourceDigest").is_some()
     };
     assert_eq!([has_secret_values("ID-a").await, has_secret_values("ID-b").await], [true, false]);

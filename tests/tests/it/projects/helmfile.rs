@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    harness::{random::Dice, seeds::seeds, user::User},
+    harness::{random::Rng, seeds::seeds, user::User},
     prerequisites::Prerequisite,
     sandbox::{Tool, helmfile},
 };
@@ -14,50 +14,50 @@ const VARIABLE: &str = "VARIABLE";
 const TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }} }\n\
                         data:\n  values: {{ .Values | toJson | b64enc }}\n";
 
-fn value(dice: &mut Dice, depth: usize) -> Value {
-    match dice.below(if depth < 2 { 9 } else { 6 }) {
-        0 => json!(dice.below(100)),
-        1 => json!(dice.percent(50)),
-        2 => json!(dice.one_of(&["1.10", "yes", "a: b", "", "é"])),
+fn value(rng: &mut Rng, depth: usize) -> Value {
+    match rng.below(if depth < 2 { 9 } else { 6 }) {
+        0 => json!(rng.below(100)),
+        1 => json!(rng.percent(50)),
+        2 => json!(rng.one_of(&["1.10", "yes", "a: b", "", "é"])),
         3 => json!(format!("at-{VARIABLE}")),
-        4 => (0..dice.below(3)).collect(),
+        4 => (0..rng.below(3)).collect(),
         5 => Value::Null,
-        _ => map(dice, depth + 1),
+        _ => map(rng, depth + 1),
     }
 }
 
-fn map(dice: &mut Dice, depth: usize) -> Value {
+fn map(rng: &mut Rng, depth: usize) -> Value {
     Value::from_iter(
-        (0..1 + dice.below(3))
-            .map(|_| (*dice.one_of(&["a", "b", "c"]), value(dice, depth)))
+        (0..1 + rng.below(3))
+            .map(|_| (*rng.one_of(&["a", "b", "c"]), value(rng, depth)))
             .collect::<Vec<_>>(),
     )
 }
 
 /// Writes the same releases as a project and as a helmfile, and returns their number.
-fn write(user: &User, dice: &mut Dice) -> usize {
+fn write(user: &User, rng: &mut Rng) -> usize {
     let for_us = |value: &Value| value.to_string().replace(VARIABLE, "${{ vars.domain }}");
     let for_helmfile = |value: &Value| value.to_string().replace(VARIABLE, "{{ .Values.domain }}");
-    let count = 3 + dice.below(3);
+    let count = 3 + rng.below(3);
     let mut releases = Vec::new();
     for number in 0..count {
         let mut values = Vec::new();
-        for position in 0..dice.below(4) {
-            let own = map(dice, 0);
+        for position in 0..rng.below(4) {
+            let own = map(rng, 0);
             let file = format!("values-{number}-{position}.EXTENSION");
             user.write(&file.replace("EXTENSION", "yaml"), &for_us(&own));
             user.write(&file.replace("EXTENSION", "gotmpl"), &for_helmfile(&own));
-            values.push(if dice.percent(50) { own } else { file.into() });
+            values.push(if rng.percent(50) { own } else { file.into() });
         }
         let needs: Vec<_> =
-            (0..number).filter(|_| dice.percent(40)).map(|need| format!("r{need}")).collect();
+            (0..number).filter(|_| rng.percent(40)).map(|need| format!("r{need}")).collect();
         let release = json!({
             "name": format!("r{number}"),
             "chart": "./chart",
             "needs": needs,
             "values": values,
         });
-        releases.insert(dice.below(number + 1), release);
+        releases.insert(rng.below(number + 1), release);
     }
     user.chart(&[
         ("templates/values.yaml", TEMPLATE),
@@ -98,13 +98,13 @@ async fn values_order_and_needs_of_a_part_are_those_of_helmfile() {
     for seed in seeds(1, 0..3) {
         let user = User::new("");
         user.install(Tool::Helm, "helm").await;
-        let mut dice = Dice(seed);
-        let count = write(&user, &mut dice);
+        let mut rng = Rng(seed);
+        let count = write(&user, &mut rng);
         let judge = async |line: &str| {
-            let ran = user
+            let output = user
                 .run(&format!("{} -e prod {line}", helmfile::program().unwrap().display()))
                 .await;
-            ran.ends(0, &[]).out.clone()
+            output.ends(0, &[]).out.clone()
         };
         let ours = async |line: &str| user.run(&format!("switchyard {line}")).await;
         let rendered = async |flags: &str| -> BTreeMap<String, String> {

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::Value;
 use switchyard_tests::harness::{manifests::config_map, seeds::seeds};
 
-use super::{INVALID, Team};
+use super::{INVALID, ProjectFixture};
 
 const ENVIRONMENTS: [&str; 2] = ["staging", "prod"];
 const COMMANDS: usize = 6;
@@ -22,7 +22,7 @@ struct Entry {
 type Objects = BTreeMap<String, (Value, Value)>;
 
 struct History {
-    team: Team,
+    fixture: ProjectFixture,
     entries: Vec<Entry>,
     version: usize,
     state: u64,
@@ -59,24 +59,24 @@ impl History {
             let names = objects.iter().chain([&anchor]);
             let manifests: String =
                 names.map(|name| config_map(name, &self.version.to_string())).collect();
-            self.team.write(&format!("{name}.yaml"), &manifests);
+            self.fixture.write(&format!("{name}.yaml"), &manifests);
             deployments.push(format!(
                 "name: ID-{name}, manifests: {name}.yaml, environments: {environments:?}"
             ));
         }
         if fails {
-            self.team.write("invalid.yaml", INVALID);
+            self.fixture.write("invalid.yaml", INVALID);
             let first = &self.entries[0].name;
             deployments
                 .push(format!("name: ID-invalid, manifests: invalid.yaml, needs: [ID-{first}]"));
         }
-        self.team
+        self.fixture
             .project_with_staging(&deployments.iter().map(String::as_str).collect::<Vec<_>>(), "");
     }
 
     async fn objects(&self) -> Objects {
-        let path = format!("/api/v1/namespaces/{}/configmaps", self.team.id);
-        let list = self.team.clusters[0].read(&path).await.unwrap();
+        let path = format!("/api/v1/namespaces/{}/configmaps", self.fixture.id);
+        let list = self.fixture.clusters[0].read(&path).await.unwrap();
         let items = list["items"].as_array().unwrap().iter();
         items
             .filter(|item| item["data"]["mode"].is_string())
@@ -104,11 +104,11 @@ impl History {
         let line = format!("deploy -e {environment} --prune --allow-prune-all -y {flags}");
 
         let before = self.objects().await;
-        let ran = self.team.run(&line).await;
+        let output = self.fixture.run(&line).await;
         let after = self.objects().await;
 
-        let context = format!("{}: {line}: {ran:?}", self.team.id);
-        assert!([0, 3, 4].contains(&ran.code), "{context}");
+        let context = format!("{}: {line}: {output:?}", self.fixture.id);
+        assert!([0, 3, 4].contains(&output.code), "{context}");
         let has_failed = fails && flags != only;
         for (name, (uid, content)) in &before {
             let now = after.get(name);
@@ -133,12 +133,12 @@ async fn play(seed: u64) {
         entry("b", &ENVIRONMENTS[..1]),
         entry("c", &ENVIRONMENTS[1..]),
     ];
-    let team = Team::new(&format!("project-history-{seed}")).await;
-    let mut history = History { team, entries, version: 0, state: seed };
+    let fixture = ProjectFixture::new(&format!("project-history-{seed}")).await;
+    let mut history = History { fixture, entries, version: 0, state: seed };
 
     history.write(false);
     for environment in ENVIRONMENTS {
-        history.team.run(&format!("deploy -e {environment} -y")).await.ends(0, &[]);
+        history.fixture.run(&format!("deploy -e {environment} -y")).await.ends(0, &[]);
     }
     for _ in 0..COMMANDS {
         history.play_one_command().await;
@@ -148,14 +148,14 @@ async fn play(seed: u64) {
     history.write(false);
     for flags in ["--take-ownership", "--prune --allow-prune-all"] {
         for environment in ENVIRONMENTS {
-            history.team.run(&format!("deploy -e {environment} -y {flags}")).await.ends(0, &[]);
+            history.fixture.run(&format!("deploy -e {environment} -y {flags}")).await.ends(0, &[]);
         }
     }
     let left: Vec<_> = history.objects().await.into_keys().collect();
     assert!(left.iter().all(|name| history.is_declared(name)), "seed {seed}: {left:?}");
 
     for environment in ENVIRONMENTS {
-        history.team.run(&format!("undeploy -e {environment} -y")).await.ends(0, &[]);
+        history.fixture.run(&format!("undeploy -e {environment} -y")).await.ends(0, &[]);
     }
     assert_eq!(history.objects().await, Objects::new(), "seed {seed}");
 }

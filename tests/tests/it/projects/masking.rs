@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use switchyard_tests::{
-    harness::{manifests::config_map, random::Dice, seeds::seeds},
+    harness::{manifests::config_map, random::Rng, seeds::seeds},
     prerequisites::Prerequisite,
     sandbox::sops,
 };
 
-use super::Team;
+use super::ProjectFixture;
 
 /// The places of a project in which an encrypted value can land.
 const PLACES: [&str; 7] = ["data", "label", "chart", "dsn", "patch", "version", "query"];
@@ -33,22 +33,22 @@ const PIPELINES: [&str; 5] = [
 ];
 
 /// Returns `None` if this machine cannot run sops.
-async fn with_key(team: impl Future<Output = Team>) -> Option<Team> {
+async fn with_key(fixture: impl Future<Output = ProjectFixture>) -> Option<ProjectFixture> {
     if !Prerequisite::Sops.is_met() {
         Prerequisite::Sops.skip();
         return None;
     }
 
-    let mut team = team.await;
+    let mut fixture = fixture.await;
     let [sops, keygen] = sops::programs().unwrap().map(Path::display);
-    team.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
-    team.user.set("SOPS_AGE_KEY_FILE", "key");
-    Some(team)
+    fixture.given(&format!("ln -s {sops} {keygen} bin && age-keygen -o key")).await;
+    fixture.user.set("SOPS_AGE_KEY_FILE", "key");
+    Some(fixture)
 }
 
-async fn write_encrypted(team: &Team, name: &str, text: &str) {
-    team.write(name, text);
-    team.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {name}")).await;
+async fn write_encrypted(fixture: &ProjectFixture, name: &str, text: &str) {
+    fixture.write(name, text);
+    fixture.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {name}")).await;
 }
 
 /// Returns a value as YAML, and the digits of it that no output may have.
@@ -70,45 +70,49 @@ fn draw_value(seed: u64, place: &str) -> (String, String) {
 }
 
 async fn play(seed: u64) {
-    let Some(mut team) = with_key(Team::new(&format!("project-masking-{seed}"))).await else {
+    let Some(mut fixture) = with_key(ProjectFixture::new(&format!("project-masking-{seed}"))).await
+    else {
         return;
     };
     let values = PLACES.map(|place| draw_value(seed, place));
     let lines = PLACES.iter().zip(&values).map(|(place, (value, _))| format!("{place}: {value}\n"));
-    write_encrypted(&team, "vars.yaml", &lines.collect::<String>()).await;
+    write_encrypted(&fixture, "vars.yaml", &lines.collect::<String>()).await;
     let with_variable = format!("dsn: 'Host=${{{{ environment }}}};Key={}'", values[3].1);
-    write_encrypted(&team, "values.yaml", &with_variable).await;
+    write_encrypted(&fixture, "values.yaml", &with_variable).await;
 
-    let dice = &mut Dice(seed);
-    let object = dice.one_of(&OBJECTS).replace("VALUE", "${{ vars.data }}");
-    let metadata = dice.one_of(&[
+    let rng = &mut Rng(seed);
+    let object = rng.one_of(&OBJECTS).replace("VALUE", "${{ vars.data }}");
+    let metadata = rng.one_of(&[
         "{name: a, labels: {patched: '${{ vars.label }}'}}",
         "{name: a, labels: {patched: a}, annotations: {a: '${{ vars.label }}'}}",
     ]);
-    team.write("a.yaml", &format!("{{metadata: {metadata}, {object}}}"));
+    fixture.write("a.yaml", &format!("{{metadata: {metadata}, {object}}}"));
 
-    let [first, second] = [(); 2].map(|()| dice.one_of(&PIPELINES));
+    let [first, second] = [(); 2].map(|()| rng.one_of(&PIPELINES));
     let fields =
         format!("{{a: {{{{ .Values.a | {first} }}}}, b: {{{{ .Values.dsn | {second} }}}} }}");
     let rest =
-        dice.one_of(&["}, data: FIELDS", ", annotations: FIELDS }"]).replace("FIELDS", &fields);
+        rng.one_of(&["}, data: FIELDS", ", annotations: FIELDS }"]).replace("FIELDS", &fields);
     let template = &format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: b{rest} }}");
     let notes = "{{ .Values.a }} {{ .Values.dsn }}";
-    team.user.chart(&[("templates/b.yaml", template), ("templates/NOTES.txt", notes)]);
+    fixture.user.chart(&[("templates/b.yaml", template), ("templates/NOTES.txt", notes)]);
     let deployments = [
         "name: ID-a, manifests: a.yaml, substitute: true, appVersion: '${{ vars.version }}', \
          patches: [{labelSelector: patched, merge: {metadata: {annotations: {b: '${{ vars.patch }}'}}}}]",
         "name: ID-b, chart: chart, values: [values.yaml, {a: '${{ vars.chart }}'}]",
     ];
 
-    let check = async |team: &Team, line: &str| {
-        let ran = team.run(line).await;
-        assert_ne!(ran.code, 2, "{ran:?}");
+    let check = async |fixture: &ProjectFixture, line: &str| {
+        let output = fixture.run(line).await;
+        assert_ne!(output.code, 2, "{output:?}");
         for (place, (_, digits)) in PLACES.iter().zip(&values) {
-            assert!(!format!("{ran:?}").contains(digits), "seed {seed}, {place}, {line}: {ran:?}");
+            assert!(
+                !format!("{output:?}").contains(digits),
+                "seed {seed}, {place}, {line}: {output:?}"
+            );
         }
     };
-    team.project(&deployments, "vars: [vars.yaml]");
+    fixture.project(&deployments, "vars: [vars.yaml]");
     for line in [
         "render",
         "plan -o json",
@@ -122,13 +126,13 @@ async fn play(seed: u64) {
         "get notes ID-b -e prod",
         "undeploy -y -o json",
     ] {
-        check(&team, line).await;
+        check(&fixture, line).await;
     }
 
-    team.environment += ", prometheus: {service: 'ID/prometheus:9090/${{ vars.query }}'}, stages: \
+    fixture.environment += ", prometheus: {service: 'ID/prometheus:9090/${{ vars.query }}'}, stages: \
                          [{name: all, soak: 1s, checks: [{name: up, min: 1, query: \
                          'up{tenant=\"${{ vars.query }}\"}'}]}]";
-    team.project(&deployments, "vars: [vars.yaml]");
+    fixture.project(&deployments, "vars: [vars.yaml]");
     for line in [
         "plan -o json",
         "deploy -y --report staged.html",
@@ -137,11 +141,11 @@ async fn play(seed: u64) {
         "rollout status ID-a -o json",
         "rollout report ID-a -o rollout.html",
     ] {
-        check(&team, line).await;
+        check(&fixture, line).await;
     }
 
     let digits = values.map(|(_, digits)| digits).join("|");
-    let files = team.user.run(&format!("grep -rlE '{digits}' --include='*.html' .")).await;
+    let files = fixture.user.run(&format!("grep -rlE '{digits}' --include='*.html' .")).await;
     assert_eq!((files.code, &*files.out), (1, ""), "seed {seed}");
 }
 
@@ -154,25 +158,26 @@ async fn no_output_has_an_encrypted_value_wherever_it_lands() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn file_is_refused_if_it_is_damaged_or_cannot_be_masked_and_no_placeholder_names_a_place() {
-    let Some(mut team) = with_key(Team::scripted("project-unpaired", &["east"])).await else {
+    let Some(mut fixture) = with_key(ProjectFixture::scripted("project-unpaired", &["east"])).await
+    else {
         return;
     };
-    team.write("a.yaml", &config_map("a", "1"));
-    team.project(&["name: ID-a, manifests: a.yaml, namespace: '${{ vars.a }}'"], "vars: v.yaml");
+    fixture.write("a.yaml", &config_map("a", "1"));
+    fixture.project(&["name: ID-a, manifests: a.yaml, namespace: '${{ vars.a }}'"], "vars: v.yaml");
 
-    write_encrypted(&team, "v.yaml", "a: canary-value\nb: !!binary /u3+7QAAAAI=").await;
-    team.run("validate").await.ends(2, &[]).notes(&["could not be masked"]);
+    write_encrypted(&fixture, "v.yaml", "a: canary-value\nb: !!binary /u3+7QAAAAI=").await;
+    fixture.run("validate").await.ends(2, &[]).notes(&["could not be masked"]);
 
-    write_encrypted(&team, "v.yaml", "a: ID\nb_unencrypted: 1").await;
-    team.run("deploy -y").await.ends(0, &[]);
-    team.given("sed -i.old 's/b_unencrypted: 1/b_unencrypted: 2/' v.yaml").await;
-    team.run("validate").await.ends(2, &[]).notes(&["sops cannot decrypt v.yaml"]);
+    write_encrypted(&fixture, "v.yaml", "a: ID\nb_unencrypted: 1").await;
+    fixture.run("deploy -y").await.ends(0, &[]);
+    fixture.given("sed -i.old 's/b_unencrypted: 1/b_unencrypted: 2/' v.yaml").await;
+    fixture.run("validate").await.ends(2, &[]).notes(&["sops cannot decrypt v.yaml"]);
 
-    team.given("mkdir app && mv v.yaml.old v.yaml").await;
-    team.write("app/kustomization.yaml", "configMapGenerator: [{name: a, envs: [a.env]}]");
-    write_encrypted(&team, "app/a.env", "PHRASE= two words \n").await;
-    team.run("render app -k app --show-secrets -o json").await.ends(0, &["\" two words \""]);
+    fixture.given("mkdir app && mv v.yaml.old v.yaml").await;
+    fixture.write("app/kustomization.yaml", "configMapGenerator: [{name: a, envs: [a.env]}]");
+    write_encrypted(&fixture, "app/a.env", "PHRASE= two words \n").await;
+    fixture.run("render app -k app --show-secrets -o json").await.ends(0, &["\" two words \""]);
 
-    team.user.set("SOPS_AGE_KEY_FILE", "missing");
-    team.run("status").await.ends(2, &[]).notes(&["the variable a has no value"]);
+    fixture.user.set("SOPS_AGE_KEY_FILE", "missing");
+    fixture.run("status").await.ends(2, &[]).notes(&["the variable a has no value"]);
 }

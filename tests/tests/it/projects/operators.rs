@@ -6,7 +6,7 @@ use switchyard_tests::{
     harness::{manifests::config_map, objects::object, wait::eventually},
 };
 
-use super::{Team, crd, issuer};
+use super::{ProjectFixture, crd, issuer};
 
 const NEED_AND_USER: [&str; 2] =
     ["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"];
@@ -22,56 +22,56 @@ fn webhook(seconds: u32) -> String {
 
 #[tokio::test]
 async fn refusal_by_the_webhook_of_a_need_is_unknown_if_that_need_changes() {
-    let team = Team::scripted("project-webhook", &["east"]).await;
-    team.write("a.yaml", &webhook(1));
-    team.write("b.yaml", &config_map("one", "1"));
-    team.project(&NEED_AND_USER, "");
-    team.run("deploy -y").await.ends(0, &[]);
+    let fixture = ProjectFixture::scripted("project-webhook", &["east"]).await;
+    fixture.write("a.yaml", &webhook(1));
+    fixture.write("b.yaml", &config_map("one", "1"));
+    fixture.project(&NEED_AND_USER, "");
+    fixture.run("deploy -y").await.ends(0, &[]);
     let denial = "admission webhook \"check.example.com\" denied the request: no";
     let denial = Canned::refusal(400, "", denial, Value::Null);
-    team.proxies[0].add(Rule::patch("/configmaps/", Fault::Respond(denial)));
-    team.write("b.yaml", &config_map("one", "2"));
+    fixture.proxies[0].add(Rule::patch("/configmaps/", Fault::Respond(denial)));
+    fixture.write("b.yaml", &config_map("one", "2"));
 
-    team.run("deploy --dry-run").await.ends(4, &["denied the request"]);
+    fixture.run("deploy --dry-run").await.ends(4, &["denied the request"]);
 
-    team.write("a.yaml", &webhook(2));
-    team.run("deploy --dry-run").await.ends(5, &["the webhook may be repaired first"]);
+    fixture.write("a.yaml", &webhook(2));
+    fixture.run("deploy --dry-run").await.ends(5, &["the webhook may be repaired first"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn kind_that_a_need_registers_late_is_waited_for() {
-    let team = Team::scripted("project-late-kind", &["east"]).await;
-    team.write("a.yaml", &config_map("one", "1"));
-    team.write("b.yaml", &issuer("{domain: a}"));
-    team.write("crd.yaml", crd());
-    team.project(&NEED_AND_USER, "");
+    let fixture = ProjectFixture::scripted("project-late-kind", &["east"]).await;
+    fixture.write("a.yaml", &config_map("one", "1"));
+    fixture.write("b.yaml", &issuer("{domain: a}"));
+    fixture.write("crd.yaml", crd());
+    fixture.project(&NEED_AND_USER, "");
 
-    let mut going = team.user.start("switchyard deploy -y --timeout 3m").await;
+    let mut running = fixture.user.start("switchyard deploy -y --timeout 3m").await;
     // Without a need, the wait for a kind ends before its first report.
-    going.until("waiting for the next attempt").await;
-    team.given("switchyard deploy ID-crd -f crd.yaml -y").await;
+    running.until("waiting for the next attempt").await;
+    fixture.given("switchyard deploy ID-crd -f crd.yaml -y").await;
 
-    going.end().await.ends(0, &["2 installed"]);
+    running.end().await.ends(0, &["2 installed"]);
 }
 
 #[tokio::test]
 async fn need_outlasts_the_pods_of_its_user_but_not_a_namespace_with_a_foreign_secret() {
-    let team = Team::scripted("project-gone", &["east"]).await;
-    let proxy = &team.proxies[0];
+    let fixture = ProjectFixture::scripted("project-gone", &["east"]).await;
+    let proxy = &fixture.proxies[0];
     let cluster = proxy.scripted();
     let namespace = object("Namespace", "own", "");
-    team.write("a.yaml", &config_map("server", "1"));
-    team.write("b.yaml", &format!("{namespace}\n---\n{}", object("Deployment", "web", "")));
-    team.project(&NEED_AND_USER, "");
-    team.run("deploy -y").await.ends(0, &[]);
+    fixture.write("a.yaml", &config_map("server", "1"));
+    fixture.write("b.yaml", &format!("{namespace}\n---\n{}", object("Deployment", "web", "")));
+    fixture.project(&NEED_AND_USER, "");
+    fixture.run("deploy -y").await.ends(0, &[]);
 
-    let web = format!("/apis/apps/v1/namespaces/{}/deployments/web", team.id);
+    let web = format!("/apis/apps/v1/namespaces/{}/deployments/web", fixture.id);
     let owner =
         json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d", "uid": "1"});
     let metadata = json!({
         "name": "web-5d-a",
-        "namespace": team.id,
+        "namespace": fixture.id,
         "labels": {"pod-template-hash": "5d"},
         "ownerReferences": [owner],
         "finalizers": ["example.com/grace-period"],
@@ -80,14 +80,14 @@ async fn need_outlasts_the_pods_of_its_user_but_not_a_namespace_with_a_foreign_s
     cluster.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata}));
     let secret = json!({"name": "ca", "namespace": "own"});
     cluster.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": secret}));
-    let pods = format!("/api/v1/namespaces/{}/pods", team.id);
+    let pods = format!("/api/v1/namespaces/{}/pods", fixture.id);
 
-    let going = team.user.start("switchyard undeploy -y --timeout 3m").await;
+    let running = fixture.user.start("switchyard undeploy -y --timeout 3m").await;
     let looks = || proxy.count(|seen| seen.path == pods);
     eventually("the wait for the pod", async || cluster.get(&web).is_none() && looks() > 2).await;
-    assert_eq!(team.modes(0, "server").await, "1");
+    assert_eq!(fixture.modes(0, "server").await, "1");
     cluster.edit(&format!("{pods}/web-5d-a"), |pod| pod["status"]["phase"] = "Succeeded".into());
 
-    going.end().await.ends(4, &["secrets own/ca", "1 undeployed"]);
-    assert_eq!(team.modes(0, "server").await, "-");
+    running.end().await.ends(4, &["secrets own/ca", "1 undeployed"]);
+    assert_eq!(fixture.modes(0, "server").await, "-");
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use switchyard_tests::{
     harness::{
         manifests::config_map,
-        user::{Ran, User},
+        user::{CommandOutput, User},
     },
     sandbox::Tool,
 };
@@ -21,7 +21,7 @@ pub(super) fn project(user: &User, keys: &str, environment: &str, deployment: &s
     user.write("switchyard.yaml", &text);
 }
 
-fn spec(rendered: &Ran) -> Value {
+fn spec(rendered: &CommandOutput) -> Value {
     rendered.ends(0, &[]).json()[0]["object"]["spec"].clone()
 }
 

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{Change, PlanRequest, Readiness, Verdict};
 use switchyard_tests::{
     client,
     fault::Seen,
-    harness::{design::Design, services::Services, stage::Stage, user::User, wait::within},
+    harness::{design::Design, services::Services, testbed::Testbed, user::User, wait::within},
 };
 use tokio::time::sleep;
 
@@ -43,13 +43,13 @@ fn crd(group: &str, kind: &str, more: Value) -> Value {
 }
 
 /// Defines a kind of [`GROUP`] on the cluster east.
-fn define(stage: &Stage, kind: &str, more: Value) {
-    stage.east.scripted().create(&crd(GROUP, kind, more));
+fn define(testbed: &Testbed, kind: &str, more: Value) {
+    testbed.east.scripted().create(&crd(GROUP, kind, more));
 }
 
 #[tokio::test(start_paused = true)]
 async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let column = json!({
         "name": "Ready",
         "type": "string",
@@ -58,9 +58,9 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
     let closed = json!({
         "openAPIV3Schema": {"type": "object", "properties": {"status": {"type": "object"}}},
     });
-    define(&stage, "Engine", json!({}));
-    define(&stage, "Lamp", json!({"additionalPrinterColumns": [column]}));
-    define(&stage, "Note", json!({"schema": closed}));
+    define(&testbed, "Engine", json!({}));
+    define(&testbed, "Lamp", json!({"additionalPrinterColumns": [column]}));
+    define(&testbed, "Note", json!({"schema": closed}));
     let version = format!("{GROUP}/v1");
     let objects = [
         ("up", "Engine"),
@@ -72,19 +72,19 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
     let design = objects.iter().fold(Design::new(), |design, (name, kind)| {
         design.component(name, (&version, kind), &[], IN_SHOP)
     });
-    run(&stage, client::deploy(design.text(), &["main"])).await;
-    set_status(&stage, "engines", "up", json!({"phase": "Running"}));
+    run(&testbed, client::deploy(design.text(), &["main"])).await;
+    set_status(&testbed, "engines", "up", json!({"phase": "Running"}));
     let conditions =
         json!([{"type": "Available", "status": "False"}, {"type": "Degraded", "status": "True"}]);
-    set_status(&stage, "engines", "degraded", json!({"conditions": conditions}));
-    set_status(&stage, "engines", "odd", json!({"colour": "mauve"}));
+    set_status(&testbed, "engines", "degraded", json!({"conditions": conditions}));
+    set_status(&testbed, "engines", "odd", json!({"colour": "mauve"}));
     set_status(
-        &stage,
+        &testbed,
         "lamps",
         "dark",
         json!({"conditions": [{"type": "Synced", "status": "True"}]}),
     );
-    let outcome = run(&stage, requiring(&design, 30)).await;
+    let outcome = run(&testbed, requiring(&design, 30)).await;
 
     says(&outcome, "up", Readiness::Ready, &[]);
     says(&outcome, "note", Readiness::Ready, &[]);
@@ -96,25 +96,25 @@ async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
 
 #[tokio::test(start_paused = true)]
 async fn partial_status_counts_only_if_it_lasts() {
-    let stage = Stage::in_memory().await;
-    define(&stage, "Engine", json!({}));
+    let testbed = Testbed::in_memory().await;
+    define(&testbed, "Engine", json!({}));
     let version = format!("{GROUP}/v1");
     let kind = (version.as_str(), "Engine");
     let design = Design::new().component("lasting", kind, &[], IN_SHOP);
     let design = design.component("fleeting", kind, &[], IN_SHOP);
 
-    let execution = start(&stage, requiring(&design, 30)).await;
-    stage.east.wait_for(1, Seen::is_watch).await.unwrap();
+    let execution = start(&testbed, requiring(&design, 30)).await;
+    testbed.east.wait_for(1, Seen::is_watch).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     let synced = json!({"type": "Synced", "status": "True"});
     for name in ["lasting", "fleeting"] {
-        set_status(&stage, "engines", name, json!({"conditions": [synced]}));
+        set_status(&testbed, "engines", name, json!({"conditions": [synced]}));
     }
 
     // Just before the status has lasted for three seconds.
     sleep(Duration::from_millis(2900)).await;
     let not_ready = json!({"type": "Ready", "status": "False"});
-    set_status(&stage, "engines", "fleeting", json!({"conditions": [synced, not_ready]}));
+    set_status(&testbed, "engines", "fleeting", json!({"conditions": [synced, not_ready]}));
     let outcome = within(execution.finish()).await.unwrap();
 
     says(&outcome, "lasting", Readiness::Ready, &[]);
@@ -123,18 +123,18 @@ async fn partial_status_counts_only_if_it_lasts() {
 
 #[tokio::test(start_paused = true)]
 async fn configuration_of_known_operators_is_ready_at_once() {
-    let stage = Stage::in_memory().await;
-    stage.east.scripted().create(&crd("telemetry.istio.io", "Sample", json!({})));
+    let testbed = Testbed::in_memory().await;
+    testbed.east.scripted().create(&crd("telemetry.istio.io", "Sample", json!({})));
     let design =
         Design::new().component("sample", ("telemetry.istio.io/v1", "Sample"), &[], IN_SHOP);
     // Longer than the test's limit, so no wait may run out.
-    says(&run(&stage, requiring(&design, 600)).await, "sample", Readiness::Ready, &[]);
+    says(&run(&testbed, requiring(&design, 600)).await, "sample", Readiness::Ready, &[]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
-    let stage = Stage::in_memory().await;
-    define(&stage, "Engine", json!({}));
+    let testbed = Testbed::in_memory().await;
+    define(&testbed, "Engine", json!({}));
     let versions = Design::new();
     let design = |size: u32, label: &str| {
         let own = format!(
@@ -143,18 +143,18 @@ async fn status_that_an_edit_left_as_it_was_counts_in_later_runs() {
         );
         versions.next_version().component("engine", (&format!("{GROUP}/v1"), "Engine"), &[], &own)
     };
-    run(&stage, client::deploy(design(1, "b").text(), &["main"])).await;
-    set_status(&stage, "engines", "engine", json!({"phase": "Ready"}));
+    run(&testbed, client::deploy(design(1, "b").text(), &["main"])).await;
+    set_status(&testbed, "engines", "engine", json!({"phase": "Ready"}));
     let edited = design(2, "b");
     says(
-        &run(&stage, waiting(&edited, 30)).await,
+        &run(&testbed, waiting(&edited, 30)).await,
         "engine",
         Readiness::Unknown,
         &["earlier generation"],
     );
 
     for (design, change) in [(edited, Change::Unchanged), (design(2, "c"), Change::Configured)] {
-        let outcome = run(&stage, requiring(&design, 110)).await;
+        let outcome = run(&testbed, requiring(&design, 110)).await;
         says(&outcome, "engine", Readiness::Ready, &[]);
         assert_eq!(target(&outcome, "engine").change(), change);
     }
@@ -196,9 +196,9 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
 
 #[tokio::test]
 async fn health_rules_of_the_installation_decide() {
-    let stage = Stage::on_loopback().await;
-    let user = User::in_namespace(&stage.east.kubeconfig(), "shop");
-    define(&stage, "Engine", json!({}));
+    let testbed = Testbed::on_loopback().await;
+    let user = User::in_namespace(&testbed.east.kubeconfig(), "shop");
+    define(&testbed, "Engine", json!({}));
     user.write(
         "engine.yaml",
         &format!(
@@ -215,12 +215,12 @@ async fn health_rules_of_the_installation_decide() {
     let refused = user.run(&format!("{deploy} --health-rules typo.yaml")).await;
     refused
         .notes(&["--health-rules typo.yaml: rule 1 (Engine): `current`: unknown variable `spek`"]);
-    let engine = stage.object(&format!("{GROUP}/v1/engines"), "one").await;
+    let engine = testbed.object(&format!("{GROUP}/v1/engines"), "one").await;
     assert!(refused.code != 0 && engine.is_none());
 
     user.run(deploy).await.ends(0, &[]);
     let waits = format!("{deploy} --wait --timeout 10m --health-rules rules.yaml");
-    set_status(&stage, "engines", "one", json!({"pistons": -1}));
+    set_status(&testbed, "engines", "one", json!({"pistons": -1}));
     let failed = user.run(&waits).await;
     assert!(
         failed.code != 0 && failed.out.contains("status.pistons < 0"),
@@ -228,6 +228,6 @@ async fn health_rules_of_the_installation_decide() {
         failed.out,
         failed.err
     );
-    set_status(&stage, "engines", "one", json!({"pistons": 2}));
+    set_status(&testbed, "engines", "one", json!({"pistons": 2}));
     user.run(&waits).await.ends(0, &[]);
 }

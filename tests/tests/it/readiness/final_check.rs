@@ -12,8 +12,8 @@ use switchyard_tests::{
         objects::{in_shop, path, with, workload},
         outcomes::changed,
         request::manifests,
-        stage::{Stage, controlled_stage, create_owned},
         team::Team,
+        testbed::{Testbed, create_owned},
         wait::eventually,
     },
 };
@@ -38,8 +38,8 @@ async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune(
     );
     team.run_with("deploy", &[&web, &old]).await.ends(0, &[]);
 
-    let mut going = team.start_with("deploy --wait --prune", &[&web, &gate, &hook]).await;
-    going.until("/web  main").await;
+    let mut running = team.start_with("deploy --wait --prune", &[&web, &gate, &hook]).await;
+    running.until("/web  main").await;
     eventually("the second Deployment", async || team.is_stored(&gate)).await;
     team.api.remove(&path(&web)).await;
     team.edit_stored(&gate, |gate| gate["spec"]["paused"] = false.into());
@@ -50,14 +50,14 @@ async fn workload_that_has_ceased_to_be_ready_prevents_post_hooks_and_the_prune(
         "because web is not ready any more",
         "1 not ready",
     ];
-    going.end().await.ends(4, &said);
+    running.end().await.ends(4, &said);
     assert!(team.is_stored(&old) && !team.is_stored(&hook));
 }
 
 #[tokio::test(start_paused = true)]
 async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
-    let stage = controlled_stage().await;
-    let cluster = stage.east.scripted();
+    let testbed = Testbed::with_controllers().await;
+    let cluster = testbed.east.scripted();
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
     let gate = with(&workload(&in_shop("Deployment", "gate"), "v1", &[]), "spec paused", true);
     let others = async {
@@ -75,7 +75,7 @@ async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
     };
 
     let request = manifests(&[&web, &gate]).options(atomic);
-    let (outcome, ()) = tokio::join!(stage.run_design(request.0), others);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request.0), others);
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(changed(&outcome, Change::Created), 2);
@@ -89,45 +89,45 @@ async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
 
 #[tokio::test(start_paused = true)]
 async fn object_is_read_if_its_watch_keeps_failing() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let unavailable = Canned::status(503).text("no streams");
-    stage.east.add(Rule::watch("/deployments", Fault::Respond(unavailable)));
+    testbed.east.add(Rule::watch("/deployments", Fault::Respond(unavailable)));
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
     // Longer than the test's limit, so the read at the end of the wait comes too late.
     let request = manifests(&[&web])
         .options(atomic)
         .options(|options| options.step_timeout = Duration::from_secs(3600).try_into().ok());
 
-    let outcome = stage.run_design(request.0).await;
+    let outcome = testbed.run_design(request.0).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(changed(&outcome, Change::Created), 1);
-    assert!(stage.east.count(Seen::is_watch) > 0);
+    assert!(testbed.east.count(Seen::is_watch) > 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn unchanged_workload_is_watched_for_a_moment_after_its_settings_have_changed() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let settings = |mode| with(&in_shop("ConfigMap", "settings"), "data mode", mode);
     let web = workload(&in_shop("Deployment", "web"), "v1", &[&settings("good")]);
     let request = |mode| manifests(&[&settings(mode), &web]).options(atomic).timeout(10).0;
-    stage.run_design(request("good")).await;
+    testbed.run_design(request("good")).await;
 
     let began = Instant::now();
-    assert_eq!(stage.run_design(request("good")).await.verdict(), Verdict::Succeeded);
+    assert_eq!(testbed.run_design(request("good")).await.verdict(), Verdict::Succeeded);
     assert!(began.elapsed() < Duration::from_secs(1));
 
     let reloader = async {
         sleep(Duration::from_secs(1)).await;
-        stage
+        testbed
             .east
             .scripted()
             .edit(&path(&web), |web| web["status"]["availableReplicas"] = 0.into());
     };
-    let (outcome, ()) = tokio::join!(stage.run_design(request("bad")), reloader);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request("bad")), reloader);
 
     assert_eq!(outcome.verdict(), Verdict::Partial);
-    assert_eq!(stage.object("v1/configmaps", "settings").await.unwrap()["data"]["mode"], "good");
+    assert_eq!(testbed.object("v1/configmaps", "settings").await.unwrap()["data"]["mode"], "good");
 }
 
 #[tokio::test(start_paused = true)]
@@ -139,9 +139,9 @@ async fn workload_or_job_is_not_ready_if_somebody_else_has_stopped_it() {
     for (object, field, stopped) in [(web, "replicas", json!(0)), (job, "suspend", json!(true))] {
         let declared = with(&object, &format!("spec {field}"), stopped.clone());
         for (manifest, verdict) in [(object, Verdict::Partial), (declared, Verdict::Succeeded)] {
-            let stage = Stage::in_memory().await;
+            let testbed = Testbed::in_memory().await;
             let stopped = stopped.clone();
-            stage.east.scripted().control(move |object| {
+            testbed.east.scripted().control(move |object| {
                 if object["spec"]["template"].is_object() {
                     object["spec"][field] = stopped.clone();
                     reconcile(object);
@@ -149,7 +149,7 @@ async fn workload_or_job_is_not_ready_if_somebody_else_has_stopped_it() {
             });
             let request = manifests(&[&manifest]).options(|options| options.require_ready = true);
 
-            let outcome = stage.run_design(request.timeout(10).0).await;
+            let outcome = testbed.run_design(request.timeout(10).0).await;
 
             assert_eq!(outcome.verdict(), verdict, "{:#?}", outcome.summary);
             let blames_others = outcome.summary.rows[0].because.contains("somebody else has");
@@ -160,8 +160,8 @@ async fn workload_or_job_is_not_ready_if_somebody_else_has_stopped_it() {
 
 #[tokio::test(start_paused = true)]
 async fn cluster_that_fails_while_another_recovers_fails_the_run() {
-    let stage = controlled_stage().await;
-    stage.west.scripted().control(reconcile);
+    let testbed = Testbed::with_controllers().await;
+    testbed.west.scripted().control(reconcile);
     let web = workload(&in_shop("Deployment", "web"), "v1", &[]);
     let mut request =
         manifests(&[&web]).options(|options| options.require_ready = true).timeout(20).0;
@@ -173,13 +173,13 @@ async fn cluster_that_fails_while_another_recovers_fails_the_run() {
     };
     let pods = async {
         sleep(Duration::from_secs(1)).await;
-        set_available(&stage.east, 0);
+        set_available(&testbed.east, 0);
         sleep(Duration::from_secs(8)).await;
-        set_available(&stage.west, 0);
-        set_available(&stage.east, 1);
+        set_available(&testbed.west, 0);
+        set_available(&testbed.east, 1);
     };
 
-    let (outcome, ()) = tokio::join!(stage.run_design(request), pods);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request), pods);
 
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert!(outcome.summary.rows[0].because.contains("west"), "{:#?}", outcome.summary);
@@ -187,20 +187,20 @@ async fn cluster_that_fails_while_another_recovers_fails_the_run() {
 
 #[tokio::test(start_paused = true)]
 async fn daemon_set_names_the_node_on_which_its_pod_does_not_start() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let mut agent = with(&in_shop("Deployment", "agent"), "kind", "DaemonSet");
     agent["spec"].as_object_mut().unwrap().remove("replicas");
     let controller = async {
         sleep(Duration::from_secs(1)).await;
         let status = json!({"observedGeneration": 1, "desiredNumberScheduled": 1, "updatedNumberScheduled": 1});
-        stage.east.scripted().edit(&path(&agent), |agent| agent["status"] = status);
+        testbed.east.scripted().edit(&path(&agent), |agent| agent["status"] = status);
         let metadata = json!({"name": "agent-a", "namespace": "shop", "labels": {"app": "agent"}});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"nodeName": "down"}});
-        create_owned(&stage, &agent, &pod);
+        create_owned(&testbed, &agent, &pod);
     };
     let request = manifests(&[&agent]).options(|options| options.require_ready = true).timeout(10);
 
-    let (outcome, ()) = tokio::join!(stage.run_design(request.0), controller);
+    let (outcome, ()) = tokio::join!(testbed.run_design(request.0), controller);
 
     let because = &outcome.summary.rows[0].because;
     assert!(because.contains("pod agent-a on node down"), "{because}");

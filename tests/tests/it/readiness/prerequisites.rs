@@ -6,7 +6,7 @@ use switchyard_proto::v1::Verdict;
 use switchyard_tests::harness::{
     objects::{annotated, in_shop, workload},
     request::manifests,
-    stage::{controlled_stage, exists},
+    testbed::{Testbed, exists},
 };
 
 /// Returns a database and an application that comes after it, once for each kind of annotation.
@@ -21,16 +21,16 @@ fn ordered_pairs(image: &str) -> [(Value, Value); 2] {
 #[tokio::test(start_paused = true)]
 async fn dependent_is_withheld_until_its_prerequisite_is_ready() {
     for ((broken, app), (repaired, _)) in ordered_pairs("never").iter().zip(ordered_pairs("good")) {
-        let stage = controlled_stage().await;
+        let testbed = Testbed::with_controllers().await;
 
-        let outcome = stage.run_design(manifests(&[broken, app]).timeout(10).0).await;
+        let outcome = testbed.run_design(manifests(&[broken, app]).timeout(10).0).await;
         assert_ne!(outcome.verdict(), Verdict::Succeeded);
-        assert!(exists(&stage, broken) && !exists(&stage, app));
+        assert!(exists(&testbed, broken) && !exists(&testbed, app));
 
         // The application never becomes ready, and nothing waits for it.
-        let outcome = stage.run_design(manifests(&[&repaired, app]).timeout(10).0).await;
+        let outcome = testbed.run_design(manifests(&[&repaired, app]).timeout(10).0).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
-        assert!(exists(&stage, app));
+        assert!(exists(&testbed, app));
     }
 }
 
@@ -42,16 +42,16 @@ async fn run_or_object_can_be_excused_from_the_wait() {
             manifests(&[&db, &app]).options(|options| options.without_waiting = true),
             manifests(&[&excused, &app]),
         ] {
-            let stage = controlled_stage().await;
-            assert_eq!(stage.run_design(request.0).await.verdict(), Verdict::Succeeded);
-            assert!(exists(&stage, &app));
+            let testbed = Testbed::with_controllers().await;
+            assert_eq!(testbed.run_design(request.0).await.verdict(), Verdict::Succeeded);
+            assert!(exists(&testbed, &app));
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn excused_object_does_not_fail_a_run_that_waits_for_everything() {
-    let stage = controlled_stage().await;
+    let testbed = Testbed::with_controllers().await;
     let never_ready = workload(&in_shop("Deployment", "db"), "never", &[]);
     let excused = annotated(&never_ready, json!({"switchyard.dev/assume-ready": "true"}));
 
@@ -62,6 +62,6 @@ async fn excused_object_does_not_fail_a_run_that_waits_for_everything() {
         (&never_ready, Verdict::Partial),
     ] {
         let request = manifests(&[db]).timeout(10).options(|options| options.require_ready = true);
-        assert_eq!(stage.run_design(request.0).await.verdict(), verdict);
+        assert_eq!(testbed.run_design(request.0).await.verdict(), verdict);
     }
 }

@@ -10,7 +10,7 @@ use switchyard_tests::{
     fault::{Fault, Proxy, Rule},
     harness::{
         clusters::DEPLOYER, controllers::reconcile, design::Design, services::Services,
-        stage::Stage, wait::within,
+        testbed::Testbed, wait::within,
     },
     sandbox::Credential,
 };
@@ -95,17 +95,17 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
 
 #[tokio::test(start_paused = true)]
 async fn wait_that_runs_out_says_what_the_pods_show_at_its_end() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let design =
         Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &workload("shop", ""));
-    let execution = start(&stage, waiting(&design, 30)).await;
+    let execution = start(&testbed, waiting(&design, 30)).await;
 
     // The pods were last read after 24 seconds.
     sleep(Duration::from_secs(29)).await;
-    let set = stage.object("apps/v1/statefulsets", "db").await.unwrap();
+    let set = testbed.object("apps/v1/statefulsets", "db").await.unwrap();
     let owner = json!({"kind": "StatefulSet", "uid": set["metadata"]["uid"], "controller": true});
     let unscheduled = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
-    stage.east.scripted().create(&json!({
+    testbed.east.scripted().create(&json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
@@ -231,8 +231,8 @@ async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misse
 
 #[tokio::test(start_paused = true)]
 async fn workload_without_the_label_is_seen_to_become_ready() {
-    let stage = Stage::in_memory().await;
-    stage.east.scripted().create(&deployment_of_others("shop", "kept"));
+    let testbed = Testbed::in_memory().await;
+    testbed.east.scripted().create(&deployment_of_others("shop", "kept"));
     let ours = workload("shop", "");
     let create_only = "metadata: {annotations: {switchyard.dev/apply: create-only}, ";
     let kept = ours.replacen("metadata: {", create_only, 1);
@@ -240,14 +240,14 @@ async fn workload_without_the_label_is_seen_to_become_ready() {
     // The second loses its label during the wait.
     for (name, spec) in [("kept", kept), ("disowned", ours)] {
         let design = Design::new().component(name, ("apps/v1", "Deployment"), &[], &spec);
-        let path = stage.path("apps/v1/deployments", name);
+        let path = testbed.path("apps/v1/deployments", name);
         let began = Instant::now();
-        let execution = start(&stage, requiring(&design, 60)).await;
+        let execution = start(&testbed, requiring(&design, 60)).await;
 
         sleep(Duration::from_secs(4)).await;
-        stage.east.scripted().edit(&path, |object| object["metadata"]["labels"] = json!({}));
+        testbed.east.scripted().edit(&path, |object| object["metadata"]["labels"] = json!({}));
         sleep(Duration::from_secs(2)).await;
-        stage.east.scripted().edit(&path, reconcile);
+        testbed.east.scripted().edit(&path, reconcile);
 
         says(&within(execution.finish()).await.unwrap(), name, Readiness::Ready, &[]);
         assert!(began.elapsed().as_secs() < 15, "a watch shows {name} before the next read");

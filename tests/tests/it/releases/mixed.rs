@@ -62,9 +62,9 @@ async fn server_of_another_release_is_only_asked_for_its_version() {
         ("runs", "--executor"),
         ("console", "--executor"),
     ] {
-        let ran = user.run(&format!("switchyard {command} {flag} {address}")).await;
+        let output = user.run(&format!("switchyard {command} {flag} {address}")).await;
         let cause = format!("the server of {flag} has version 0.1.0");
-        ran.ends(3, &[]).notes(&[&cause, "install the same release"]);
+        output.ends(3, &[]).notes(&[&cause, "install the same release"]);
     }
 
     let paths = paths.lock().unwrap();

@@ -104,19 +104,19 @@ impl Scene {
         let sandbox = Sandbox::shared().await.unwrap();
         let finish = async |open: &Open| {
             let name = format!("{}-{}", open.case, self.namespace);
-            let ran = self
+            let output = self
                 .user
                 .run(&format!(
                     "switchyard rollout {} {name} -o json",
                     open.order.unwrap_or(by_default)
                 ))
                 .await;
-            let last = ran.json().pop().unwrap_or_default();
+            let last = output.json().pop().unwrap_or_default();
             assert_eq!(
                 last["status"]["rollout"]["state"],
                 open.ends.as_str_name(),
                 "{name}: {last}\n{}",
-                ran.err
+                output.err
             );
             let wanted =
                 if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };

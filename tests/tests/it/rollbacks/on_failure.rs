@@ -13,7 +13,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule, Seen},
     harness::{
         outcomes::check,
-        stage::{Stage, runs::run_id},
+        testbed::{Testbed, runs::run_id},
         wait::{eventually, within},
     },
     plan::Draft,
@@ -22,29 +22,29 @@ use switchyard_tests::{
 
 /// A design with several versions.
 struct Design {
-    stage: Stage,
+    testbed: Testbed,
 }
 
 impl Design {
     async fn new(test: &str) -> Self {
-        Self { stage: Stage::set_with(test, &[]).await }
+        Self { testbed: Testbed::real_with(test, &[]).await }
     }
 
     /// Returns a design on scripted clusters. There, east refuses the ConfigMap called `wrong`.
     async fn in_memory(flags: &[&str]) -> Self {
-        let stage = Stage::in_memory_with(flags).await;
+        let testbed = Testbed::in_memory_with(flags).await;
         let invalid = Canned::recorded("key of a ConfigMap");
-        stage.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
-        Self { stage }
+        testbed.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
+        Self { testbed }
     }
 
     fn on(&self, clusters: &[&str]) -> Draft {
-        Draft::on(clusters).design(&self.stage.design_id())
+        Draft::on(clusters).design(&self.testbed.design_id())
     }
 
     /// Returns a ConfigMap of the design with this value.
     fn map(&self, name: &str, value: &str) -> Value {
-        let mut map = self.stage.with_ownership_metadata(self.stage.config_map(name), name);
+        let mut map = self.testbed.with_ownership_metadata(self.testbed.config_map(name), name);
         map["data"]["key"] = json!(value);
         map
     }
@@ -57,12 +57,12 @@ impl Design {
     }
 
     async fn run(&self, draft: &Draft) -> client::Outcome {
-        self.stage.east.forget();
-        self.stage.run(draft).await
+        self.testbed.east.forget();
+        self.testbed.run(draft).await
     }
 
     async fn object(&self, name: &str) -> Option<Value> {
-        self.stage.object("v1/configmaps", name).await
+        self.testbed.object("v1/configmaps", name).await
     }
 
     /// Returns an object as it would look without the traces of a rollback: versions and times.
@@ -105,7 +105,7 @@ fn writes(seen: &[Seen]) -> Vec<(Method, String)> {
 async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_rest() {
     let design = Design::in_memory(&[]).await;
     let gate = Gate::shut();
-    design.stage.east.add(Rule::patch("/slow", Fault::Hold(gate.clone())));
+    design.testbed.east.add(Rule::patch("/slow", Fault::Hold(gate.clone())));
     let draft = design
         .on(&["east"])
         .apply("first", &[], &design.map("first", "1"))
@@ -115,7 +115,7 @@ async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_res
         .apply("later", &["slow"], &design.map("later", "1"))
         .options(|options| options.set_on_failure(OnFailure::Stop));
     let outcome = design
-        .stage
+        .testbed
         .run_watched(&draft, |seen| {
             if seen.result("later").is_some() {
                 gate.open()
@@ -143,7 +143,7 @@ async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_res
         (Verdict::Partial, CancelledBy::Failure)
     );
     assert!(design.object("slow").await.is_some(), "what was applied stays");
-    assert_eq!(design.stage.east.applies("/later"), 0);
+    assert_eq!(design.testbed.east.applies("/later"), 0);
 }
 
 /// Changed objects are as before, including the fields and the ownership of others; created ones
@@ -164,8 +164,8 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
         "data": {"theirs": "1"},
     });
     design
-        .stage
-        .apply_as("somebody", &design.stage.path("v1/configmaps", "changed"), &theirs)
+        .testbed
+        .apply_as("somebody", &design.testbed.path("v1/configmaps", "changed"), &theirs)
         .await;
     let before =
         [design.state("base").await, design.state("changed").await, design.state("same").await];
@@ -198,7 +198,7 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
         [design.state("base").await, design.state("changed").await, design.state("same").await];
     assert_eq!(now, before);
     assert!(design.object("created").await.is_none());
-    let written = writes(&design.stage.east.seen());
+    let written = writes(&design.testbed.east.seen());
     let wanted = [(Method::PATCH, "base"), (Method::PATCH, "changed"), (Method::DELETE, "created")];
     let wanted = wanted.map(|(method, name)| (method, name.to_owned()));
     assert_eq!(
@@ -216,14 +216,14 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
             "{target:?}"
         );
     }
-    assert_eq!(writes(&design.stage.east.seen()), []);
+    assert_eq!(writes(&design.testbed.east.seen()), []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failure_on_one_cluster_reverts_both() {
     let design = Design::in_memory(&[]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    design.stage.west.add(Rule::patch("/configmaps/b", Fault::Respond(refusal)));
+    design.testbed.west.add(Rule::patch("/configmaps/b", Fault::Respond(refusal)));
     let draft = design.on(&["east", "west"]).apply("a", &[], &design.map("a", "1")).apply(
         "b",
         &["a"],
@@ -245,9 +245,11 @@ async fn failure_on_one_cluster_reverts_both() {
         "{:?}",
         outcome.summary.rows
     );
-    for cluster in [&design.stage.east, &design.stage.west] {
+    for cluster in [&design.testbed.east, &design.testbed.west] {
         for name in ["a", "b"] {
-            assert!(cluster.api().read(&design.stage.path("v1/configmaps", name)).await.is_none());
+            assert!(
+                cluster.api().read(&design.testbed.path("v1/configmaps", name)).await.is_none()
+            );
         }
     }
 }
@@ -267,19 +269,19 @@ async fn what_somebody_has_changed_since_stays_and_is_reported() {
     };
     design.run(&version("1")).await;
     let gate = Gate::shut();
-    design.stage.east.add(Rule::patch("/wrong", Fault::Hold(gate.clone())));
+    design.testbed.east.add(Rule::patch("/wrong", Fault::Hold(gate.clone())));
     let second =
         rolled_back(version("2").apply("wrong", &["edited", "other"], &design.wrong("wrong")));
     let edit = async {
-        design.stage.east.wait_for(1, |seen| seen.is_apply_of("/wrong")).await.unwrap();
-        let path = design.stage.path("v1/configmaps", "edited");
+        design.testbed.east.wait_for(1, |seen| seen.is_apply_of("/wrong")).await.unwrap();
+        let path = design.testbed.path("v1/configmaps", "edited");
         let theirs = json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
             "metadata": {"name": "edited"},
             "data": {"key": "3"},
         });
-        design.stage.seize_as("somebody", &path, &theirs).await;
+        design.testbed.seize_as("somebody", &path, &theirs).await;
         gate.open();
     };
     let (outcome, ()) = tokio::join!(design.run(&second), edit);
@@ -314,8 +316,8 @@ async fn adopted_object_goes_back_to_its_owner() {
         "metadata": {"name": "map", "labels": {"team": "a"}},
         "data": {"key": "theirs", "more": "theirs"},
     });
-    let path = design.stage.path("v1/configmaps", "map");
-    design.stage.apply_as("somebody", &path, &theirs).await;
+    let path = design.testbed.path("v1/configmaps", "map");
+    design.testbed.apply_as("somebody", &path, &theirs).await;
     let before = design.state("map").await;
     let draft = design
         .on(&["east"])
@@ -334,16 +336,20 @@ async fn adopted_object_goes_back_to_its_owner() {
 async fn run_that_is_cancelled_is_not_rolled_back() {
     let design = Design::in_memory(&[]).await;
     let gate = Gate::shut();
-    design.stage.east.add(Rule::patch("/configmaps/b", Fault::Hold(gate.clone())));
+    design.testbed.east.add(Rule::patch("/configmaps/b", Fault::Hold(gate.clone())));
     let draft = design
         .on(&["east"])
         .apply("a", &[], &design.map("a", "1"))
         .apply("b", &["a"], &design.map("b", "1"))
         .apply("c", &["b"], &design.map("c", "1"));
     let draft = rolled_back(draft);
-    let mut execution =
-        design.stage.client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
-    design.stage.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/b")).await.unwrap();
+    let mut execution = design
+        .testbed
+        .client
+        .execute(draft.seal(), design.testbed.access_for(&draft))
+        .await
+        .unwrap();
+    design.testbed.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/b")).await.unwrap();
     execution.cancel("enough").await;
     let mut outcome = client::Outcome::default();
     while outcome.result("c").is_none() {
@@ -368,8 +374,8 @@ async fn run_that_is_cancelled_is_not_rolled_back() {
 async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     let design = Design::in_memory(&["--grace-period", "12s"]).await;
     let gate = Gate::shut();
-    design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
-    design.stage.east.add(Rule::delete("/configmaps/b", Fault::Ignore));
+    design.testbed.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
+    design.testbed.east.add(Rule::delete("/configmaps/b", Fault::Ignore));
     let draft = design
         .on(&["east"])
         .apply("a", &[], &design.map("a", "1"))
@@ -377,10 +383,14 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
         .apply("c", &["b"], &design.map("c", "1"))
         .apply("wrong", &["c"], &design.wrong("wrong"));
     let draft = rolled_back(draft);
-    let mut execution =
-        design.stage.client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
-    design.stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
-    design.stage.executor.shutdown().drain();
+    let mut execution = design
+        .testbed
+        .client
+        .execute(draft.seal(), design.testbed.access_for(&draft))
+        .await
+        .unwrap();
+    design.testbed.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
+    design.testbed.executor.shutdown().drain();
     tokio::time::sleep(Duration::from_secs(1)).await;
     gate.open();
     let mut outcome = client::Outcome::default();
@@ -392,7 +402,7 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     assert_eq!(reverted(&outcome, "b"), [(Outcome::Indeterminate, Change::Unspecified)]);
     assert_eq!(reverted(&outcome, "a"), [(Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.outcomes()["a"], Outcome::Succeeded);
-    within(design.stage.executor.drain()).await.unwrap();
+    within(design.testbed.executor.drain()).await.unwrap();
 }
 
 /// After `kill -9` in the middle of a rollback, the former plan gives the former state.
@@ -419,17 +429,17 @@ async fn rollback_that_is_killed_is_completed_by_the_former_plan() {
         .apply("wrong", &["d"], &design.wrong("wrong"));
     let second = rolled_back(second);
     let gate = Gate::shut();
-    design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())).times(1));
+    design.testbed.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())).times(1));
     let mut execution =
-        client.execute(second.seal(), design.stage.access_for(&second)).await.unwrap();
+        client.execute(second.seal(), design.testbed.access_for(&second)).await.unwrap();
     run_id(&mut execution).await;
-    design.stage.east.wait_for(2, |seen| seen.method == Method::DELETE).await.unwrap();
+    design.testbed.east.wait_for(2, |seen| seen.method == Method::DELETE).await.unwrap();
     program.process().kill();
     assert!(design.object("d").await.is_none(), "it was being rolled back");
 
     let mut outcome = None;
     eventually("the lock's term to be over", async || {
-        outcome = design.stage.try_run(&first, design.stage.access_for(&first)).await.ok();
+        outcome = design.testbed.try_run(&first, design.testbed.access_for(&first)).await.ok();
         outcome.is_some()
     })
     .await;

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use switchyard_tests::harness::{
     objects::{with, workload},
-    random::Dice,
+    random::Rng,
     seeds::seeds,
     team::Team,
     wait::eventually,
@@ -106,15 +106,15 @@ async fn set_field(team: &Team, field: Field, value: &Value) {
 /// Returns what is wrong after the history with this seed.
 async fn play(seed: u64) -> Vec<String> {
     let team = Team::new(&format!("third-party-{seed}")).await;
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut first = Version::new();
     let mut second = Version::new();
     for field in FIELDS {
-        let declared = dice.percent(65).then(|| value(field, 0));
-        let next = if dice.percent(65) {
+        let declared = rng.percent(65).then(|| value(field, 0));
+        let next = if rng.percent(65) {
             declared.clone()
         } else {
-            dice.percent(65).then(|| value(field, 1))
+            rng.percent(65).then(|| value(field, 1))
         };
         first.extend(declared.map(|value| (field, value)));
         second.extend(next.map(|value| (field, value)));
@@ -124,24 +124,24 @@ async fn play(seed: u64) -> Vec<String> {
     let objects = objects_of(&team, &second, "v2");
     let before = live_values(&team, &objects).await;
     let blocker = workload(&team.object("Deployment", "blocker"), "never", &[]);
-    let mut going = team
+    let mut running = team
         .start_with("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker])
         .await;
-    going.until("/web  main").await;
+    running.until("/web  main").await;
 
     let mut edits = Version::new();
     for field in FIELDS {
         // A field that both change is a conflict, except for the number of replicas.
-        if (field == REPLICAS || first.get(&field) == second.get(&field)) && dice.percent(50) {
-            let removes = field != REPLICAS && dice.percent(25);
-            let edit = if removes { Value::Null } else { value(field, 2 + dice.below(2)) };
+        if (field == REPLICAS || first.get(&field) == second.get(&field)) && rng.percent(50) {
+            let removes = field != REPLICAS && rng.percent(25);
+            let edit = if removes { Value::Null } else { value(field, 2 + rng.below(2)) };
             set_field(&team, field, &edit).await;
             edits.insert(field, edit);
         }
     }
     let left = live_values(&team, &objects).await;
-    going.interrupt();
-    let ran = going.end().await;
+    running.interrupt();
+    let output = running.end().await;
 
     let after = live_values(&team, &objects).await;
     let expected =
@@ -152,10 +152,10 @@ async fn play(seed: u64) -> Vec<String> {
             format!("seed {seed}: {} is {}, not {}", field.1, after[field], expected(field))
         })
         .collect();
-    if !ran.out.contains("cancelled, rolled back in")
+    if !output.out.contains("cancelled, rolled back in")
         || switchyard_tests::harness::objects::image(&team.live(web).await) != "v1"
     {
-        wrong.push(format!("seed {seed}: {}", ran.out));
+        wrong.push(format!("seed {seed}: {}", output.out));
     }
     wrong
 }

@@ -12,7 +12,7 @@ use switchyard_tests::{
         objects::{config_map_with, object, with},
         request::Request,
         services::Services,
-        wait::{LIMIT, RUNS_OUT, within},
+        wait::{LIMIT, SHORT_TIMEOUT, within},
     },
     plan::Draft,
 };
@@ -70,7 +70,8 @@ async fn stateful_set_whose_pod_stays_on_the_bad_revision_is_reported_as_not_rea
     atomic(&id, &[&web], LIMIT.as_secs()).run(Verdict::Succeeded).await;
     let next = with(&web, "spec template spec nodeSelector", json!({"has": "nothing"}));
 
-    let outcome = atomic(&id, &[&next], 2 * RUNS_OUT.unsigned_abs()).run(Verdict::Failed).await;
+    let outcome =
+        atomic(&id, &[&next], 2 * SHORT_TIMEOUT.unsigned_abs()).run(Verdict::Failed).await;
 
     let result = outcome.result("web").unwrap();
     let because = &row(&outcome, "web").because;

@@ -6,7 +6,7 @@ use switchyard_tests::{
     harness::{
         objects::{PVC, image, with, workload},
         team::Team,
-        wait::{RUNS_OUT, eventually},
+        wait::{SHORT_TIMEOUT, eventually},
     },
 };
 
@@ -16,15 +16,15 @@ async fn signal_rolls_an_atomic_run_back() {
     let web = team.object("Deployment", "web");
     let config = team.object("ConfigMap", "next");
     team.run_with("deploy --wait", &[&workload(&web, "v1", &[])]).await.ends(0, &[]);
-    let going = team
+    let running = team
         .start_with(
             "deploy --atomic --timeout 10m",
             &[&config, &workload(&web, "never", &[&config])],
         )
         .await;
     team.until_image(&web, "never").await;
-    going.interrupt();
-    going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
+    running.interrupt();
+    running.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
     assert_eq!(image(&team.live(&web).await), "v1");
     assert!(!team.api.has(&config).await);
     team.user.run("switchyard runs").await.ends(0, &[", rolled back", "succeeded"]);
@@ -39,12 +39,12 @@ async fn workload_that_cannot_be_reverted_keeps_what_it_mounts() {
     let claim = team.object(PVC, "data");
     team.run_with("deploy --wait", &[&workload(&web, "v1", &[])]).await.ends(0, &[]);
     let next = [&config, &claim, &workload(&web, "v2", &[&config, &claim]), &other];
-    let going = team.start_with("deploy --atomic --timeout 10m", &next).await;
+    let running = team.start_with("deploy --atomic --timeout 10m", &next).await;
     team.until_image(&web, "v2").await;
     eventually("the other object", async || team.api.has(&other).await).await;
     assert!(team.api.set_image(&web, "hotfix").await);
-    going.interrupt();
-    going.end().await.ends(130, &[", partly changed in", "changed during the run, and stays"]);
+    running.interrupt();
+    running.end().await.ends(130, &[", partly changed in", "changed during the run, and stays"]);
     assert!(
         team.api.has(&config).await && team.api.has(&claim).await && !team.api.has(&other).await
     );
@@ -59,7 +59,7 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     let run =
         first.ends(0, &[]).json().last().unwrap()["summary"]["runId"].as_str().unwrap().to_owned();
     let never = workload(&team.object("Deployment", "web"), "never", &[]);
-    let going = team.start_with("deploy --atomic --timeout 10m", &[&new, &never]).await;
+    let running = team.start_with("deploy --atomic --timeout 10m", &[&new, &never]).await;
     eventually("the workload that never starts", async || team.api.has(&never).await).await;
     let theirs = team.object("Widget", "theirs");
     team.api.restore(&theirs).await.unwrap();
@@ -70,8 +70,8 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     })
     .await;
 
-    going.interrupt();
-    going.end().await.ends(130, &["spec.backup", "partly changed"]);
+    running.interrupt();
+    running.end().await.ends(130, &["spec.backup", "partly changed"]);
     team.user
         .run(&format!("switchyard rollback --to {run} -y"))
         .await
@@ -108,11 +108,11 @@ async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
     let atomic = format!("deploy --atomic --timeout 10m --kubeconfig watched -n {}", team.id);
     team.run_with("deploy", &[&config("good"), &web("v1")]).await.ends(0, &[]);
 
-    let mut going = team.start_with(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
-    going.until("/web  main").await;
+    let mut running = team.start_with(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
+    running.until("/web  main").await;
     proxy.forget();
-    going.interrupt();
-    going.end().await.ends(130, &[", rolled back in"]);
+    running.interrupt();
+    running.end().await.ends(130, &[", rolled back in"]);
     let writes = proxy
         .seen()
         .into_iter()
@@ -123,11 +123,11 @@ async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
     names.dedup();
     assert_eq!(names, ["settings", "web", "blocker"]);
 
-    let mut going = team.start_with(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
-    going.until("/web  main").await;
+    let mut running = team.start_with(&atomic, &[&config("bad"), &web("v2"), &blocker]).await;
+    running.until("/web  main").await;
     assert!(team.api.set_image(&web(""), "hotfix").await);
-    going.interrupt();
-    going
+    running.interrupt();
+    running
         .end()
         .await
         .ends(130, &[", partly changed in", "web, which uses it, was not rolled back either"]);
@@ -142,11 +142,11 @@ async fn rollback_to_a_version_that_is_not_ready_says_so() {
     let web = workload(&team.object("Deployment", "web"), "never", &[]);
     team.run_with("deploy", &[&config("1"), &web]).await.ends(0, &[]);
 
-    let ran = team
-        .run_with(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &[&config("2"), &web])
+    let output = team
+        .run_with(&format!("deploy --atomic --timeout {SHORT_TIMEOUT}s"), &[&config("2"), &web])
         .await;
 
-    ran.ends(
+    output.ends(
         4,
         &[
             "web is not ready on cluster main after the rollback",
@@ -172,10 +172,11 @@ async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
     }
 
     for _ in 0..2 {
-        let ran = team.run_with(&format!("rollback --timeout {RUNS_OUT}s"), &[]).await;
-        ran.ends(4, &["has not completed after", "may still be running"])
+        let output = team.run_with(&format!("rollback --timeout {SHORT_TIMEOUT}s"), &[]).await;
+        output
+            .ends(4, &["has not completed after", "may still be running"])
             .notes(&["going back to revision 2"]);
-        assert!(!ran.out.contains("2 attempts"), "{}", ran.out);
+        assert!(!output.out.contains("2 attempts"), "{}", output.out);
     }
     team.run_with("rollback --no-hooks", &[]).await.ends(0, &[]);
 

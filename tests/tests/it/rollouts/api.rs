@@ -14,7 +14,7 @@ use switchyard_tests::{
         manifests::config_map,
         metrics,
         repository::examples,
-        rollouts::{CLUSTERS, Site, fleet, web},
+        rollouts::{CLUSTERS, RolloutFixture, fleet, web},
         wait::{LIMIT, within},
     },
     programs::{Preparation, Program, Running},
@@ -24,24 +24,24 @@ use switchyard_tests::{
 
 const ALL_AT_ONCE: &str = "{clusters: [{name: '*'}], stages: [{name: all, soak: 1s}]}";
 
-pub(super) fn reaching(site: &Site, executor: Preparation) -> Preparation {
-    executor.arg("--kubeconfig").arg(site.user.folder.path().join(".kube/config"))
+pub(super) fn reaching(fixture: &RolloutFixture, executor: Preparation) -> Preparation {
+    executor.arg("--kubeconfig").arg(fixture.user.folder.path().join(".kube/config"))
 }
 
 pub(super) async fn plan(
     client: &Client,
-    site: &Site,
+    fixture: &RolloutFixture,
     manifests: String,
     fleet: &str,
 ) -> Vec<Part> {
     let options = v1::RunOptions {
-        default_namespace: site.name.into(),
+        default_namespace: fixture.name.into(),
         prune: v1::Prune::Delete.into(),
         history_max: 5,
         ..Default::default()
     };
     let request = v1::PlanRequest {
-        name: site.name.into(),
+        name: fixture.name.into(),
         options: Some(options),
         ..client::deploy(manifests, &CLUSTERS)
     };
@@ -49,9 +49,12 @@ pub(super) async fn plan(
 }
 
 /// Starts a planner, and the executor with a SQLite file.
-pub(super) async fn serve(site: &Site, executor: Preparation) -> (Client, Running, Running) {
-    let executor = reaching(site, executor)
-        .arg(format!("--store=sqlite://{}/server.db", site.user.folder.path().display()));
+pub(super) async fn serve(
+    fixture: &RolloutFixture,
+    executor: Preparation,
+) -> (Client, Running, Running) {
+    let executor = reaching(fixture, executor)
+        .arg(format!("--store=sqlite://{}/server.db", fixture.user.folder.path().display()));
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = executor.start_serving().await.unwrap();
     (Client::connect(&planner.url(), &executor.url()).await.unwrap(), planner, executor)
@@ -59,10 +62,11 @@ pub(super) async fn serve(site: &Site, executor: Preparation) -> (Client, Runnin
 
 #[tokio::test]
 async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
-    let site = Site::scripted("requests").await;
-    let (client, planner, executor) = serve(&site, Program::Executor.prepare()).await;
+    let fixture = RolloutFixture::scripted("requests").await;
+    let (client, planner, executor) = serve(&fixture, Program::Executor.prepare()).await;
     let good =
-        plan(&client, &site, config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
+        plan(&client, &fixture, config_map("one", "1"), &fleet(["approval: true", "", ""], ""))
+            .await;
     let changed = |change: fn(&mut v1::Strategy)| {
         let mut parts = good.clone();
         let Part::Strategy(strategy) = &mut parts[0] else { panic!("the strategy comes first") };
@@ -110,13 +114,13 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
         tonic_prost::ProstCodec::<_, v1::StartRolloutResponse>::default(),
     );
     assert_eq!(reason_and_message(&sent.await.unwrap_err()).0, "PLAN_TOO_NEW");
-    let bare = reaching(&site, Program::Executor.prepare()).start().await.unwrap();
+    let bare = reaching(&fixture, Program::Executor.prepare()).start().await.unwrap();
     let refusal =
         Rollout::start(&Client::connect(&planner.url(), &bare.url()).await.unwrap(), good.clone())
             .await
             .unwrap_err();
     assert!(refusal.message().contains("--store"), "{refusal}");
-    assert!(site.proxies.iter().all(|proxy| proxy.seen().is_empty()));
+    assert!(fixture.proxies.iter().all(|proxy| proxy.seen().is_empty()));
 
     let start = async |parts| {
         Rollout::start(
@@ -152,21 +156,21 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn runs_wait_for_a_place_and_are_counted_and_traced() {
-    let site = Site::scripted("places").await;
+    let fixture = RolloutFixture::scripted("places").await;
     let collector = Collector::start().await.unwrap();
     let executor = Program::Executor
         .prepare()
         .arg("--max-runs=1")
         .arg("--metrics-listen=127.0.0.1:0")
         .traced(&collector.otlp_url());
-    let (client, _planner, executor) = serve(&site, executor).await;
+    let (client, _planner, executor) = serve(&fixture, executor).await;
     let mut rollout =
-        Rollout::start(&client, plan(&client, &site, config_map("one", "1"), ALL_AT_ONCE).await)
+        Rollout::start(&client, plan(&client, &fixture, config_map("one", "1"), ALL_AT_ONCE).await)
             .await
             .unwrap();
     let v1::GetRolloutResponse { rollout: info, stages, .. } =
         within(rollout.rest()).await.unwrap();
-    assert_eq!(site.contents().await, ["one=1"; 3]);
+    assert_eq!(fixture.contents().await, ["one=1"; 3]);
 
     let counts = metrics::scrape(&executor).await.replace(",otel_scope_name=\"switchyard\"", "");
     for wanted in [
@@ -198,11 +202,11 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
-    let site = Site::scripted("abort").await;
+    let fixture = RolloutFixture::scripted("abort").await;
     let (client, _planner, executor) =
-        serve(&site, Program::Executor.prepare().arg("--max-runs=1")).await;
+        serve(&fixture, Program::Executor.prepare().arg("--max-runs=1")).await;
     let mut rollout =
-        Rollout::start(&client, plan(&client, &site, web("fails"), ALL_AT_ONCE).await)
+        Rollout::start(&client, plan(&client, &fixture, web("fails"), ALL_AT_ONCE).await)
             .await
             .unwrap();
     assert!(
@@ -213,7 +217,8 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
         .await
         .unwrap()
     );
-    site.rollout(&format!("abort --yes --reason wrong --executor {}", executor.url()))
+    fixture
+        .rollout(&format!("abort --yes --reason wrong --executor {}", executor.url()))
         .await
         .ends(0, &["aborted: wrong"]);
     let end = rollout.rest().await.unwrap();
@@ -230,7 +235,7 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
         .map(|state| (state, false))
     );
     assert_eq!(
-        (site.contents().await.concat(), site.writes(1), site.writes(2)),
+        (fixture.contents().await.concat(), fixture.writes(1), fixture.writes(2)),
         (String::new(), 0, 0)
     );
 }
@@ -238,10 +243,10 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_from_a_backup_waits_for_a_person() {
-    let site = Site::scripted("restored").await;
-    let (client, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
+    let fixture = RolloutFixture::scripted("restored").await;
+    let (client, _planner, executor) = serve(&fixture, Program::Executor.prepare()).await;
     let parts =
-        plan(&client, &site, config_map("one", "1"), &fleet(["soak: 10m", "", ""], "")).await;
+        plan(&client, &fixture, config_map("one", "1"), &fleet(["soak: 10m", "", ""], "")).await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
     assert!(
         within(rollout.until(|response| matches!(
@@ -254,43 +259,54 @@ async fn rollout_from_a_backup_waits_for_a_person() {
     assert!(executor.stop().await.0.success());
     let now = prost_types::Timestamp::from(std::time::SystemTime::now());
     let (_, _planner, executor) =
-        serve(&site, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
-    site.rollout(&format!("watch --executor {}", executor.url()))
+        serve(&fixture, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
+    fixture
+        .rollout(&format!("watch --executor {}", executor.url()))
         .await
         .ends(6, &["restored from a backup", "1 deployed a"]);
-    site.rollout(&format!("abort --yes --executor {}", executor.url()))
+    fixture
+        .rollout(&format!("abort --yes --executor {}", executor.url()))
         .await
         .ends(0, &["1 rolled back a"]);
-    assert_eq!(site.contents().await, [""; 3]);
+    assert_eq!(fixture.contents().await, [""; 3]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn repeated_deploy_joins_on_a_server_but_resumes_no_rollout_from_a_backup() {
-    let site = Site::scripted("joined-backup").await;
-    let (_, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
-    let line = site.line(&config_map("one", "1"), &fleet(["soak: 10m", "", ""], ""));
+    let fixture = RolloutFixture::scripted("joined-backup").await;
+    let (_, _planner, executor) = serve(&fixture, Program::Executor.prepare()).await;
+    let line = fixture.line(&config_map("one", "1"), &fleet(["soak: 10m", "", ""], ""));
     let line = |executor: &Running| format!("{line} --yes --executor {}", executor.url());
     for wanted in ["a soaking", "joins it"] {
-        let mut going = site.user.start(&line(&executor)).await;
-        going.until(wanted).await;
-        going.until("a soaking").await;
-        going.interrupt();
-        let ran = going.end().await;
-        assert!(!ran.ends(130, &["paused: interrupted"]).out.contains("stays open"), "{}", ran.out);
+        let mut running = fixture.user.start(&line(&executor)).await;
+        running.until(wanted).await;
+        running.until("a soaking").await;
+        running.interrupt();
+        let output = running.end().await;
+        assert!(
+            !output.ends(130, &["paused: interrupted"]).out.contains("stays open"),
+            "{}",
+            output.out
+        );
     }
     assert!(executor.stop().await.0.success());
     let now = prost_types::Timestamp::from(std::time::SystemTime::now());
     let (_, _planner, executor) =
-        serve(&site, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
-    site.user.run(&line(&executor)).await.ends(6, &["restored from a backup"]).notes(&["joins it"]);
+        serve(&fixture, Program::Executor.prepare().arg(format!("--restored-at={now}"))).await;
+    fixture
+        .user
+        .run(&line(&executor))
+        .await
+        .ends(6, &["restored from a backup"])
+        .notes(&["joins it"]);
 }
 
 #[tokio::test]
 async fn example_for_grpcurl_works() {
-    let site = Site::scripted("grpcurl").await;
-    let (_, planner, executor) = serve(&site, Program::Executor.prepare()).await;
-    site.user.install(Tool::Grpcurl, "grpcurl").await;
+    let fixture = RolloutFixture::scripted("grpcurl").await;
+    let (_, planner, executor) = serve(&fixture, Program::Executor.prepare()).await;
+    fixture.user.install(Tool::Grpcurl, "grpcurl").await;
     let request = serde_json::json!({
         "design": {"document": config_map("one", "1")},
         "name": "grpcurl",
@@ -303,14 +319,15 @@ async fn example_for_grpcurl_works() {
             },
         },
     });
-    site.user.write("request.json", &request.to_string());
+    fixture.user.write("request.json", &request.to_string());
     let line = examples("docs/services/rollouts.md", "sh").pop().unwrap();
     let line = line
         .replace("localhost:7001", &planner.address().to_string())
         .replace("localhost:7002", &executor.address().to_string());
-    site.user.run(&line).await.ends(0, &["ROLLOUT_STATE_CHECKING"]);
-    site.rollout(&format!("watch --executor {}", executor.url()))
+    fixture.user.run(&line).await.ends(0, &["ROLLOUT_STATE_CHECKING"]);
+    fixture
+        .rollout(&format!("watch --executor {}", executor.url()))
         .await
         .ends(0, &["all passed (1 at once)"]);
-    assert_eq!(site.contents().await, ["one=1"; 3]);
+    assert_eq!(fixture.contents().await, ["one=1"; 3]);
 }

@@ -5,8 +5,8 @@ use switchyard_tests::{
     fleet::KeyFile,
     harness::{
         repository::examples,
-        rollouts::{Site, fleet, kubeconfig},
-        user::{Ran, User},
+        rollouts::{RolloutFixture, fleet, kubeconfig},
+        user::{CommandOutput, User},
     },
     sandbox::{Kubeconfig, Postgres},
 };
@@ -15,7 +15,7 @@ use super::{FIRST, SECOND, SECOND_UNPRUNED, version};
 
 /// What all jobs of a pipeline have in common.
 struct Pipeline {
-    site: Site,
+    fixture: RolloutFixture,
     kubeconfig: String,
     key: String,
     /// The URL of its database; without one, the store is a folder.
@@ -31,9 +31,9 @@ struct Scripts {
 }
 
 impl Pipeline {
-    async fn new(site: Site, kubeconfig: String, database: Option<String>) -> Self {
+    async fn new(fixture: RolloutFixture, kubeconfig: String, database: Option<String>) -> Self {
         let key = std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap();
-        let pipeline = Self { site, kubeconfig, key, database };
+        let pipeline = Self { fixture, kubeconfig, key, database };
         let install =
             "switchyard deploy --name web -n shop -f manifests/ --context a,b,c --wait --yes";
         pipeline.machine("1", "").run(&pipeline.named(install)).await.ends(0, &[]);
@@ -41,7 +41,9 @@ impl Pipeline {
     }
 
     fn named(&self, script: &str) -> String {
-        script.replace(" web ", &format!(" {} ", self.site.name)).replace("shop", self.site.name)
+        script
+            .replace(" web ", &format!(" {} ", self.fixture.name))
+            .replace("shop", self.fixture.name)
     }
 
     fn scripts(&self) -> Scripts {
@@ -68,29 +70,30 @@ impl Pipeline {
         machine
     }
 
-    async fn job(&self, machine: &User, script: &str) -> Ran {
-        let ran = machine.run(&format!("{}{script}", self.scripts().start)).await;
+    async fn job(&self, machine: &User, script: &str) -> CommandOutput {
+        let output = machine.run(&format!("{}{script}", self.scripts().start)).await;
         assert!(
-            !format!("{ran:?}").contains(Postgres::PASSWORD)
-                && !format!("{ran:?}").contains(self.key.trim())
+            !format!("{output:?}").contains(Postgres::PASSWORD)
+                && !format!("{output:?}").contains(self.key.trim())
         );
-        ran
+        output
     }
 
-    async fn approve(&self, machine: &User, digest: &str) -> Ran {
+    async fn approve(&self, machine: &User, digest: &str) -> CommandOutput {
         self.job(machine, &format!("DIGEST={digest}{}", self.scripts().approve)).await
     }
 }
 
 /// Grants the rights of the manual on each cluster, and returns a kubeconfig that has only them.
-async fn grant_rights(site: &Site) -> String {
-    let rights = examples("docs/reference/rights.md", "yaml").concat().replace("shop", site.name);
-    site.user.write("rights.yaml", &rights);
+async fn grant_rights(fixture: &RolloutFixture) -> String {
+    let rights =
+        examples("docs/reference/rights.md", "yaml").concat().replace("shop", fixture.name);
+    fixture.user.write("rights.yaml", &rights);
 
     let mut kubeconfig = Kubeconfig::new();
-    for cluster in site.real_clusters() {
-        site.kubectl(cluster.name(), "apply -f rights.yaml").await;
-        let token = site.kubectl(cluster.name(), "create token ci").await;
+    for cluster in fixture.real_clusters() {
+        fixture.kubectl(cluster.name(), "apply -f rights.yaml").await;
+        let token = fixture.kubectl(cluster.name(), "create token ci").await;
         kubeconfig = kubeconfig.merge(cluster.kubeconfig_with_token(token.trim()));
     }
     kubeconfig.to_string()
@@ -105,17 +108,17 @@ async fn restore(machine: &User, earlier: &User) {
 }
 
 #[track_caller]
-fn digest_in(ran: &Ran) -> &str {
-    assert!(!format!("{ran:?}").contains("warning"), "{ran:?}");
-    ran.ends(0, &["awaiting approval", "--digest"]).out.split_whitespace().last().unwrap()
+fn digest_in(output: &CommandOutput) -> &str {
+    assert!(!format!("{output:?}").contains("warning"), "{output:?}");
+    output.ends(0, &["awaiting approval", "--digest"]).out.split_whitespace().last().unwrap()
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
-    let site = Site::new("ci-folder").await;
-    let access = grant_rights(&site).await;
-    let pipeline = Pipeline::new(site, access, None).await;
+    let fixture = RolloutFixture::new("ci-folder").await;
+    let access = grant_rights(&fixture).await;
+    let pipeline = Pipeline::new(fixture, access, None).await;
     let deploy = pipeline.scripts().deploy;
     let machine = || pipeline.machine("2", "soak: 1s");
 
@@ -127,12 +130,12 @@ async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
 
     let first = machine();
     let started = pipeline.job(&first, &deploy).await;
-    assert_eq!(pipeline.site.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
+    assert_eq!(pipeline.fixture.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
     let second = machine();
     restore(&second, &first).await;
     let approved = pipeline.approve(&second, digest_in(&started)).await;
     assert!(!approved.ends(0, &["succeeded"]).err.contains("must survive"), "{}", approved.err);
-    assert_eq!(pipeline.site.contents().await, [SECOND; 3]);
+    assert_eq!(pipeline.fixture.contents().await, [SECOND; 3]);
 
     let with_old_copy = machine();
     restore(&with_old_copy, &first).await;
@@ -140,16 +143,16 @@ async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
         .approve(&with_old_copy, digest_in(&started))
         .await
         .ends(1, &["unknown", "old copy", "paused"]);
-    assert_eq!(pipeline.site.contents().await, [SECOND; 3]);
+    assert_eq!(pipeline.fixture.contents().await, [SECOND; 3]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let site = Site::scripted("ci-database").await;
-    let access = kubeconfig(&site.proxies);
-    let pipeline = Pipeline::new(site, access, Some(postgres.database().await.unwrap())).await;
+    let fixture = RolloutFixture::scripted("ci-database").await;
+    let access = kubeconfig(&fixture.proxies);
+    let pipeline = Pipeline::new(fixture, access, Some(postgres.database().await.unwrap())).await;
     let Scripts { start, deploy, .. } = pipeline.scripts();
     let machine = |number| pipeline.machine(number, "soak: 8s");
     let begin = async |machine: &User| {
@@ -158,9 +161,9 @@ async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated()
         let short_claims =
             "export SWITCHYARD_TEST_LEASE_HELD_FOR=6 SWITCHYARD_TEST_LEASE_RENEWAL=1";
         machine.write("job.sh", &format!("{start}{short_claims}\nexec {command}"));
-        let mut going = machine.start("sh job.sh").await;
-        going.until("a soaking").await;
-        going
+        let mut running = machine.start("sh job.sh").await;
+        running.until("a soaking").await;
+        running
     };
 
     let first = machine("2");
@@ -177,9 +180,9 @@ async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated()
         .await
         .ends(1, &[])
         .notes(&["was started with other input"]);
-    assert_eq!(pipeline.site.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
+    assert_eq!(pipeline.fixture.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
     pipeline.approve(&machine("2"), digest_in(&repeated)).await.ends(0, &["succeeded"]);
-    assert_eq!(pipeline.site.contents().await, [SECOND; 3]);
+    assert_eq!(pipeline.fixture.contents().await, [SECOND; 3]);
     assert_eq!(
         pipeline.job(&machine("2"), "switchyard rollout list -o json").await.json().len(),
         1

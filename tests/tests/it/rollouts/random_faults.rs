@@ -13,8 +13,8 @@ use switchyard_tests::{
     harness::{
         control_planes::heavy,
         manifests::config_map,
-        random::Dice,
-        rollouts::{Site, fleet},
+        random::Rng,
+        rollouts::{RolloutFixture, fleet},
         seeds::seed,
         wait::{LIMIT, eventually, within},
     },
@@ -28,16 +28,16 @@ use super::{FAILS_LAST, FIRST, SECOND, api, hook, version};
 /// Disturbs each phase of one rollout, which fails in its last stage if the seed is even.
 async fn disturb(name: &'static str, seed: u64) {
     let _turn = heavy().await;
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let fails = seed.is_multiple_of(2);
     let Some(mut postgres) = Postgres::start().await.unwrap() else { return };
     postgres.make_durable().await.unwrap();
-    let site = Site::new(name).await;
+    let fixture = RolloutFixture::new(name).await;
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
-    site.deploy(&version("1"), "--context a,c").await.ends(0, &[]);
+    fixture.deploy(&version("1"), "--context a,c").await.ends(0, &[]);
     let mut executors =
-        Fleet::start(3, api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6)))
+        Fleet::start(3, api::reaching(&fixture, fleet::with_term(fleet::executor(&url, &key), 6)))
             .await
             .unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
@@ -45,7 +45,7 @@ async fn disturb(name: &'static str, seed: u64) {
     let stages = fleet(["soak: 3s", "approval: true", ""], if fails { FAILS_LAST } else { "" });
     let parts = api::plan(
         &client,
-        &site,
+        &fixture,
         version("2") + &hook("check", "post-install,post-upgrade"),
         &stages,
     )
@@ -53,7 +53,7 @@ async fn disturb(name: &'static str, seed: u64) {
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
 
     let last = if fails { RolloutClusterState::RollingBack } else { RolloutClusterState::Pruning };
-    let restart = dice.below(5);
+    let restart = rng.below(5);
     for (turn, moment) in [
         Some(RolloutClusterState::Deploying),
         Some(RolloutClusterState::Soaking),
@@ -76,14 +76,14 @@ async fn disturb(name: &'static str, seed: u64) {
             "seed {seed}: no {moment:?} in {:#?}",
             rollout.events
         );
-        tokio::time::sleep(Duration::from_millis(dice.below(600) as u64)).await;
+        tokio::time::sleep(Duration::from_millis(rng.below(600) as u64)).await;
         // Which of them has the task is not known here.
         (0..3).for_each(|index| executors.kill(index));
         for index in 0..3 {
             executors.restart(index).await.unwrap();
         }
         if turn == restart {
-            tokio::time::sleep(Duration::from_millis(dice.below(8_000) as u64)).await;
+            tokio::time::sleep(Duration::from_millis(rng.below(8_000) as u64)).await;
             postgres.restart().await.unwrap();
         }
         if let Some(Event::Stage(stage)) = &rollout.events.last().unwrap().event {
@@ -122,7 +122,7 @@ async fn disturb(name: &'static str, seed: u64) {
         }
     };
     assert_eq!(found, wanted, "seed {seed}: {end:#?}");
-    assert_eq!(site.contents().await, contents, "seed {seed}");
+    assert_eq!(fixture.contents().await, contents, "seed {seed}");
     let all = client
         .rollouts()
         .watch_rollout(v1::WatchRolloutRequest {
@@ -141,17 +141,18 @@ async fn disturb(name: &'static str, seed: u64) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let site = Site::scripted("woken").await;
+    let fixture = RolloutFixture::scripted("woken").await;
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
-    let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
+    let executor = api::reaching(&fixture, fleet::with_term(fleet::executor(&url, &key), 6));
     let collector = Collector::start().await.unwrap();
     let executor = executor.traced(&collector.otlp_url());
     let mut former = Fleet::start(1, executor.clone()).await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &former.url()).await.unwrap();
     let parts =
-        api::plan(&client, &site, config_map("one", "1"), &fleet(["soak: 5s", "", ""], "")).await;
+        api::plan(&client, &fixture, config_map("one", "1"), &fleet(["soak: 5s", "", ""], ""))
+            .await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
     let soaks = |event: &v1::WatchRolloutResponse| {
         matches!(
@@ -164,20 +165,20 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
 
     let successor = executor.start_serving().await.unwrap();
     let watch = format!("watch --executor {}", successor.url());
-    let before = site
+    let before = fixture
         .rollout(&format!("{watch} -o json"))
         .await
         .ends(0, &["ROLLOUT_STATE_SUCCEEDED"])
         .out
         .clone();
     // Its next check would fail the cluster, and roll it back.
-    site.proxies[0].api().remove("/api/v1/namespaces/woken/configmaps/one").await;
-    site.proxies[0].forget();
+    fixture.proxies[0].api().remove("/api/v1/namespaces/woken/configmaps/one").await;
+    fixture.proxies[0].forget();
     former.resume(0);
     assert!(!within(rollout.until(|_| false)).await.unwrap());
     assert!(former.drain(0).await.unwrap().success());
-    assert_eq!(site.rollout(&format!("{watch} -o json")).await.out, before);
-    assert_eq!(site.proxies[0].count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
+    assert_eq!(fixture.rollout(&format!("{watch} -o json")).await.out, before);
+    assert_eq!(fixture.proxies[0].count(|seen| seen.is_write() && !seen.is_about_a_lock()), 0);
 
     // The soak has one span, which covers the work of both executors.
     let request = v1::GetRolloutRequest { rollout_id: rollout.id.clone() };

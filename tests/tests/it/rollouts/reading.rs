@@ -7,7 +7,7 @@ use switchyard_tests::{
     client::{self, Client},
     harness::{
         manifests::config_map,
-        rollouts::{CLUSTERS, Site},
+        rollouts::{CLUSTERS, RolloutFixture},
         wait::within,
     },
     programs::Program,
@@ -22,13 +22,13 @@ const WITH_APPROVAL: &str = "{clusters: [{name: '*'}], stages: [{name: all, appr
 /// Starts a rollout that has the label `team`, and waits until it asks for an approval.
 async fn waiting(
     client: &Client,
-    site: &Site,
+    fixture: &RolloutFixture,
     name: &str,
     clusters: &[&str],
     team: &str,
 ) -> (Rollout, v1::GetRolloutResponse) {
     let options = v1::RunOptions {
-        default_namespace: site.name.into(),
+        default_namespace: fixture.name.into(),
         report_diff: true,
         ..Default::default()
     };
@@ -57,11 +57,11 @@ async fn diffs(
 
 #[tokio::test]
 async fn rollouts_are_listed_by_state_label_and_cluster_and_in_pages() {
-    let site = Site::scripted("listed").await;
-    let (client, _planner, _executor) = serve(&site, Program::Executor.prepare()).await;
-    waiting(&client, &site, "one", &["a"], "web").await;
-    let (mut aborted, _) = waiting(&client, &site, "two", &["a", "b"], "db").await;
-    waiting(&client, &site, "three", &["b"], "web").await;
+    let fixture = RolloutFixture::scripted("listed").await;
+    let (client, _planner, _executor) = serve(&fixture, Program::Executor.prepare()).await;
+    waiting(&client, &fixture, "one", &["a"], "web").await;
+    let (mut aborted, _) = waiting(&client, &fixture, "two", &["a", "b"], "db").await;
+    waiting(&client, &fixture, "three", &["b"], "web").await;
     let abort = v1::AbortRolloutRequest { rollout_id: aborted.id.clone(), ..Default::default() };
     client.rollouts().abort_rollout(abort).await.unwrap();
     within(aborted.rest()).await.unwrap();
@@ -104,10 +104,10 @@ async fn rollouts_are_listed_by_state_label_and_cluster_and_in_pages() {
 
 #[tokio::test]
 async fn stage_has_each_diff_once_with_the_digest_that_approves_it() {
-    let site = Site::scripted("diffs").await;
-    let (client, _planner, _executor) = serve(&site, Program::Executor.prepare()).await;
-    site.deploy(&config_map("diffs", "old"), "--context b").await.ends(0, &[]);
-    let (mut rollout, state) = waiting(&client, &site, "diffs", &CLUSTERS, "web").await;
+    let fixture = RolloutFixture::scripted("diffs").await;
+    let (client, _planner, _executor) = serve(&fixture, Program::Executor.prepare()).await;
+    fixture.deploy(&config_map("diffs", "old"), "--context b").await.ends(0, &[]);
+    let (mut rollout, state) = waiting(&client, &fixture, "diffs", &CLUSTERS, "web").await;
 
     let mut wanted = Vec::new();
     for (first, clusters) in [(0, &["a", "c"][..]), (1, &["b"])] {
@@ -134,6 +134,6 @@ async fn stage_has_each_diff_once_with_the_digest_that_approves_it() {
     let approval = v1::ApproveRolloutRequest { rollout_id: rollout.id.clone(), digest };
     client.rollouts().approve_rollout(approval).await.unwrap();
     within(rollout.rest()).await.unwrap();
-    assert_eq!(site.contents().await, ["diffs=new"; 3]);
+    assert_eq!(fixture.contents().await, ["diffs=new"; 3]);
     assert_eq!(diffs(&client, &rollout, "all").await.unwrap()[0].digest, "");
 }

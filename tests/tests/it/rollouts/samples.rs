@@ -15,8 +15,8 @@ use switchyard_tests::{
     harness::{
         manifests::config_map,
         repository::examples,
-        rollouts::{Site, fleet},
-        user::Ran,
+        rollouts::{RolloutFixture, fleet},
+        user::CommandOutput,
         wait::within,
     },
     prerequisites::Prerequisite,
@@ -59,12 +59,12 @@ async fn sample_from_before_the_change_is_not_judged() {
     within(scrapes.wait_for(|count| *count >= 3)).await.unwrap();
 
     let roll_out = async |name: &'static str, query: &str, timeout: &str| {
-        let site = Site::scripted(name).await;
+        let fixture = RolloutFixture::scripted(name).await;
         let check = format!("checks: [{{name: queue, query: '{query}', max: 1}}]");
         let stages =
             fleet([&check, "", ""], &format!("prometheus: {{url: '{}'}}", prometheus.url()));
-        let line = site.line(&config_map("one", "1"), &stages).replace("2m", timeout);
-        site.user.run(&format!("{line} --yes")).await
+        let line = fixture.line(&config_map("one", "1"), &stages).replace("2m", timeout);
+        fixture.user.run(&format!("{line} --yes")).await
     };
     let (mixed, stalled, new) = tokio::join!(
         roll_out("mixed", "max(queue)", "5s"),
@@ -82,12 +82,16 @@ async fn sample_from_before_the_change_is_not_judged() {
 /// Rolls the version `2` out with the example of the manual, in which only the address of
 /// Prometheus and the soak are replaced. Returns what the command has said, and what the clusters
 /// have.
-async fn roll_out_as_printed(name: &'static str, code: u16, soak: &str) -> (Ran, Vec<String>) {
-    let site = Site::scripted(name).await;
-    site.deploy(&config_map("one", "1"), "--context a,b,c").await.ends(0, &[]);
+async fn roll_out_as_printed(
+    name: &'static str,
+    code: u16,
+    soak: &str,
+) -> (CommandOutput, Vec<String>) {
+    let fixture = RolloutFixture::scripted(name).await;
+    fixture.deploy(&config_map("one", "1"), "--context a,b,c").await.ends(0, &[]);
 
     // As with client libraries, the series of a status begins with its first response.
-    let canary = site.proxies[0].scripted().clone();
+    let canary = fixture.proxies[0].scripted().clone();
     let path = format!("/api/v1/namespaces/{name}/configmaps/one");
     let counts = Mutex::new(BTreeMap::<u16, u64>::new());
     let (address, mut scrapes) = target(move || {
@@ -111,7 +115,7 @@ async fn roll_out_as_printed(name: &'static str, code: u16, soak: &str) -> (Ran,
         prometheus.url(),
         stages.replace("soak: 10m", soak)
     );
-    (site.roll_out(&config_map("one", "2"), &stages).await, site.contents().await)
+    (fixture.roll_out(&config_map("one", "2"), &stages).await, fixture.contents().await)
 }
 
 #[tokio::test]

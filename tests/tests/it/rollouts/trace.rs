@@ -8,7 +8,7 @@ use switchyard_tests::{
     client::{self, Client},
     fault::{Canned, Fault, Rule},
     harness::{
-        rollouts::{Site, web},
+        rollouts::{RolloutFixture, web},
         wait::{LIMIT, within},
     },
     programs::Program,
@@ -32,15 +32,15 @@ stages:
 ";
 
 /// Starts a rollout whose check fails on west, with a series that quotes a Secret.
-async fn start(client: &Client, site: &Site) -> Rollout {
+async fn start(client: &Client, fixture: &RolloutFixture) -> Rollout {
     let respond = |labels, value| {
         let result = json!([{"metric": labels, "value": [1, value]}]);
         let body = json!({"status": "success", "data": {"resultType": "vector", "result": result}});
         Rule::get("/proxy/api/v1/query", Fault::Respond(Canned::status(200).json(&body)))
     };
     // West has a dry run at the start, and one on either side of the approval.
-    site.proxies[1].add(respond(json!({}), "0").times(3));
-    site.proxies[1].add(respond(json!({"key": PASSWORD}), "0.23"));
+    fixture.proxies[1].add(respond(json!({}), "0").times(3));
+    fixture.proxies[1].add(respond(json!({"key": PASSWORD}), "0.23"));
 
     let secret = json!({
         "apiVersion": "v1",
@@ -49,8 +49,11 @@ async fn start(client: &Client, site: &Site) -> Rollout {
         "stringData": {"password": PASSWORD},
     });
     let request = v1::PlanRequest {
-        name: site.name.into(),
-        options: Some(v1::RunOptions { default_namespace: site.name.into(), ..Default::default() }),
+        name: fixture.name.into(),
+        options: Some(v1::RunOptions {
+            default_namespace: fixture.name.into(),
+            ..Default::default()
+        }),
         ..client::deploy(format!("{secret}\n{}", web("2")), &["east", "west"])
     };
     let mut parts = rollout::plan(client, request, FLEET).await.unwrap();
@@ -77,20 +80,20 @@ fn nanos(time: Option<prost_types::Timestamp>) -> u64 {
 
 #[tokio::test]
 async fn trace_shows_stages_approval_and_the_failed_check_although_the_executor_is_killed() {
-    let site = Site::scripted("shop").await;
+    let fixture = RolloutFixture::scripted("shop").await;
     let collector = Collector::start().await.unwrap();
     let traced = Program::Executor.prepare().traced(&collector.otlp_url());
     // This executor exports nothing in batches before it is killed.
     let doomed = traced.clone().env("OTEL_BSP_SCHEDULE_DELAY", "600000");
-    let (client, _planner, mut doomed) = serve(&site, doomed).await;
-    let mut rollout = start(&client, &site).await;
+    let (client, _planner, mut doomed) = serve(&fixture, doomed).await;
+    let mut rollout = start(&client, &fixture).await;
     let waiting = within(rollout.rest()).await.unwrap();
     let trace_id = waiting.rollout.unwrap().trace_id;
     let has_dry_runs = |trace: &Trace| trace.named("dry run on west").count() == 2;
     collector.wait_for(&trace_id, LIMIT, has_dry_runs).await.unwrap();
     doomed.process().kill();
 
-    let (client, _planner, executor) = serve(&site, traced).await;
+    let (client, _planner, executor) = serve(&fixture, traced).await;
     let approval = v1::ApproveRolloutRequest {
         rollout_id: rollout.id.clone(),
         digest: waiting.stages[1].digest.clone(),

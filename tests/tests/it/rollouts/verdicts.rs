@@ -5,7 +5,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule},
     harness::{
         manifests::config_map,
-        rollouts::{Site, fleet, kubeconfig, web},
+        rollouts::{RolloutFixture, fleet, kubeconfig, web},
     },
 };
 
@@ -40,35 +40,36 @@ fn volume(name: &str) -> String {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn canary_that_somebody_undoes_or_scales_to_zero_does_not_pass() {
-    let site = Site::new("undone").await;
+    let fixture = RolloutFixture::new("undone").await;
     let plain = web("1");
     let with_variable =
         plain.replace(r#""image""#, r#""env":[{"name":"NEW","value":"1"}],"image""#);
     let stages = fleet(["soak: 5m", "", ""], ALL_BACK);
-    site.deploy(&plain, "--context a").await.ends(0, &[]);
-    let mut going = site.user.start(&format!("{} --yes", site.line(&with_variable, &stages))).await;
-    going.until("a soaking").await;
-    site.kubectl("a", "scale deployment web --replicas 0").await;
-    going.until("a waits").await;
-    site.kubectl("a", "rollout undo deployment web").await;
-    going.end().await.ends(
+    fixture.deploy(&plain, "--context a").await.ends(0, &[]);
+    let mut running =
+        fixture.user.start(&format!("{} --yes", fixture.line(&with_variable, &stages))).await;
+    running.until("a soaking").await;
+    fixture.kubectl("a", "scale deployment web --replicas 0").await;
+    running.until("a waits").await;
+    fixture.kubectl("a", "rollout undo deployment web").await;
+    running.end().await.ends(
         4,
         &["somebody else has changed spec.template.spec.containers[0].env of Deployment web"],
     );
-    assert_eq!([1, 2].map(|cluster| site.writes(cluster)), [0, 0]);
+    assert_eq!([1, 2].map(|cluster| fixture.writes(cluster)), [0, 0]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn earlier_stages_are_checked_again_before_a_stage_begins() {
-    let site = Site::new("recheck").await;
+    let fixture = RolloutFixture::new("recheck").await;
     let with_variable =
         web("1").replace(r#""image""#, r#""env":[{"name":"OLD","value":"1"}],"image""#);
-    site.deploy(&with_variable, "--context a").await.ends(0, &[]);
-    site.roll_out(&web("1"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
-    site.kubectl("a", "rollout undo deployment web").await;
-    let ran = site.rollout("approve --yes").await;
-    ran.ends(
+    fixture.deploy(&with_variable, "--context a").await.ends(0, &[]);
+    fixture.roll_out(&web("1"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
+    fixture.kubectl("a", "rollout undo deployment web").await;
+    let output = fixture.rollout("approve --yes").await;
+    output.ends(
         4,
         &[
             "before the next stage, somebody else has changed spec.template of",
@@ -76,93 +77,98 @@ async fn earlier_stages_are_checked_again_before_a_stage_begins() {
             "paused",
         ],
     );
-    assert_eq!(site.writes(1), 0);
+    assert_eq!(fixture.writes(1), 0);
 
-    site.kubectl("a", "delete deployment web").await;
-    site.rollout("resume --retry").await.ends(0, &["succeeded"]);
-    assert_eq!(site.contents().await, ["web=shop:1"; 3]);
+    fixture.kubectl("a", "delete deployment web").await;
+    fixture.rollout("resume --retry").await.ends(0, &["succeeded"]);
+    assert_eq!(fixture.contents().await, ["web=shop:1"; 3]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
-    let site = Site::scripted("outage").await;
-    site.deploy(&config_map("one", "0"), "--context a").await.ends(0, &[]);
-    site.roll_out(&config_map("one", "1"), &fleet(["", APPROVAL, ""], ALL_BACK)).await.ends(6, &[]);
-    site.proxies[0].add(Rule::get("/leases/", Fault::Respond(Canned::status(403))));
-    site.proxies[1].close();
-    site.proxies[2].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
-    let mut going = site.user.start("switchyard rollout approve --yes outage").await;
-    going.until("b waits").await;
-    site.proxies[1].open();
-    going.until("a waits").await;
-    site.proxies[0].clear();
-    going.end().await.ends(
+    let fixture = RolloutFixture::scripted("outage").await;
+    fixture.deploy(&config_map("one", "0"), "--context a").await.ends(0, &[]);
+    fixture
+        .roll_out(&config_map("one", "1"), &fleet(["", APPROVAL, ""], ALL_BACK))
+        .await
+        .ends(6, &[]);
+    fixture.proxies[0].add(Rule::get("/leases/", Fault::Respond(Canned::status(403))));
+    fixture.proxies[1].close();
+    fixture.proxies[2].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
+    let mut running = fixture.user.start("switchyard rollout approve --yes outage").await;
+    running.until("b waits").await;
+    fixture.proxies[1].open();
+    running.until("a waits").await;
+    fixture.proxies[0].clear();
+    running.end().await.ends(
         4,
         &["paused", "cluster c could not be judged", "nothing shows that the version does harm"],
     );
-    assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
-    site.proxies[2].clear();
-    site.rollout("resume").await.ends(0, &["succeeded"]);
+    assert_eq!(fixture.contents().await, ["one=1", "one=1", ""]);
+    fixture.proxies[2].clear();
+    fixture.rollout("resume").await.ends(0, &["succeeded"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn context_that_was_removed_is_left_behind_after_the_timeout() {
-    let site = Site::scripted("retired").await;
+    let fixture = RolloutFixture::scripted("retired").await;
     let stages = "{clusters: [{name: a, labels: {is: a}}, {name: b}, {name: c}], onFailure: \
                   rollBackAll, stages: [{name: first, select: is=a}, {name: rest, approval: true, \
                   maxFailures: 1}]}";
-    let line = site.line(&config_map("one", "1"), stages).replace("--timeout 2m", "--timeout 8s");
-    site.user.run(&format!("{line} --yes")).await.ends(6, &[]);
-    site.user.write(".kube/config", &kubeconfig(&site.proxies[..2]));
-    site.rollout("approve --yes").await.ends(7, &["cluster c could not be judged"]);
-    assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
+    let line =
+        fixture.line(&config_map("one", "1"), stages).replace("--timeout 2m", "--timeout 8s");
+    fixture.user.run(&format!("{line} --yes")).await.ends(6, &[]);
+    fixture.user.write(".kube/config", &kubeconfig(&fixture.proxies[..2]));
+    fixture.rollout("approve --yes").await.ends(7, &["cluster c could not be judged"]);
+    assert_eq!(fixture.contents().await, ["one=1", "one=1", ""]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
-    let site = Site::new("claim").await;
-    site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
+    let fixture = RolloutFixture::new("claim").await;
+    fixture.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
     let second = config_map("one", "2") + &config_map("two", "2") + &volume("claim-data");
-    site.roll_out(&second, &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
+    fixture.roll_out(&second, &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
     let shown = [
         "revert ConfigMap claim/one",
         "DELETE ConfigMap claim/two",
         "keep PersistentVolumeClaim claim-data/data",
     ];
-    site.rollout("abort --dry-run").await.ends(0, &shown);
-    site.rollout("abort").await.ends(2, &[]).notes(&["add --yes"]);
-    let mut asking = site.user.on_terminal("switchyard rollout abort claim").await;
+    fixture.rollout("abort --dry-run").await.ends(0, &shown);
+    fixture.rollout("abort").await.ends(2, &[]).notes(&["add --yes"]);
+    let mut asking = fixture.user.on_terminal("switchyard rollout abort claim").await;
     asking.until("go back?").await;
     asking.types("n\n").await;
     asking.end().await.ends(3, &shown);
-    assert_eq!(site.contents().await, ["one=2 two=2", "", ""]);
+    assert_eq!(fixture.contents().await, ["one=2 two=2", "", ""]);
 
-    site.proxies[0].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
-    site.rollout("abort --yes")
+    fixture.proxies[0].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
+    fixture
+        .rollout("abort --yes")
         .await
         .ends(4, &["paused", "could not be fully rolled back"])
         .notes(&shown);
-    site.proxies[0].clear();
+    fixture.proxies[0].clear();
     let kept = [
         "PersistentVolumeClaim claim-data/data is kept",
         "Namespace claim-data is kept",
         "1 rolled back a",
     ];
-    site.rollout("abort --yes").await.ends(0, &kept);
-    assert_eq!(site.contents().await, ["one=1", "", ""]);
+    fixture.rollout("abort --yes").await.ends(0, &kept);
+    assert_eq!(fixture.contents().await, ["one=1", "", ""]);
     let states = "get -n claim-data pvc/data pv/claim-data namespace/claim-data --no-headers";
-    let states = site.kubectl("a", states).await;
+    let states = fixture.kubectl("a", states).await;
     assert!(states.matches("Bound").count() == 2 && !states.contains("Terminating"), "{states}");
-    site.user.run("switchyard status claim --context a").await.ends(0, &[]);
+    fixture.user.run("switchyard status claim --context a").await.ends(0, &[]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_claim() {
-    let site = Site::new("owners").await;
+    let fixture = RolloutFixture::new("owners").await;
     let served = json!({
         "name": "v1",
         "served": true,
@@ -185,8 +191,9 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
     };
     let stages = fleet(["", APPROVAL, ""], "");
     let first = format!("---\n{crd}\n") + &database("full") + &database("empty");
-    site.roll_out(&first, &stages).await.ends(6, &[]);
-    let uid = site.kubectl("a", "get databases.owners.test full -o jsonpath={.metadata.uid}").await;
+    fixture.roll_out(&first, &stages).await.ends(6, &[]);
+    let uid =
+        fixture.kubectl("a", "get databases.owners.test full -o jsonpath={.metadata.uid}").await;
     let owner =
         json!({"apiVersion": "owners.test/v1", "kind": "Database", "name": "full", "uid": uid});
     let claim = json!({
@@ -199,21 +206,23 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
             "volumeName": "data",
         },
     });
-    site.user.write("claim.json", &claim.to_string());
-    site.kubectl("a", "create -f claim.json").await;
-    site.rollout("abort --yes").await.ends(0, &["Database owners/full is kept", "owners/data"]);
+    fixture.user.write("claim.json", &claim.to_string());
+    fixture.kubectl("a", "create -f claim.json").await;
+    fixture.rollout("abort --yes").await.ends(0, &["Database owners/full is kept", "owners/data"]);
     assert_eq!(
-        site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
+        fixture.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
         "full"
     );
 
-    site.roll_out(&first, &stages).await.ends(6, &[]);
-    site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(403))));
-    site.rollout("abort --yes")
+    fixture.roll_out(&first, &stages).await.ends(6, &[]);
+    fixture.proxies[0]
+        .add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(403))));
+    fixture
+        .rollout("abort --yes")
         .await
         .ends(0, &["Database owners/empty is kept", "could not be checked"]);
     assert_eq!(
-        site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
+        fixture.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
         "empty full"
     );
 }
@@ -221,26 +230,28 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_retry() {
-    let site = Site::new("kept").await;
+    let fixture = RolloutFixture::new("kept").await;
     let kept = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: kept, \
                 annotations: {helm.sh/resource-policy: keep}}}\n";
     let manifests = kept.to_owned() + &hook("check", "post-install,post-upgrade");
     let settings = ["", "", "maxFailures: 1, approval: true"];
-    let line = site.line(&manifests, &fleet(settings, &FAILS_LAST.replace("rollBackAll", "pause")));
-    site.user.run(&format!("{line} --yes --context c")).await.ends(6, &[]);
+    let line =
+        fixture.line(&manifests, &fleet(settings, &FAILS_LAST.replace("rollBackAll", "pause")));
+    fixture.user.run(&format!("{line} --yes --context c")).await.ends(6, &[]);
     let failed = [
         "stage third needs one cluster that passes",
         "ConfigMap kept/kept is kept",
         "failed and rolled back",
     ];
-    site.rollout("approve --yes").await.ends(4, &failed);
-    site.rollout("resume --retry").await.ends(6, &["because cluster c is tried again"]);
+    fixture.rollout("approve --yes").await.ends(4, &failed);
+    fixture.rollout("resume --retry").await.ends(6, &["because cluster c is tried again"]);
 
     // A later dry run must not hide how the rollout has ended.
-    site.rollout("abort --yes").await.ends(0, &[]);
-    site.user.run(&format!("{line} --dry-run --context c")).await.ends(0, &[]);
-    site.rollout("watch").await.ends(4, &["aborted"]);
-    site.user
+    fixture.rollout("abort --yes").await.ends(0, &[]);
+    fixture.user.run(&format!("{line} --dry-run --context c")).await.ends(0, &[]);
+    fixture.rollout("watch").await.ends(4, &["aborted"]);
+    fixture
+        .user
         .run(&format!("{line} --yes --context c,cc"))
         .await
         .ends(2, &[])
@@ -250,33 +261,38 @@ async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_repeats_what_its_runs_warn_of_and_ends_at_once_if_nothing_changes() {
-    let site = Site::scripted("notes").await;
-    site.deploy(&(config_map("one", "1") + &config_map("old", "1")), "--context a,b,c")
+    let fixture = RolloutFixture::scripted("notes").await;
+    fixture
+        .deploy(&(config_map("one", "1") + &config_map("old", "1")), "--context a,b,c")
         .await
         .ends(0, &[]);
-    site.proxies[2].scripted().edit("/api/v1/namespaces/notes/configmaps/one", |object| {
+    fixture.proxies[2].scripted().edit("/api/v1/namespaces/notes/configmaps/one", |object| {
         object["metadata"]["annotations"]["switchyard.dev/apply"] = "paused".into();
     });
-    let line =
-        |stages| site.line(&config_map("one", "2"), &fleet(stages, "")).replace("--prune", "--yes");
-    let ran = site.user.run(&format!("{} --on-failure continue", line([""; 3]))).await;
-    ran.ends(
+    let line = |stages| {
+        fixture.line(&config_map("one", "2"), &fleet(stages, "")).replace("--prune", "--yes")
+    };
+    let output = fixture.user.run(&format!("{} --on-failure continue", line([""; 3]))).await;
+    output.ends(
         0,
         &[
             "on a, b, c, left over from an earlier version, and not pruned: ConfigMap notes/old",
             "paused",
         ],
     );
-    ran.notes(&["--on-failure has no effect"]);
+    output.notes(&["--on-failure has no effect"]);
 
-    site.user
+    fixture
+        .user
         .run(&line(["soak: 10m", APPROVAL, ""]))
         .await
         .ends(0, &["every cluster has this version already"]);
     let validate = "switchyard validate -f app.yaml --fleet fleet.yaml";
-    site.user
+    fixture
+        .user
         .write("fleet.yaml", &fleet(["runTests: true", "", ""], "").replace("- {name: third", "#"));
-    site.user
+    fixture
+        .user
         .run(validate)
         .await
         .ends(2, &[])
@@ -286,7 +302,7 @@ async fn rollout_repeats_what_its_runs_warn_of_and_ends_at_once_if_nothing_chang
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
-    let site = Site::new("former").await;
+    let fixture = RolloutFixture::new("former").await;
     let schema = json!({
         "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
     });
@@ -322,63 +338,66 @@ async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
         let condition =
             json!({"type": "Ready", "status": is_ready, "message": "refused former-password"});
         let status = json!({"status": {"conditions": [condition]}});
-        site.kubectl(
-            "a",
-            &format!("patch login db --subresource status --type merge -p '{status}'"),
-        )
-        .await
+        fixture
+            .kubectl(
+                "a",
+                &format!("patch login db --subresource status --type merge -p '{status}'"),
+            )
+            .await
     };
-    site.user.write("first.yaml", &version("former-password"));
-    site.user
+    fixture.user.write("first.yaml", &version("former-password"));
+    fixture
+        .user
         .run("switchyard deploy -f first.yaml --name former -n former --context a -y")
         .await
         .ends(0, &[]);
     report("True").await;
-    let line = site.line(&version("present-password"), &fleet(["soak: 5m", "", ""], ""));
-    let mut going = site
+    let line = fixture.line(&version("present-password"), &fleet(["soak: 5m", "", ""], ""));
+    let mut running = fixture
         .user
         .start(&format!("{} --yes --context a", line.replace("--timeout 2m", "--timeout 15s")))
         .await;
-    going.until("a soaking").await;
+    running.until("a soaking").await;
     report("False").await;
-    let ran = going.end().await;
-    ran.ends(4, &["refused [redacted]", "after the rollback"]);
+    let output = running.end().await;
+    output.ends(4, &["refused [redacted]", "after the rollback"]);
     assert!(
-        !ran.out.contains("former-password") && !ran.err.contains("former-password"),
+        !output.out.contains("former-password") && !output.err.contains("former-password"),
         "{}",
-        ran.out
+        output.out
     );
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_whose_key_is_lost_can_be_deleted() {
-    let site = Site::scripted("lost-key").await;
+    let fixture = RolloutFixture::scripted("lost-key").await;
     let store = "--store sqlite://lost.db";
     let line = format!(
         "{} --yes {store}",
-        site.line(&config_map("one", "1"), &fleet([APPROVAL, "", ""], ""))
+        fixture.line(&config_map("one", "1"), &fleet([APPROVAL, "", ""], ""))
     );
-    site.user.run(&line).await.ends(6, &[]);
-    let listed = site.user.run(&format!("switchyard rollout list -o json {store}")).await.json();
+    fixture.user.run(&line).await.ends(6, &[]);
+    let listed = fixture.user.run(&format!("switchyard rollout list -o json {store}")).await.json();
     let abort = format!(
         "switchyard rollout abort {} {store}",
         listed[0]["rollout"]["rolloutId"].as_str().unwrap()
     );
     // The key is changed, and the old one is dropped too early.
     let new_key = format!("{}=\n", "A".repeat(43));
-    let old_key = std::fs::read_to_string(site.user.folder.path().join("lost.db.key")).unwrap();
-    site.user.write("lost.db.key", &format!("{new_key}{old_key}"));
-    site.user
+    let old_key = std::fs::read_to_string(fixture.user.folder.path().join("lost.db.key")).unwrap();
+    fixture.user.write("lost.db.key", &format!("{new_key}{old_key}"));
+    fixture
+        .user
         .run(&format!(
             "switchyard deploy -f app.yaml --name other -n lost-key --context c -y {store}"
         ))
         .await
         .ends(0, &[]);
-    site.user.write("lost.db.key", &new_key);
+    fixture.user.write("lost.db.key", &new_key);
     let line = format!("{line} --context a");
-    site.user.run(&line).await.ends(3, &[]).notes(&["is still open"]);
-    site.user.run(&abort).await.notes(&["abort --keep"]);
-    site.user.run(&format!("{abort} --keep")).await.ends(0, &["was deleted from the store"]);
-    site.user.run(&line).await.ends(6, &[]);
+    fixture.user.run(&line).await.ends(3, &[]).notes(&["is still open"]);
+    fixture.user.run(&abort).await.notes(&["abort --keep"]);
+    fixture.user.run(&format!("{abort} --keep")).await.ends(0, &["was deleted from the store"]);
+    fixture.user.run(&line).await.ends(6, &[]);
 }

@@ -20,7 +20,7 @@ use switchyard_tests::{
         clusters::cluster_with_controllers,
         control_planes::heavy,
         design::Design,
-        random::Dice,
+        random::Rng,
         seeds::seeds,
         services::Services,
         wait::{LIMIT, eventually, wait_for},
@@ -160,12 +160,12 @@ impl Trial {
 
     /// Takes the design through a life in which the executor is killed in every run.
     async fn disturbed(&self, seed: u64) {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut executor = Program::Executor.prepare().start().await.unwrap();
         for (number, (plan, (wanted, requests))) in self.plans.iter().zip(&self.wanted).enumerate()
         {
-            let request = dice.below(*requests);
-            let is_after = dice.percent(50);
+            let request = rng.below(*requests);
+            let is_after = rng.percent(50);
             let side = if is_after { "after" } else { "before" };
             let about = format!(
                 "seed {seed}, run {number}, killed {side} request {request} of about {requests}"

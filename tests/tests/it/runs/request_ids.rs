@@ -13,8 +13,8 @@ use switchyard_tests::{
     harness::{
         control_planes::heavy,
         outcomes::{check, refused},
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{chain, run_id, wait_for_results, watch},
         },
         wait::{eventually, within},
@@ -42,24 +42,24 @@ fn parts(start: &Start, draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> 
 }
 
 /// Returns a client on a separate connection, which is closed when it is dropped.
-async fn call(stage: &Stage, start: &Start, draft: &Draft) -> (Client, Execution) {
-    let client = stage.executor.client().await.unwrap();
-    let execution = client.open(parts(start, draft, stage.access_for(draft))).await.unwrap();
+async fn call(testbed: &Testbed, start: &Start, draft: &Draft) -> (Client, Execution) {
+    let client = testbed.executor.client().await.unwrap();
+    let execution = client.open(parts(start, draft, testbed.access_for(draft))).await.unwrap();
     (client, execution)
 }
 
-async fn finish(stage: &Stage, start: &Start, draft: &Draft) -> Result<Outcome, Status> {
-    let (_client, execution) = call(stage, start, draft).await;
+async fn finish(testbed: &Testbed, start: &Start, draft: &Draft) -> Result<Outcome, Status> {
+    let (_client, execution) = call(testbed, start, draft).await;
     within(execution.finish()).await
 }
 
-async fn list(stage: &Stage, request: ListRunsRequest) -> v1::ListRunsResponse {
-    stage.client.executor().list_runs(request).await.unwrap().into_inner()
+async fn list(testbed: &Testbed, request: ListRunsRequest) -> v1::ListRunsResponse {
+    testbed.client.executor().list_runs(request).await.unwrap().into_inner()
 }
 
-async fn runs_labelled(stage: &Stage, key: &str, value: &str) -> Vec<RunInfo> {
+async fn runs_labelled(testbed: &Testbed, key: &str, value: &str) -> Vec<RunInfo> {
     let labels = HashMap::from([(key.to_owned(), value.to_owned())]);
-    list(stage, ListRunsRequest { labels, ..ListRunsRequest::default() }).await.runs
+    list(testbed, ListRunsRequest { labels, ..ListRunsRequest::default() }).await.runs
 }
 
 fn random(below: u128) -> u64 {
@@ -67,22 +67,22 @@ fn random(below: u128) -> u64 {
 }
 
 /// Returns the number of writes to the plan's own objects on both clusters.
-fn writes(stage: &Stage, name: &str) -> usize {
+fn writes(testbed: &Testbed, name: &str) -> usize {
     let of_object =
         |seen: &Seen| seen.is_write() && seen.path.ends_with(&format!("/configmaps/{name}"));
-    stage.east.count(of_object) + stage.west.count(of_object)
+    testbed.east.count(of_object) + testbed.west.count(of_object)
 }
 
-/// Returns the runs that write to ConfigMaps of the stage's namespace, from the audit logs of both
-/// clusters, with the number of their writes on each.
-async fn runs_by_audit(stage: &Stage, plans: usize) -> [HashMap<String, usize>; 2] {
+/// Returns the runs that write to ConfigMaps of the testbed's namespace, from the audit logs of
+/// both clusters, with the number of their writes on each.
+async fn runs_by_audit(testbed: &Testbed, plans: usize) -> [HashMap<String, usize>; 2] {
     let reported = async |cluster: &Cluster| {
         let mut runs = HashMap::new();
         // The API server writes it shortly after the response.
         eventually("the audit log", async || {
             runs.clear();
             for event in cluster.audit().unwrap() {
-                if event.is_about("configmaps", &stage.namespace) && event.is_write() {
+                if event.is_about("configmaps", &testbed.namespace) && event.is_write() {
                     let run = event.user_agent.rsplit_once(" run/").map_or("none", |(_, run)| run);
                     *runs.entry(run.to_owned()).or_default() += 1;
                 }
@@ -108,8 +108,8 @@ const PARTS: usize = 4;
 async fn calls_that_are_cut_and_repeated_are_one_run() {
     let _cores = heavy().await;
     let plans = std::env::var("SWITCHYARD_CUTS").map_or(36, |text| text.parse().unwrap());
-    let stage = Stage::set_with("repeated", &[]).await;
-    let executor = stage.executor.url().trim_start_matches("http://").parse().unwrap();
+    let testbed = Testbed::real_with("repeated", &[]).await;
+    let executor = testbed.executor.url().trim_start_matches("http://").parse().unwrap();
     let mut before_the_run = 0;
     let mut cuts = 0;
     for number in 0..plans {
@@ -117,7 +117,7 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
         let draft = (0..PARTS).fold(Draft::on(&["east", "west"]), |draft, part: usize| {
             let before = part.checked_sub(1).map(name);
             let before: Vec<_> = before.iter().map(String::as_str).collect();
-            draft.apply(&name(part), &before, &stage.config_map(&name(part)))
+            draft.apply(&name(part), &before, &testbed.config_map(&name(part)))
         });
         let start = start(&Uuid::new_v4().to_string(), &[("cut", &number.to_string())]);
 
@@ -129,7 +129,7 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
             let relay = Relay::before(executor).await.unwrap();
             let url = format!("http://{}", relay.address());
             let client = Client::connect(&url, &url).await.unwrap();
-            let mut parts = parts(&start, &draft, stage.access_for(&draft));
+            let mut parts = parts(&start, &draft, testbed.access_for(&draft));
             match number % 3 {
                 // In the middle of the plan, or right after it.
                 0 => parts.truncate(random(parts.len() as u128 + 1) as usize),
@@ -153,17 +153,17 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
             drop((execution, client));
         }
         before_the_run +=
-            usize::from(runs_labelled(&stage, "cut", &number.to_string()).await.is_empty());
+            usize::from(runs_labelled(&testbed, "cut", &number.to_string()).await.is_empty());
 
-        let outcome = finish(&stage, &start, &draft).await.unwrap();
+        let outcome = finish(&testbed, &start, &draft).await.unwrap();
         check(&outcome, PARTS);
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
         let run_id = &outcome.summary.run_id;
         assert!(reported.iter().all(|reported| reported == run_id), "{reported:?} and {run_id}");
-        let runs = runs_labelled(&stage, "cut", &number.to_string()).await;
+        let runs = runs_labelled(&testbed, "cut", &number.to_string()).await;
         assert_eq!(runs.iter().map(|run| &run.run_id).collect::<Vec<_>>(), [run_id]);
         for part in 0..PARTS {
-            assert_eq!(writes(&stage, &name(part)), 2, "one a cluster, of {}", name(part));
+            assert_eq!(writes(&testbed, &name(part)), 2, "one a cluster, of {}", name(part));
         }
     }
     println!("{plans} plans, {cuts} cuts, {before_the_run} plans were cut before their run began");
@@ -171,7 +171,7 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
         (1..plans).contains(&before_the_run),
         "{before_the_run} of {plans} were cut before the run began"
     );
-    for runs in runs_by_audit(&stage, plans).await {
+    for runs in runs_by_audit(&testbed, plans).await {
         println!("{} runs wrote, {} writes", runs.len(), runs.values().sum::<usize>());
         assert_eq!(runs.len(), plans, "runs that wrote");
         assert!(runs.values().all(|&writes| writes == PARTS), "{runs:?}");
@@ -188,82 +188,83 @@ fn started(event: v1::ExecuteResponse) -> Option<String> {
 /// Simultaneous calls are one run, and each gets all events.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_come_at_once_are_one_run() {
-    let stage = Stage::on_loopback_with(&[]).await;
-    let draft = chain(&stage, &["east", "west"], 3);
+    let testbed = Testbed::on_loopback_with(&[]).await;
+    let draft = chain(&testbed, &["east", "west"], 3);
     let start = start("the-same", &[]);
-    let outcomes = futures::future::join_all((0..8).map(|_| finish(&stage, &start, &draft))).await;
+    let outcomes =
+        futures::future::join_all((0..8).map(|_| finish(&testbed, &start, &draft))).await;
     let outcomes: Vec<_> = outcomes.into_iter().map(Result::unwrap).collect();
     for outcome in &outcomes {
         check(outcome, 3);
         assert_eq!(outcome.events, outcomes[0].events, "everybody receives the same");
     }
     for name in ["map-0", "map-1", "map-2"] {
-        assert_eq!(writes(&stage, name), 2);
+        assert_eq!(writes(&testbed, name), 2);
     }
-    assert_eq!(list(&stage, ListRunsRequest::default()).await.runs.len(), 1);
+    assert_eq!(list(&testbed, ListRunsRequest::default()).await.runs.len(), 1);
 
     // Also after its end.
-    let later = finish(&stage, &start, &draft).await.unwrap();
+    let later = finish(&testbed, &start, &draft).await.unwrap();
     assert_eq!(later.events, outcomes[0].events);
-    assert_eq!(writes(&stage, "map-0"), 2);
+    assert_eq!(writes(&testbed, "map-0"), 2);
 }
 
 /// A request id stands for one plan; its run goes on as long as one of its callers is connected.
 #[tokio::test(start_paused = true)]
 async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let [gate, last] = [Gate::shut(), Gate::shut()];
-    stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    stage.east.add(Rule::patch("/map-3", Fault::Hold(last.clone())));
-    let draft = chain(&stage, &["east"], 5)
+    testbed.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
+    testbed.east.add(Rule::patch("/map-3", Fault::Hold(last.clone())));
+    let draft = chain(&testbed, &["east"], 5)
         .options(|options| options.set_on_disconnect(OnDisconnect::Stop));
     let start = start("shared", &[]);
-    let (first, mut one) = call(&stage, &start, &draft).await;
+    let (first, mut one) = call(&testbed, &start, &draft).await;
     let id = run_id(&mut one).await;
-    stage.east.wait_for(2, Seen::is_write).await.unwrap();
-    let (second, mut other) = call(&stage, &start, &draft).await;
+    testbed.east.wait_for(2, Seen::is_write).await.unwrap();
+    let (second, mut other) = call(&testbed, &start, &draft).await;
     assert_eq!(run_id(&mut other).await, id, "the run that goes on, from its first event");
 
-    let another = finish(&stage, &start, &chain(&stage, &["west"], 1)).await.unwrap_err();
+    let another = finish(&testbed, &start, &chain(&testbed, &["west"], 1)).await.unwrap_err();
     refused(&another, ErrorReason::RequestIdReused);
     assert_eq!(another.get_details_error_info().unwrap().metadata["run_id"], id);
-    assert_eq!(stage.west.dials(), 0);
+    assert_eq!(testbed.west.dials(), 0);
 
     // The remaining caller is not affected.
     drop((one, first));
     gate.open();
-    stage.east.wait_for(4, Seen::is_write).await.unwrap();
+    testbed.east.wait_for(4, Seen::is_write).await.unwrap();
     drop((other, second));
-    wait_for_results(&stage, &id, 4).await;
+    wait_for_results(&testbed, &id, 4).await;
     last.open();
-    let reported = finish(&stage, &start, &draft).await.unwrap();
+    let reported = finish(&testbed, &start, &draft).await.unwrap();
     check(&reported, 5);
     assert_eq!(
         (reported.summary.run_id.as_str(), reported.summary.counts["cancelled"]),
         (id.as_str(), 1)
     );
     assert_eq!(reported.summary.cancelled_by(), CancelledBy::Disconnect);
-    assert_eq!(reported.events, watch(&stage, &id, 0).await.events);
-    assert_eq!(stage.east.count(Seen::is_write), 4);
+    assert_eq!(reported.events, watch(&testbed, &id, 0).await.events);
+    assert_eq!(testbed.east.count(Seen::is_write), 4);
 }
 
 /// A call that is cut before its run starts leaves nothing that would block the next one.
 #[tokio::test(start_paused = true)]
 async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
-    let stage = Stage::in_memory_with(&[]).await;
+    let testbed = Testbed::in_memory_with(&[]).await;
     let gate = Gate::shut();
     // One cluster is locked and the other is not yet, so the run has not started.
-    stage.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())).times(1));
-    let draft = chain(&stage, &["east", "west"], 2);
+    testbed.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())).times(1));
+    let draft = chain(&testbed, &["east", "west"], 2);
     let start = start("cut-early", &[]);
-    let (client, execution) = call(&stage, &start, &draft).await;
-    for cluster in [&stage.east, &stage.west] {
+    let (client, execution) = call(&testbed, &start, &draft).await;
+    for cluster in [&testbed.east, &testbed.west] {
         cluster.wait_for(1, |seen| seen.path.contains("/leases/")).await.unwrap();
     }
     drop((client, execution));
     // The response's headers show that the executor has the second call while the first one still
     // waits for its lock.
-    let (_client, again) = call(&stage, &start, &draft).await;
+    let (_client, again) = call(&testbed, &start, &draft).await;
     gate.open();
 
     let outcome = within(again.finish()).await.unwrap();
@@ -271,64 +272,64 @@ async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
         (outcome.verdict(), outcome.summary.cancelled_by()),
         (Verdict::Succeeded, CancelledBy::Unspecified)
     );
-    assert_eq!(list(&stage, ListRunsRequest::default()).await.runs.len(), 1);
-    assert_eq!(writes(&stage, "map-0"), 2, "one a cluster");
+    assert_eq!(list(&testbed, ListRunsRequest::default()).await.runs.len(), 1);
+    assert_eq!(writes(&testbed, "map-0"), 2, "one a cluster");
 }
 
 /// The labels of a run are in all messages about it; invalid ones, by size or characters, are
 /// refused.
 #[tokio::test(start_paused = true)]
 async fn labels_are_reported_and_bounded() {
-    let stage = Stage::in_memory().await;
-    let draft = chain(&stage, &["east"], 1);
+    let testbed = Testbed::in_memory().await;
+    let draft = chain(&testbed, &["east"], 1);
     let labels = [("team", "web"), ("example.com/ticket", "4711")];
-    let outcome = finish(&stage, &start("", &labels), &draft).await.unwrap();
+    let outcome = finish(&testbed, &start("", &labels), &draft).await.unwrap();
     let reported = &outcome.started().unwrap().labels;
     assert_eq!(*reported, start("", &labels).labels);
-    let run = &runs_labelled(&stage, "team", "web").await[0];
+    let run = &runs_labelled(&testbed, "team", "web").await[0];
     assert_eq!((&run.run_id, &run.labels), (&outcome.summary.run_id, reported));
-    assert!(runs_labelled(&stage, "team", "shop").await.is_empty());
+    assert!(runs_labelled(&testbed, "team", "shop").await.is_empty());
 
     let refusals = [start(&"x".repeat(129), &[]), start("a b", &[]), start("", &[("", "x")])];
     for wrong in refusals {
-        let status = finish(&stage, &wrong, &draft).await.unwrap_err();
+        let status = finish(&testbed, &wrong, &draft).await.unwrap_err();
         refused(&status, ErrorReason::PlanInvalid);
         let violations = status.get_details_bad_request().unwrap().field_violations;
         assert!(violations[0].field.starts_with("start."), "{violations:?}");
     }
     // Only once, and before all other parts.
-    let mut late = parts(&start("late", &[]), &draft, stage.access_for(&draft));
+    let mut late = parts(&start("late", &[]), &draft, testbed.access_for(&draft));
     late.swap(0, 1);
-    let status = within(stage.client.open(late).await.unwrap().finish()).await.unwrap_err();
+    let status = within(testbed.client.open(late).await.unwrap().finish()).await.unwrap_err();
     refused(&status, ErrorReason::PlanInvalid);
-    assert_eq!(stage.east.count(Seen::is_write), 1);
+    assert_eq!(testbed.east.count(Seen::is_write), 1);
 }
 
 /// Pages of runs, newest first, and one run with everything that is kept of it.
 #[tokio::test(start_paused = true)]
 async fn runs_are_listed_in_pages_and_shown_one_by_one() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
     let mut ids = Vec::new();
     for number in 0..5 {
         let name = format!("map-{number}");
         let cluster = if number == 3 { "west" } else { "east" };
-        let draft = Draft::on(&[cluster]).apply(&name, &[], &stage.config_map(&name));
+        let draft = Draft::on(&[cluster]).apply(&name, &[], &testbed.config_map(&name));
         let draft = if number == 4 { draft.design("of-its-own").dry_run() } else { draft };
-        ids.push(stage.run(&draft).await.summary.run_id);
+        ids.push(testbed.run(&draft).await.summary.run_id);
     }
-    stage.west.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let going = chain(&stage, &["west"], 1)
+    testbed.west.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let running = chain(&testbed, &["west"], 1)
         .design("of-its-own")
         .options(|options| options.set_on_disconnect(OnDisconnect::Stop));
-    let (_client, mut execution) = call(&stage, &start("", &[]), &going).await;
+    let (_client, mut execution) = call(&testbed, &start("", &[]), &running).await;
     ids.push(run_id(&mut execution).await);
     ids.reverse();
 
     let mut pages: Vec<Vec<String>> = Vec::new();
     let mut request = ListRunsRequest { page_size: 4, ..ListRunsRequest::default() };
     loop {
-        let page = list(&stage, request.clone()).await;
+        let page = list(&testbed, request.clone()).await;
         pages.push(page.runs.into_iter().map(|run| run.run_id).collect());
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
@@ -346,7 +347,7 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
         (ListRunsRequest { verdict: Verdict::Succeeded.into(), ..any() }, vec![1, 2, 3, 4, 5]),
         (ListRunsRequest { verdict: Verdict::Failed.into(), ..any() }, vec![]),
     ] {
-        let reported = list(&stage, request.clone()).await;
+        let reported = list(&testbed, request.clone()).await;
         let reported: Vec<_> = reported.runs.into_iter().map(|run| run.run_id).collect();
         assert_eq!(
             reported,
@@ -354,7 +355,7 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
             "{request:?}"
         );
     }
-    let wrong = stage
+    let wrong = testbed
         .client
         .executor()
         .list_runs(ListRunsRequest { page_token: "x".into(), ..any() })
@@ -364,14 +365,14 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
 
     let get = async |at: usize| {
         let request = GetRunRequest { run_id: ids[at].clone(), ..Default::default() };
-        stage.client.executor().get_run(request).await.unwrap().into_inner()
+        testbed.client.executor().get_run(request).await.unwrap().into_inner()
     };
     let run = get(0).await;
     assert_eq!((run.summary, run.run.unwrap().verdict()), (None, Verdict::Unspecified));
-    assert_eq!(run.header.as_ref(), Some(&going.seal().header));
+    assert_eq!(run.header.as_ref(), Some(&running.seal().header));
     gate.open();
     within(execution.finish()).await.unwrap();
-    let outcome = watch(&stage, &ids[0], 0).await;
+    let outcome = watch(&testbed, &ids[0], 0).await;
     let started = outcome.started().unwrap();
     assert_eq!(
         (started.operation(), started.dry_run, started.target_count),
@@ -379,14 +380,14 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
     );
     assert_eq!(
         (&started.design, &started.options),
-        (&going.seal().header.design, &going.seal().header.options)
+        (&running.seal().header.design, &running.seal().header.options)
     );
     let run = get(0).await;
     assert_eq!(
         (run.summary, run.run.unwrap().verdict()),
         (Some(outcome.summary), Verdict::Succeeded)
     );
-    let unknown = stage
+    let unknown = testbed
         .client
         .executor()
         .get_run(GetRunRequest { run_id: "none".into(), ..Default::default() })
@@ -399,13 +400,13 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
 /// is refused.
 #[tokio::test(start_paused = true)]
 async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
-    let stage = Stage::in_memory().await;
-    let outcome = stage.run(&chain(&stage, &["east"], 1)).await;
+    let testbed = Testbed::in_memory().await;
+    let outcome = testbed.run(&chain(&testbed, &["east"], 1)).await;
     let id = outcome.summary.run_id.clone();
     let last = outcome.events.last().unwrap().clone();
     let read = async |after: u64| {
         let request = v1::WatchRunRequest { run_id: id.clone(), after_sequence: after };
-        stage.client.executor().watch_run(request).await.map(tonic::Response::into_inner)
+        testbed.client.executor().watch_run(request).await.map(tonic::Response::into_inner)
     };
     let mut events = read(last.sequence).await.unwrap();
     assert_eq!(within(events.message()).await.unwrap().unwrap().event, Some(last.clone()));

@@ -11,8 +11,8 @@ use switchyard_tests::{
     harness::{
         control_planes::heavy,
         outcomes::{check, refused},
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{chain, run_id, watch},
         },
         wait::{LIMIT, eventually, within},
@@ -29,15 +29,15 @@ use tokio::time::Instant;
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let _cores = heavy().await;
     const STEPS: usize = 1_500;
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let mut program = Program::Executor.prepare().start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let draft = (0..STEPS).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
-        draft.apply(&name, &[], &stage.config_map(&name))
+        draft.apply(&name, &[], &testbed.config_map(&name))
     });
-    let access = stage.access_for(&draft);
-    let warm_up = Draft::on(&["east"]).apply("first", &[], &stage.config_map("first"));
+    let access = testbed.access_for(&draft);
+    let warm_up = Draft::on(&["east"]).apply("first", &[], &testbed.config_map("first"));
     client.execute(warm_up.seal(), access.clone()).await.unwrap().finish().await.unwrap();
     let before = resident(&mut program);
 
@@ -70,18 +70,18 @@ fn resident(program: &mut Running) -> u64 {
 /// notified, and the drain is clean, whatever other connections there are.
 #[tokio::test(start_paused = true)]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
-    let stage = Stage::in_memory_with(&["--grace-period=30s"]).await.with_locks_apart();
-    let client = &stage.client;
-    let idle = stage.executor.client().await.unwrap();
+    let testbed = Testbed::in_memory_with(&["--grace-period=30s"]).await.with_locks_apart();
+    let client = &testbed.client;
+    let idle = testbed.executor.client().await.unwrap();
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 5);
-    let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    testbed.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 5);
+    let mut execution = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     let mut silent = client.open(vec![Part::Header(draft.seal().header)]).await.unwrap();
-    stage.east.wait_for(2, Seen::is_write).await.unwrap();
+    testbed.east.wait_for(2, Seen::is_write).await.unwrap();
 
     let began = Instant::now();
-    stage.executor.shutdown().drain();
+    testbed.executor.shutdown().drain();
     // An incomplete plan is not waited for.
     refused(&within(silent.next()).await.unwrap_err(), ErrorReason::ShuttingDown);
     refused(&client.execute(draft.seal(), vec![]).await.unwrap_err(), ErrorReason::ShuttingDown);
@@ -106,24 +106,24 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
     // The next executor may run the same plan.
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
-    assert_eq!(stage.east.count(Seen::is_write), 2);
-    assert!(stage.east.about_locks().iter().any(Seen::is_write), "the run has taken a Lease");
-    assert_eq!(within(stage.executor.drain()).await.unwrap(), Drained::Clean);
+    assert_eq!(testbed.east.count(Seen::is_write), 2);
+    assert!(testbed.east.about_locks().iter().any(Seen::is_write), "the run has taken a Lease");
+    assert_eq!(within(testbed.executor.drain()).await.unwrap(), Drained::Clean);
     drop(idle);
 }
 
 /// The program then exits with 0, even if a connection has never sent anything.
 #[tokio::test]
 async fn a_drain_lets_a_run_finish() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let gate = Gate::shut();
     let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 3);
-    let execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
-    stage.east.wait_for(1, Seen::is_write).await.unwrap();
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 3);
+    let execution = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
+    testbed.east.wait_for(1, Seen::is_write).await.unwrap();
 
     program.process().signal(rustix::process::Signal::TERM);
     eventually("the drain", async || program.log().contains("draining")).await;
@@ -139,16 +139,16 @@ async fn a_drain_lets_a_run_finish() {
 /// second signal ends the program at once.
 #[tokio::test]
 async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     for (grace, signals) in [("1s", 1), ("10m", 2)] {
         let mut program =
             Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-        stage.east.forget();
-        stage.east.add(Rule::patch("/configmaps/", Fault::Ignore));
-        let draft = chain(&stage, &["east"], 2).step_timeout(3_600_000);
-        let _never_read = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
-        stage.east.wait_for(1, Seen::is_write).await.unwrap();
+        testbed.east.forget();
+        testbed.east.add(Rule::patch("/configmaps/", Fault::Ignore));
+        let draft = chain(&testbed, &["east"], 2).step_timeout(3_600_000);
+        let _never_read = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
+        testbed.east.wait_for(1, Seen::is_write).await.unwrap();
 
         for _ in 0..signals {
             program.process().signal(rustix::process::Signal::TERM);
@@ -169,14 +169,14 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
     for (grace, signals) in [("12s", 1), ("10m", 2)] {
-        let stage = Stage::on_loopback_with(&[]).await;
+        let testbed = Testbed::on_loopback_with(&[]).await;
         let mut program =
             Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-        stage.east.add(Rule::patch("/map-1", Fault::Ignore));
-        let draft = chain(&stage, &["east", "west"], 3).step_timeout(3_600_000);
-        let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
-        stage.east.wait_for(1, |seen| seen.path.contains("/map-1")).await.unwrap();
+        testbed.east.add(Rule::patch("/map-1", Fault::Ignore));
+        let draft = chain(&testbed, &["east", "west"], 3).step_timeout(3_600_000);
+        let mut execution = client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
+        testbed.east.wait_for(1, |seen| seen.path.contains("/map-1")).await.unwrap();
         let mut outcome = client::Outcome::default();
         // On the other cluster it is done.
         while outcome.targets().count() < 3 {
@@ -207,8 +207,8 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
         assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
         let frees =
             |seen: &Seen| seen.path.contains("/leases/") && seen.body.ends_with(br#""value":""}]"#);
-        stage.east.wait_for(2, frees).await.unwrap();
-        assert_eq!(stage.east.count(frees), 2, "both Leases are released");
+        testbed.east.wait_for(2, frees).await.unwrap();
+        assert_eq!(testbed.east.count(frees), 2, "both Leases are released");
         let status = program.process().wait(LIMIT).await;
         assert!(
             status.is_some_and(|status| !status.success()),
@@ -220,19 +220,20 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
 
 #[tokio::test(start_paused = true)]
 async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 2);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 2);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     let run_id = run_id(&mut execution).await;
-    stage.east.wait_for(1, Seen::is_write).await.unwrap();
+    testbed.east.wait_for(1, Seen::is_write).await.unwrap();
 
-    stage.executor.shutdown().drain();
-    let late = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    testbed.executor.shutdown().drain();
+    let late = testbed.try_run(&draft, testbed.access_for(&draft)).await.unwrap_err();
 
     refused(&late, ErrorReason::ShuttingDown);
-    let mut executor = stage.client.executor();
+    let mut executor = testbed.client.executor();
     let runs = executor.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
     assert_eq!(runs.len(), 1);
     executor
@@ -240,6 +241,6 @@ async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
         .await
         .unwrap();
     gate.open();
-    let outcome = watch(&stage, &run_id, 0).await;
+    let outcome = watch(&testbed, &run_id, 0).await;
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Cancelled);
 }

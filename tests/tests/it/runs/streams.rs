@@ -12,11 +12,11 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Rule, Seen},
     harness::{
         outcomes::{check, refused},
-        stage::{
-            Stage,
+        testbed::{
+            Testbed,
             runs::{chain, run_id, watch},
         },
-        wait::{RUNS_OUT, within},
+        wait::{SHORT_TIMEOUT, within},
     },
     plan::Draft,
     sandbox::Folder,
@@ -35,13 +35,13 @@ fn parts(draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {
 /// other follows.
 #[tokio::test(start_paused = true)]
 async fn headers_and_events_come_at_once() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 1);
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 1);
 
-    let mut execution = within(stage.client.open(vec![])).await.unwrap();
-    for part in parts(&draft, stage.access_for(&draft)) {
+    let mut execution = within(testbed.client.open(vec![])).await.unwrap();
+    for part in parts(&draft, testbed.access_for(&draft)) {
         execution.send(part).await;
     }
     run_id(&mut execution).await;
@@ -56,11 +56,12 @@ async fn headers_and_events_come_at_once() {
 /// While a step waits, the client learns for what, even if nothing else happens.
 #[tokio::test(start_paused = true)]
 async fn waits_are_reported_while_nothing_else_happens() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east", "west"], 1);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east", "west"], 1);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     let mut outcome = client::Outcome::default();
     let progress = loop {
         let event = within(execution.next()).await.unwrap().unwrap();
@@ -86,23 +87,23 @@ async fn waits_are_reported_while_nothing_else_happens() {
 /// An incomplete plan starts nothing, wherever it was cut.
 #[tokio::test(start_paused = true)]
 async fn a_plan_that_is_cut_short_starts_nothing() {
-    let stage = Stage::in_memory().await;
-    let draft = chain(&stage, &["east"], 3);
-    let all = parts(&draft, stage.access_for(&draft));
+    let testbed = Testbed::in_memory().await;
+    let draft = chain(&testbed, &["east"], 3);
+    let all = parts(&draft, testbed.access_for(&draft));
 
     for length in 0..all.len() {
-        let mut execution = stage.client.open(all[..length].to_vec()).await.unwrap();
+        let mut execution = testbed.client.open(all[..length].to_vec()).await.unwrap();
         execution.close();
         let status = within(execution.finish()).await.unwrap_err();
         refused(&status, ErrorReason::PlanIncomplete);
     }
-    let client = stage.executor.client().await.unwrap();
+    let client = testbed.executor.client().await.unwrap();
     let execution = client.open(all[..all.len() - 1].to_vec()).await.unwrap();
     drop((execution, client));
 
     // A whole plan on another stream: anything else would have been started before it.
-    stage.run(&chain(&stage, &["west"], 1)).await;
-    let others: Vec<_> = stage.east.seen().into_iter().filter(|seen| !is_check(seen)).collect();
+    testbed.run(&chain(&testbed, &["west"], 1)).await;
+    let others: Vec<_> = testbed.east.seen().into_iter().filter(|seen| !is_check(seen)).collect();
     assert!(others.is_empty(), "{others:?}");
 }
 
@@ -115,47 +116,51 @@ fn is_check(seen: &Seen) -> bool {
 /// The clusters are checked while the plan is still arriving, and not again when it is complete.
 #[tokio::test(start_paused = true)]
 async fn clusters_are_checked_before_the_plan_is_complete() {
-    let stage = Stage::in_memory().await;
-    let draft = chain(&stage, &["east"], 2);
-    let mut rest = parts(&draft, stage.access_for(&draft));
+    let testbed = Testbed::in_memory().await;
+    let draft = chain(&testbed, &["east"], 2);
+    let mut rest = parts(&draft, testbed.access_for(&draft));
     let first = rest.drain(..3).collect();
-    let mut execution = stage.client.open(first).await.unwrap();
-    stage.east.wait_for(3, is_check).await.unwrap();
-    assert_eq!(stage.east.seen().len(), 3);
+    let mut execution = testbed.client.open(first).await.unwrap();
+    testbed.east.wait_for(3, is_check).await.unwrap();
+    assert_eq!(testbed.east.seen().len(), 3);
     for part in rest {
         execution.send(part).await;
     }
     let outcome = within(execution.finish()).await.unwrap();
-    assert_eq!((outcome.verdict(), stage.east.count(is_check)), (Verdict::Succeeded, 3));
+    assert_eq!((outcome.verdict(), testbed.east.count(is_check)), (Verdict::Succeeded, 3));
 }
 
 /// Access may arrive as late as just before the trailer.
 #[tokio::test(start_paused = true)]
 async fn access_that_arrives_last_is_the_one_that_counts() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     // Without the access that is sent, this name means another cluster.
     let folder = Folder::new("access-last").unwrap();
-    let own = folder.write("kubeconfig", &stage.east.kubeconfig().to_string()).unwrap();
-    let executor = stage.another_executor(&["--kubeconfig", own.to_str().unwrap()]);
-    let draft = chain(&stage, &["east"], 2);
+    let own = folder.write("kubeconfig", &testbed.east.kubeconfig().to_string()).unwrap();
+    let executor = testbed.another_executor(&["--kubeconfig", own.to_str().unwrap()]);
+    let draft = chain(&testbed, &["east"], 2);
     let mut parts = parts(&draft, vec![]);
-    parts.insert(3, Part::Cluster(client::kubeconfig("east", stage.west.kubeconfig().to_string())));
+    parts.insert(
+        3,
+        Part::Cluster(client::kubeconfig("east", testbed.west.kubeconfig().to_string())),
+    );
     let execution = executor.client().await.unwrap().open(parts).await.unwrap();
     let outcome = within(execution.finish()).await.unwrap();
-    assert_eq!((outcome.verdict(), stage.west.count(Seen::is_write)), (Verdict::Succeeded, 2));
-    assert!(stage.object("v1/configmaps", "map-0").await.is_none());
+    assert_eq!((outcome.verdict(), testbed.west.count(Seen::is_write)), (Verdict::Succeeded, 2));
+    assert!(testbed.object("v1/configmaps", "map-0").await.is_none());
 }
 
 /// If the client closes its side after the trailer, the run is not cancelled.
 #[tokio::test(start_paused = true)]
 async fn a_half_closed_stream_goes_on_after_the_trailer() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 3);
-    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 3);
+    let mut execution =
+        testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
     execution.close();
-    stage.east.wait_for(1, Seen::is_write).await.unwrap();
+    testbed.east.wait_for(1, Seen::is_write).await.unwrap();
     gate.open();
 
     let outcome = within(execution.finish()).await.unwrap();
@@ -167,11 +172,11 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
 /// The caller's deadline stops the run, and the status reports it after the complete summary.
 #[tokio::test(start_paused = true)]
 async fn the_callers_deadline_stops_the_run() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 5);
-    let mut events = with_timeout(&stage, &draft).await;
+    testbed.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 5);
+    let mut events = with_timeout(&testbed, &draft).await;
 
     let mut outcome = client::Outcome::default();
     let status = loop {
@@ -190,18 +195,18 @@ async fn the_callers_deadline_stops_the_run() {
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
     assert_eq!(outcome.summary.counts["cancelled"], 3);
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Deadline);
-    assert_eq!(stage.east.count(Seen::is_write), 2, "nothing starts after the deadline");
+    assert_eq!(testbed.east.count(Seen::is_write), 2, "nothing starts after the deadline");
 }
 
 /// A hanging write does not delay the response beyond the caller's deadline; the run is recorded
 /// anyway.
 #[tokio::test(start_paused = true)]
 async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 5).step_timeout(600_000);
-    let mut events = with_timeout(&stage, &draft).await;
+    testbed.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 5).step_timeout(600_000);
+    let mut events = with_timeout(&testbed, &draft).await;
     let first = within(events.message()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
 
@@ -215,7 +220,7 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     refused(&status, ErrorReason::DeadlineExceeded);
 
     gate.open();
-    let outcome = watch(&stage, &started.run_id, 0).await;
+    let outcome = watch(&testbed, &started.run_id, 0).await;
     check(&outcome, 5);
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
     assert_eq!(outcome.summary.counts["cancelled"], 3);
@@ -225,12 +230,12 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
 /// run.
 #[tokio::test(start_paused = true)]
 async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 3)
+    testbed.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
+    let draft = chain(&testbed, &["east"], 3)
         .options(|options| options.set_on_disconnect(OnDisconnect::Continue));
-    let mut events = with_timeout(&stage, &draft).await;
+    let mut events = with_timeout(&testbed, &draft).await;
     let first = within(events.message()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
     let status = loop {
@@ -243,7 +248,7 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
     assert!(status.message().contains(&started.run_id), "{status:?}");
 
     gate.open();
-    let outcome = watch(&stage, &started.run_id, 0).await;
+    let outcome = watch(&testbed, &started.run_id, 0).await;
     check(&outcome, 3);
     assert_eq!(
         (outcome.verdict(), outcome.summary.cancelled_by()),
@@ -251,14 +256,14 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
     );
 }
 
-async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::ExecuteResponse> {
-    let messages = parts(draft, stage.access_for(draft))
+async fn with_timeout(testbed: &Testbed, draft: &Draft) -> tonic::Streaming<v1::ExecuteResponse> {
+    let messages = parts(draft, testbed.access_for(draft))
         .into_iter()
         .map(|part| ExecuteRequest { part: Some(part) });
     let messages = futures::stream::iter(messages).chain(futures::stream::pending());
     let mut request = Request::new(messages);
-    request.metadata_mut().insert("grpc-timeout", format!("{RUNS_OUT}S").parse().unwrap());
-    stage.client.executor().execute(request).await.unwrap().into_inner()
+    request.metadata_mut().insert("grpc-timeout", format!("{SHORT_TIMEOUT}S").parse().unwrap());
+    testbed.client.executor().execute(request).await.unwrap().into_inner()
 }
 
 /// Ten megabytes pass through the stream; a message above the limit is refused and the connection
@@ -266,9 +271,9 @@ async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::Exec
 #[tokio::test(start_paused = true)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_plans_go_through_and_a_message_too_large_is_refused() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let filled = |name: &str, bytes: usize| {
-        let mut map = stage.config_map(name);
+        let mut map = testbed.config_map(name);
         map["data"]["key"] = json!("x".repeat(bytes));
         map
     };
@@ -278,11 +283,11 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
     });
     let too_large = Draft::on(&["east"]).apply("map", &[], &filled("map", 17 * 1024 * 1024));
 
-    let status = stage.try_run(&too_large, stage.access_for(&too_large)).await.unwrap_err();
+    let status = testbed.try_run(&too_large, testbed.access_for(&too_large)).await.unwrap_err();
     refused(&status, ErrorReason::MessageTooLarge);
     assert!(status.message().contains("16777216"), "{status:?}");
 
-    let outcome = stage.run(&large).await;
+    let outcome = testbed.run(&large).await;
     assert_eq!(outcome.summary.counts["succeeded"], 100, "{:?}", outcome.summary.counts);
 }
 
@@ -290,18 +295,18 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
 #[tokio::test(start_paused = true)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(1400));
-    stage.east.add(Rule::patch(
+    testbed.east.add(Rule::patch(
         "/configmaps/",
         Fault::Respond(Canned::refusal(403, "Forbidden", &long, json!(null))),
     ));
     let draft = (0..600).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
-        draft.apply(&name, &[], &stage.config_map(&name))
+        draft.apply(&name, &[], &testbed.config_map(&name))
     });
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     let complete: Vec<_> = outcome
         .events
@@ -329,7 +334,7 @@ async fn a_large_summary_comes_in_several_messages() {
     let request =
         v1::GetRunRequest { run_id: outcome.summary.run_id.clone(), ..Default::default() };
     let summary =
-        stage.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
+        testbed.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
     assert!(
         !summary.complete && (100..600).contains(&summary.rows.len()),
         "{} rows",
@@ -342,10 +347,10 @@ async fn a_large_summary_comes_in_several_messages() {
 /// Any violation of the protocol before the trailer is refused, and nothing is started.
 #[tokio::test(start_paused = true)]
 async fn what_breaks_the_protocol_is_refused() {
-    let stage = Stage::in_memory().await;
-    let draft = chain(&stage, &["east"], 2);
+    let testbed = Testbed::in_memory().await;
+    let draft = chain(&testbed, &["east"], 2);
     let plan = draft.seal();
-    let access = stage.access_for(&draft);
+    let access = testbed.access_for(&draft);
     let [header, trailer] =
         [Part::Header(plan.header.clone()), Part::Trailer(plan.trailer.clone())];
     let step = |number: usize| Part::Step(plan.steps[number].clone());
@@ -414,29 +419,29 @@ async fn what_breaks_the_protocol_is_refused() {
     ];
 
     for (what, parts, reason) in cases {
-        let execution = stage.client.open(parts).await.unwrap();
+        let execution = testbed.client.open(parts).await.unwrap();
         let status = within(execution.finish()).await.unwrap_err();
         assert_eq!(reason_of(&status), Some(reason), "{what}: {status:?}");
         assert!(status.get_details_error_info().is_some(), "{what}");
     }
     // An unknown part is decoded as no part.
     let nothing = futures::stream::iter([ExecuteRequest { part: None }]);
-    let mut events = stage.client.executor().execute(nothing).await.unwrap().into_inner();
+    let mut events = testbed.client.executor().execute(nothing).await.unwrap().into_inner();
     refused(&within(events.message()).await.unwrap_err(), ErrorReason::PlanInvalid);
-    assert_eq!(stage.east.dials(), 0);
+    assert_eq!(testbed.east.dials(), 0);
 }
 
 /// One stream carries one plan. After the trailer, any part but a cancel ends the stream with an
 /// error, and the run goes on, whatever `on_disconnect` is.
 #[tokio::test(start_paused = true)]
 async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     for policy in [OnDisconnect::Stop, OnDisconnect::Continue] {
-        let draft = chain(&stage, &["east"], 2)
+        let draft = chain(&testbed, &["east"], 2)
             .design("one")
             .options(|options| options.set_on_disconnect(policy));
         let plan = draft.seal();
-        let access = stage.access_for(&draft).remove(0);
+        let access = testbed.access_for(&draft).remove(0);
         let strays = [
             Part::Header(plan.header.clone()),
             Part::Step(plan.steps[0].clone()),
@@ -445,9 +450,9 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
         ];
         for stray in strays {
             let gate = Gate::shut();
-            stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
+            testbed.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
             let mut execution =
-                stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+                testbed.client.execute(draft.seal(), testbed.access_for(&draft)).await.unwrap();
             let run_id = run_id(&mut execution).await;
             execution.send(stray).await;
 
@@ -460,12 +465,12 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
             refused(&status, ErrorReason::PlanInvalid);
             assert!(status.message().contains(&run_id), "{status:?}");
             gate.open();
-            let outcome = watch(&stage, &run_id, 0).await;
+            let outcome = watch(&testbed, &run_id, 0).await;
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{policy:?}: {:?}", outcome.summary);
             assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Unspecified);
         }
     }
-    let runs = stage
+    let runs = testbed
         .client
         .executor()
         .list_runs(ListRunsRequest::default())
@@ -478,12 +483,12 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
 
 #[tokio::test(start_paused = true)]
 async fn a_compressed_plan_is_carried_out() {
-    let stage = Stage::in_memory().await;
-    let draft = chain(&stage, &["east"], 2);
-    let messages = parts(&draft, stage.access_for(&draft))
+    let testbed = Testbed::in_memory().await;
+    let draft = chain(&testbed, &["east"], 2);
+    let messages = parts(&draft, testbed.access_for(&draft))
         .into_iter()
         .map(|part| ExecuteRequest { part: Some(part) });
-    let mut client = stage.client.executor().send_compressed(CompressionEncoding::Gzip);
+    let mut client = testbed.client.executor().send_compressed(CompressionEncoding::Gzip);
 
     let mut events = client.execute(futures::stream::iter(messages)).await.unwrap().into_inner();
 

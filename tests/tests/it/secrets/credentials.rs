@@ -13,7 +13,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Rule, Seen},
     harness::{
         outcomes::{assert_applied, assert_failed, failure, unusable},
-        stage::Stage,
+        testbed::Testbed,
         wait::eventually,
     },
     plan::Draft,
@@ -51,7 +51,7 @@ impl Trap {
 /// cluster is used instead, nothing is run, no file is read, and no connection is made.
 #[tokio::test]
 async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_else_used() {
-    let stage = Stage::on_loopback().await;
+    let testbed = Testbed::on_loopback().await;
     let in_cluster = Trap::set().await;
     let proxy = Trap::set().await;
     let target = Trap::set().await;
@@ -112,7 +112,7 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
         (bomb(), "does not parse"),
     ];
 
-    let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
+    let draft = Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map"));
     for (text, expected) in &cases {
         let access = vec![client::kubeconfig("east", text.clone())];
         let status =
@@ -125,7 +125,7 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
     assert!(!marker.exists());
 
     // A valid kubeconfig leads straight to its cluster, whatever proxies the environment names.
-    let access = stage.access_for(&draft);
+    let access = testbed.access_for(&draft);
     let outcome = client.execute(draft.seal(), access).await.unwrap().finish().await.unwrap();
     assert_applied(&outcome, "map", Change::Created);
     assert_eq!(proxy.visitors(), 0);
@@ -157,21 +157,21 @@ fn reported(outcome: &client::Outcome) -> String {
 /// whole or truncated, but with path and reason; other texts stay readable.
 #[tokio::test(start_paused = true)]
 async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
-    let stage = Stage::in_memory().await;
+    let testbed = Testbed::in_memory().await;
     let plain = "canary-plain-81f";
     let second = "canary-second-line-of-many-82f";
     let encoded = BASE64_STANDARD.encode(plain);
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": "secret", "namespace": stage.namespace},
+        "metadata": {"name": "secret", "namespace": testbed.namespace},
         "data": {"password": encoded},
         "stringData": {"more": format!("first\n{second}"), "port": 54_321},
     });
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {
             "name": "pod",
-            "namespace": stage.namespace,
+            "namespace": testbed.namespace,
         },
         // The value of the Secret again, under an inconspicuous name.
         "spec": {
@@ -196,11 +196,11 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     });
     let warn = format!("299 - \"the value {plain} is weak\"");
     let refusal = Canned::refusal(422, "Invalid", &quote, cause).header("warning", &warn);
-    stage.east.add(Rule::patch("/secrets/secret", Fault::Respond(refusal)));
+    testbed.east.add(Rule::patch("/secrets/secret", Fault::Respond(refusal)));
     let of_pod = format!("Pod \"pod\" is invalid: env[0]: Invalid value: \"{plain}\", {second}");
     let of_pod = Canned::refusal(422, "Invalid", &of_pod, Value::Null);
-    stage.east.add(Rule::patch("/pods/pod", Fault::Respond(of_pod)));
-    let mut map = stage.config_map("map");
+    testbed.east.add(Rule::patch("/pods/pod", Fault::Respond(of_pod)));
+    let mut map = testbed.config_map("map");
     map["data"]["colour"] = json!("canary-yellow");
     let readable = Canned::refusal(
         422,
@@ -208,14 +208,14 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
         "data[colour]: Invalid value: \"canary-yellow\"",
         Value::Null,
     );
-    stage.east.add(Rule::patch("/configmaps/map", Fault::Respond(readable)));
+    testbed.east.add(Rule::patch("/configmaps/map", Fault::Respond(readable)));
     let draft = Draft::on(&["east"])
         .apply("secret", &[], &secret)
         .apply("pod", &[], &pod)
         .apply("map", &[], &map)
-        .apply("withheld", &["secret"], &stage.config_map("withheld"));
+        .apply("withheld", &["secret"], &testbed.config_map("withheld"));
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_failed(
         &outcome,
@@ -239,12 +239,12 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
 
 #[tokio::test]
 async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
-    let stage = Stage::set("really-quoted").await;
+    let testbed = Testbed::real("really-quoted").await;
     let secret = |name: &str, rest: Value| {
         let mut object = json!({
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": {"name": name, "namespace": stage.namespace},
+            "metadata": {"name": name, "namespace": testbed.namespace},
         });
         object.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
         object
@@ -266,7 +266,7 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
             ),
         );
 
-    let outcome = stage.run(&draft).await;
+    let outcome = testbed.run(&draft).await;
 
     assert_eq!(outcome.summary.counts["failed"], 5, "{:?}", outcome.summary.rows);
     let reported = reported(&outcome);
@@ -278,9 +278,9 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
 /// reported with verb, resource, namespace and account, after one request.
 #[tokio::test]
 async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
-    let stage = Stage::set("rights").await;
+    let testbed = Testbed::real("rights").await;
     let east = Sandbox::shared().await.unwrap().east();
-    let account = format!("deployer-{}", stage.namespace);
+    let account = format!("deployer-{}", testbed.namespace);
     east.grant(&account, &["get", "patch", "create"], "", &["configmaps"]).await.unwrap();
     east.grant(&account, &["get", "patch", "create"], "rbac.authorization.k8s.io", &["roles"])
         .await
@@ -289,8 +289,8 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     let probe = east.client_as(&kubeconfig).await.unwrap();
     eventually("the rights to take effect", async || {
         let paths = [
-            stage.path("v1/configmaps", "x"),
-            stage.path("rbac.authorization.k8s.io/v1/roles", "x"),
+            testbed.path("v1/configmaps", "x"),
+            testbed.path("rbac.authorization.k8s.io/v1/roles", "x"),
         ];
         for path in paths {
             let request = http::Request::get(path).body(Vec::new()).unwrap();
@@ -304,24 +304,24 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     .await;
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
-        "metadata": {"name": "too-much", "namespace": stage.namespace},
+        "metadata": {"name": "too-much", "namespace": testbed.namespace},
         "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}],
     });
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": "secret", "namespace": stage.namespace},
+        "metadata": {"name": "secret", "namespace": testbed.namespace},
     });
     let draft = Draft::on(&["east"])
-        .apply("map", &[], &stage.config_map("map"))
+        .apply("map", &[], &testbed.config_map("map"))
         .apply("secret", &[], &secret)
         .apply("role", &[], &role);
 
     let access = vec![client::kubeconfig("east", kubeconfig.to_string())];
-    let outcome = stage.try_run(&draft, access.clone()).await.unwrap();
+    let outcome = testbed.try_run(&draft, access.clone()).await.unwrap();
 
     assert_applied(&outcome, "map", Change::Created);
-    let namespace = stage.namespace.as_str();
+    let namespace = testbed.namespace.as_str();
     assert_failed(&outcome, "secret", "FORBIDDEN", &["patch", "secrets", namespace, &account]);
     assert_failed(
         &outcome,
@@ -334,7 +334,7 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
         assert!(!failure(&outcome, name, "east").retryable);
     }
     // Without permission to list, an unchanged object is recognised only by its timestamps.
-    let again = stage.try_run(&draft, access).await.unwrap();
+    let again = testbed.try_run(&draft, access).await.unwrap();
     assert_eq!(again.outcomes()["map"], Outcome::Succeeded);
     let user = |event: &switchyard_tests::sandbox::audit::Event| event.user.username == account;
     let watched = east
@@ -350,17 +350,17 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
 /// The API server gets the caller's token, and only reads come before the first write.
 #[tokio::test]
 async fn the_callers_own_token_is_what_the_api_server_sees() {
-    let stage = Stage::set("token").await;
+    let testbed = Testbed::real("token").await;
     let proxy =
         switchyard_tests::fault::Proxy::with_callers_token(Sandbox::shared().await.unwrap().east())
             .await
             .unwrap()
             .with_locks_apart();
-    let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
+    let draft = Draft::on(&["east"]).apply("map", &[], &testbed.config_map("map"));
     let run = async |token: &str| {
         let access =
             vec![client::kubeconfig("east", proxy.kubeconfig_with_token(token).to_string())];
-        stage.try_run(&draft, access).await
+        testbed.try_run(&draft, access).await
     };
 
     let refused = run("nobody-knows-this-token").await.unwrap_err();
@@ -380,9 +380,9 @@ async fn the_callers_own_token_is_what_the_api_server_sees() {
 /// result of a dry run is indeterminate; the real run creates both.
 #[tokio::test]
 async fn binding_waits_for_the_role_beside_it() {
-    let stage = Stage::set("binding").await;
+    let testbed = Testbed::real("binding").await;
     let east = Sandbox::shared().await.unwrap().east();
-    let account = format!("binder-{}", stage.namespace);
+    let account = format!("binder-{}", testbed.namespace);
     let may = ["get", "patch", "create"];
     let rbac = "rbac.authorization.k8s.io";
     east.grant(&account, &may, "", &["configmaps"]).await.unwrap();
@@ -394,7 +394,7 @@ async fn binding_waits_for_the_role_beside_it() {
         json!({
             "apiVersion": format!("{rbac}/v1"),
             "kind": kind,
-            "metadata": {"name": name, "namespace": stage.namespace},
+            "metadata": {"name": name, "namespace": testbed.namespace},
         })
     };
     let mut role = own("reader", "Role");
@@ -407,22 +407,21 @@ async fn binding_waits_for_the_role_beside_it() {
     let chain = |draft: Draft| {
         let chain = maps.iter().enumerate();
         let chain = chain.fold(draft, |draft, (at, name)| {
-            draft.apply(name, &maps[at.saturating_sub(1)..at], &stage.config_map(name))
+            draft.apply(name, &maps[at.saturating_sub(1)..at], &testbed.config_map(name))
         });
         chain.apply("reader", &["three"], &role)
     };
 
     eventually("the rights to take effect", async || {
-        let dry = Draft::on(&["east"]).dry_run().apply("one", &[], &stage.config_map("one")).apply(
-            "reader",
-            &[],
-            &role,
-        );
-        stage.try_run(&dry, access()).await.unwrap().verdict() == Verdict::Succeeded
+        let dry = Draft::on(&["east"])
+            .dry_run()
+            .apply("one", &[], &testbed.config_map("one"))
+            .apply("reader", &[], &role);
+        testbed.try_run(&dry, access()).await.unwrap().verdict() == Verdict::Succeeded
     })
     .await;
     let dry =
-        stage.try_run(&before(chain(Draft::on(&["east"]).dry_run())), access()).await.unwrap();
+        testbed.try_run(&before(chain(Draft::on(&["east"]).dry_run())), access()).await.unwrap();
     assert_eq!(dry.outcomes()["readers"], Outcome::Indeterminate, "{:?}", dry.result("readers"));
     let reported = &failure(&dry, "readers", "east").message;
     assert!(
@@ -434,7 +433,7 @@ async fn binding_waits_for_the_role_beside_it() {
     // One write at a time, and the role depends on three others, so the binding is refused before
     // the role is sent.
     let in_turn = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
-    let real = stage.try_run(&chain(before(in_turn)), access()).await.unwrap();
+    let real = testbed.try_run(&chain(before(in_turn)), access()).await.unwrap();
     assert_eq!(real.verdict(), Verdict::Succeeded, "{:?}", real.summary);
     assert!(real.target("readers", "east").unwrap().attempts > 1);
 }

@@ -21,7 +21,7 @@ use kube::Client;
 use serde_json::{Value, json};
 use switchyard_executor::proof::{DESIGN_VERSION, Stamp, Stamped, Unproven, Wanted, prove};
 use switchyard_tests::{
-    harness::{control_planes::heavy, random::Dice, seeds::seed},
+    harness::{control_planes::heavy, random::Rng, seeds::seed},
     sandbox::ControlPlane,
 };
 
@@ -98,11 +98,11 @@ impl fmt::Display for Counts {
 
 /// Tests one object, from its first apply to its last.
 async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Counts>) {
-    let dice = &mut Dice(seed);
+    let rng = &mut Rng(seed);
     let name = format!("object-{seed}");
-    let mut drawn = objects::object(dice, server.namespace, &name);
-    if dice.percent(50) {
-        objects::add_converted(dice, &mut drawn.object);
+    let mut drawn = objects::object(rng, server.namespace, &name);
+    if rng.percent(50) {
+        objects::add_converted(rng, &mut drawn.object);
     }
     let manager = format!("switchyard/design-{}", seed % 7);
     let stamp = |object: &Value| {
@@ -113,10 +113,10 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
     let count = |count: &mut dyn FnMut(&mut Counts)| {
         count(&mut counts.lock().unwrap_or_else(PoisonError::into_inner))
     };
-    if dice.percent(25) {
+    if rng.percent(25) {
         // Start with an older version of the component.
         let mut older = drawn.object.clone();
-        edits::change(dice, &mut older);
+        edits::change(rng, &mut older);
         server.apply(&drawn.path, &manager, &stamp(&older)).await;
     }
     let stamped = stamp(&drawn.object);
@@ -124,14 +124,14 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
         return count(&mut |counts| counts.not_there += 1);
     };
     let mut history = Vec::new();
-    if dice.percent(15) {
+    if rng.percent(15) {
         // The last applied manifest is another version of the component.
         let mut other = drawn.object.clone();
-        history.push(format!("our own apply, {}", edits::change(dice, &mut other)));
+        history.push(format!("our own apply, {}", edits::change(rng, &mut other)));
         server.apply(&drawn.path, &manager, &stamp(&other)).await;
     }
-    for _ in 0..dice.below(MOST_EDITS + 1) {
-        history.push(edits::edit(dice, server, &drawn, &manager, &applied).await);
+    for _ in 0..rng.below(MOST_EDITS + 1) {
+        history.push(edits::edit(rng, server, &drawn, &manager, &applied).await);
     }
     let Some(object) = server.get(&drawn.path).await else {
         return count(&mut |counts| counts.not_there += 1);

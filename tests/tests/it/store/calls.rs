@@ -20,7 +20,7 @@ use switchyard_tests::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::fixture::{Stage, Store, TERM, begin, check, connect, get};
+use super::fixture::{Store, StoreFixture, TERM, begin, check, connect, get};
 
 #[tokio::test]
 async fn calls_without_a_store() {
@@ -39,13 +39,13 @@ async fn calls_with_postgres() {
 }
 
 async fn suite(store: Store, executors: usize) {
-    let Some(mut stage) = Stage::scripted(store, executors, None).await else { return };
+    let Some(mut fixture) = StoreFixture::scripted(store, executors, None).await else { return };
     // First, since it counts all runs.
-    runs_are_listed_by_filters_and_in_pages(&stage).await;
-    every_executor_responds_for_a_run_that_has_ended(&stage, store).await;
-    any_executor_watches_and_cancels_a_run_in_progress(&stage).await;
-    one_request_id_starts_one_run(&stage).await;
-    history_survives_a_restart_if_there_is_a_store(&mut stage, store).await;
+    runs_are_listed_by_filters_and_in_pages(&fixture).await;
+    every_executor_responds_for_a_run_that_has_ended(&fixture, store).await;
+    any_executor_watches_and_cancels_a_run_in_progress(&fixture).await;
+    one_request_id_starts_one_run(&fixture).await;
+    history_survives_a_restart_if_there_is_a_store(&mut fixture, store).await;
 }
 
 fn requested(request_id: &str) -> Start {
@@ -72,17 +72,17 @@ async fn events_after(
     Ok(events)
 }
 
-async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
-    let one = stage.app();
-    let other = stage.app();
-    let urls = stage.urls();
+async fn runs_are_listed_by_filters_and_in_pages(fixture: &StoreFixture) {
+    let one = fixture.app();
+    let other = fixture.app();
+    let urls = fixture.urls();
     // Characters that have a meaning in SQL or in its patterns.
     let odd = r#"50%_'; --\ "ü""#;
     let labels = |pairs: &[(&str, &str)]| {
         pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect()
     };
     let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
-    stage.proxies[0].add(Rule::patch("/configmaps/wrong", invalid));
+    fixture.proxies[0].add(Rule::patch("/configmaps/wrong", invalid));
     let map = other.config_map("map", "1");
     let runs = [
         (one.chain(1, "1"), &[("team", "a"), ("ticket", odd)][..]),
@@ -93,14 +93,14 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     let mut ids = Vec::new();
     for ((draft, pairs), url) in runs.iter().zip(urls.iter().cycle()) {
         let start = Start { labels: labels(pairs), ..Start::default() };
-        ids.push(stage.run_at(url, start, draft).await.unwrap().summary.run_id);
+        ids.push(fixture.run_at(url, start, draft).await.unwrap().summary.run_id);
     }
     let gate = Gate::shut();
-    let (in_progress, execution) = stage.start_until(&one.chain(1, "2"), "map-0", &gate).await;
+    let (in_progress, execution) = fixture.start_until(&one.chain(1, "2"), "map-0", &gate).await;
     ids.push(in_progress);
 
     let dry_run = other.on(&["east"]).apply("map", &[], &map).dry_run();
-    ids.push(stage.run_at(&urls[0], Start::default(), &dry_run).await.unwrap().summary.run_id);
+    ids.push(fixture.run_at(&urls[0], Start::default(), &dry_run).await.unwrap().summary.run_id);
 
     let all = ListRunsRequest::default;
     let filters = [
@@ -145,11 +145,11 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     within(execution.finish()).await.unwrap();
 }
 
-async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: Store) {
-    let app = stage.app();
-    let urls = stage.urls();
+async fn every_executor_responds_for_a_run_that_has_ended(fixture: &StoreFixture, store: Store) {
+    let app = fixture.app();
+    let urls = fixture.urls();
     let draft = app.chain(3, "1");
-    let outcome = stage.run_at(&urls[0], Start::default(), &draft).await.unwrap();
+    let outcome = fixture.run_at(&urls[0], Start::default(), &draft).await.unwrap();
     check(&outcome);
     assert_eq!(app.values().await, ["1"; 3]);
     let id = &outcome.summary.run_id;
@@ -190,13 +190,14 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
     }
 }
 
-async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
-    let app = stage.app();
-    let urls = stage.urls();
+async fn any_executor_watches_and_cancels_a_run_in_progress(fixture: &StoreFixture) {
+    let app = fixture.app();
+    let urls = fixture.urls();
     let gate = Gate::shut();
-    let path = stage.hold("map-1", &gate);
-    let (id, execution) = begin(&urls[0], stage.parts(Start::default(), &app.chain(4, "1"))).await;
-    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
+    let path = fixture.hold("map-1", &gate);
+    let (id, execution) =
+        begin(&urls[0], fixture.parts(Start::default(), &app.chain(4, "1"))).await;
+    fixture.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
     let other = urls.last().unwrap();
     let got = get(other, &id).await.unwrap();
     assert_eq!((got.summary, got.run.unwrap().finished), (None, None));
@@ -233,24 +234,25 @@ async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
     assert_eq!(app.values().await, ["1"; 2]);
 }
 
-async fn one_request_id_starts_one_run(stage: &Stage) {
-    let app = stage.app();
-    let urls = stage.urls();
+async fn one_request_id_starts_one_run(fixture: &StoreFixture) {
+    let app = fixture.app();
+    let urls = fixture.urls();
     let draft = app.chain(3, "1");
-    stage.proxies[0].forget();
-    let calls = urls.iter().cycle().take(3).map(|url| stage.run_at(url, requested("once"), &draft));
+    fixture.proxies[0].forget();
+    let calls =
+        urls.iter().cycle().take(3).map(|url| fixture.run_at(url, requested("once"), &draft));
     let outcomes: Vec<_> = join_all(calls).await.into_iter().map(Result::unwrap).collect();
     assert_eq!(outcomes[0].verdict(), Verdict::Succeeded);
     assert!(outcomes.iter().all(|outcome| outcome.events == outcomes[0].events), "{outcomes:?}");
-    assert_eq!(stage.proxies[0].applies("/map-0"), 1);
+    assert_eq!(fixture.proxies[0].applies("/map-0"), 1);
 
     for url in &urls {
         assert_eq!(
-            stage.run_at(url, requested("once"), &draft).await.unwrap().events,
+            fixture.run_at(url, requested("once"), &draft).await.unwrap().events,
             outcomes[0].events
         );
         refused(
-            &stage.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(),
+            &fixture.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(),
             ErrorReason::RequestIdReused,
         );
     }
@@ -260,23 +262,23 @@ async fn one_request_id_starts_one_run(stage: &Stage) {
 
     // A call that is refused leaves its id free.
     let gate = Gate::shut();
-    let (_, execution) = stage.start_until(&app.chain(3, "2"), "map-0", &gate).await;
+    let (_, execution) = fixture.start_until(&app.chain(3, "2"), "map-0", &gate).await;
     refused(
-        &stage.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(),
+        &fixture.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(),
         ErrorReason::RunConflict,
     );
     gate.open();
     within(execution.finish()).await.unwrap();
-    let again = stage.run_at(urls.last().unwrap(), requested("free"), &draft).await.unwrap();
+    let again = fixture.run_at(urls.last().unwrap(), requested("free"), &draft).await.unwrap();
     assert_eq!(again.verdict(), Verdict::Succeeded);
 }
 
-async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store: Store) {
-    let draft = stage.app().chain(2, "1");
-    let outcome = stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap();
+async fn history_survives_a_restart_if_there_is_a_store(fixture: &mut StoreFixture, store: Store) {
+    let draft = fixture.app().chain(2, "1");
+    let outcome = fixture.run_at(&fixture.fleet.url(), requested("before"), &draft).await.unwrap();
     let id = &outcome.summary.run_id;
-    let history = async |stage: &Stage| {
-        stage
+    let history = async |fixture: &StoreFixture| {
+        fixture
             .client()
             .await
             .executor()
@@ -286,20 +288,20 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
             .into_inner()
             .runs
     };
-    let before = history(stage).await;
-    let count = stage.urls().len();
-    (0..count).for_each(|number| stage.fleet.kill(number));
-    stage.fleet.restart(0).await.unwrap();
+    let before = history(fixture).await;
+    let count = fixture.urls().len();
+    (0..count).for_each(|number| fixture.fleet.kill(number));
+    fixture.fleet.restart(0).await.unwrap();
 
     if store == Store::None {
-        assert_eq!(history(stage).await, []);
-        return refused(&get(&stage.fleet.url(), id).await.unwrap_err(), ErrorReason::RunUnknown);
+        assert_eq!(history(fixture).await, []);
+        return refused(&get(&fixture.fleet.url(), id).await.unwrap_err(), ErrorReason::RunUnknown);
     }
-    assert_eq!(history(stage).await, before);
-    assert_eq!(stage.get(id).await.summary.as_ref(), Some(&outcome.summary));
-    assert_eq!(stage.watch(id).await.events, outcome.events);
+    assert_eq!(history(fixture).await, before);
+    assert_eq!(fixture.get(id).await.summary.as_ref(), Some(&outcome.summary));
+    assert_eq!(fixture.watch(id).await.events, outcome.events);
     assert_eq!(
-        stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap().events,
+        fixture.run_at(&fixture.fleet.url(), requested("before"), &draft).await.unwrap().events,
         outcome.events
     );
 }
@@ -307,16 +309,18 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn new_runs_are_refused_while_the_database_is_away() {
-    let Some(mut stage) = Stage::scripted(Store::OwnPostgres, 1, None).await else { return };
-    let app = stage.app();
-    let url = stage.fleet.url();
+    let Some(mut fixture) = StoreFixture::scripted(Store::OwnPostgres, 1, None).await else {
+        return;
+    };
+    let app = fixture.app();
+    let url = fixture.fleet.url();
     let draft = app.chain(2, "1");
-    stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
+    fixture.own_postgres.as_mut().unwrap().stop().await.unwrap();
 
-    let mut executor = stage.client().await.executor();
+    let mut executor = fixture.client().await.executor();
     let (plain, with_id, listed, got) = tokio::join!(
-        stage.run_at(&url, Start::default(), &draft),
-        stage.run_at(&url, requested("later"), &draft),
+        fixture.run_at(&url, Start::default(), &draft),
+        fixture.run_at(&url, requested("later"), &draft),
         executor.list_runs(ListRunsRequest::default()),
         get(&url, "00000000-0000-0000-0000-000000000000"),
     );
@@ -336,11 +340,11 @@ async fn new_runs_are_refused_while_the_database_is_away() {
     }
     assert!(app.state().await.is_empty());
 
-    stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
+    fixture.own_postgres.as_mut().unwrap().restart().await.unwrap();
     eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok())
         .await;
     assert_eq!(
-        stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(),
+        fixture.run_at(&url, requested("later"), &draft).await.unwrap().verdict(),
         Verdict::Succeeded
     );
     assert_eq!(list(&url, ListRunsRequest::default()).await.0.len(), 1);
@@ -349,25 +353,34 @@ async fn new_runs_are_refused_while_the_database_is_away() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_written_unless_the_first_event_is_stored() {
-    let Some(stage) = Stage::scripted(Store::Postgres, 1, Some(TERM)).await else { return };
-    let app = stage.app();
-    let postgres = stage.database();
+    let Some(fixture) = StoreFixture::scripted(Store::Postgres, 1, Some(TERM)).await else {
+        return;
+    };
+    let app = fixture.app();
+    let postgres = fixture.database();
     postgres
-        .sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')")
+        .sql(
+            &fixture.url,
+            "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')",
+        )
         .await
         .unwrap();
-    let execution =
-        stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
-    eventually("a refused commit", async || stage.logged("accepts no writes") > 0).await;
-    let expires = async || stage.sql("SELECT expires FROM runs").await.parse::<u64>().unwrap();
+    let execution = fixture
+        .client()
+        .await
+        .open(fixture.parts(Start::default(), &app.chain(2, "1")))
+        .await
+        .unwrap();
+    eventually("a refused commit", async || fixture.logged("accepts no writes") > 0).await;
+    let expires = async || fixture.sql("SELECT expires FROM runs").await.parse::<u64>().unwrap();
     let first = expires().await;
     eventually("the owner to have tried for a term", async || {
         expires().await >= first + TERM * 1000
     })
     .await;
-    assert_eq!(stage.proxies[0].applies("/map-0"), 0);
+    assert_eq!(fixture.proxies[0].applies("/map-0"), 0);
 
-    postgres.sql(&stage.url, "ALTER TABLE run_parts DROP CONSTRAINT no_events").await.unwrap();
+    postgres.sql(&fixture.url, "ALTER TABLE run_parts DROP CONSTRAINT no_events").await.unwrap();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(app.values().await, ["1"; 2]);
 }
@@ -375,25 +388,25 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
-    let stage = Stage::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let app = stage.app();
-    let url = stage.fleet.url();
-    let other = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
+    let fixture = StoreFixture::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = fixture.app();
+    let url = fixture.fleet.url();
+    let other = rusqlite::Connection::open(fixture.folder.path().join("runs.db")).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     let waiting = async {
-        stage.proxies[0].wait_for(1, |seen| seen.path.contains("/leases")).await.unwrap();
+        fixture.proxies[0].wait_for(1, |seen| seen.path.contains("/leases")).await.unwrap();
         // The length of the fault: the database stays locked for most of a term.
         tokio::time::sleep(Duration::from_secs(TERM - 2)).await;
         other.close().unwrap();
     };
     let draft = app.chain(2, "1");
     let gate = Gate::shut();
-    stage.hold("map-0", &gate);
+    fixture.hold("map-0", &gate);
     let ((id, execution), ()) =
-        tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
+        tokio::join!(begin(&url, fixture.parts(Start::default(), &draft)), waiting);
 
     // A claim that counted from before the wait would last for only two more seconds.
-    let reader = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
+    let reader = rusqlite::Connection::open(fixture.folder.path().join("runs.db")).unwrap();
     let expires =
         || -> i64 { reader.query_row("SELECT expires FROM runs", [], |row| row.get(0)).unwrap() };
     let first = expires();
@@ -401,5 +414,5 @@ async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
 
     gate.open();
     within(execution.finish()).await.unwrap();
-    assert_eq!(stage.get(&id).await.run.unwrap().epoch, 1);
+    assert_eq!(fixture.get(&id).await.run.unwrap().epoch, 1);
 }

@@ -1,4 +1,4 @@
-//! The environment of these tests: executors on one store, and two clusters behind proxies.
+//! The fixture of these tests: executors on one store, and two clusters behind proxies.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(super) enum Store {
     Relayed,
 }
 
-pub(super) struct Stage {
+pub(super) struct StoreFixture {
     pub(super) fleet: Fleet,
     /// The proxies before east and west.
     pub(super) proxies: [Proxy; 2],
@@ -53,10 +53,10 @@ pub(super) struct Stage {
     _key: KeyFile,
 }
 
-impl Stage {
+impl StoreFixture {
     /// Starts executors for the shared real clusters, with the default term unless one is given.
     /// Returns `None`, with a message, without PostgreSQL.
-    pub(super) async fn set(store: Store, executors: usize, term: Option<u64>) -> Option<Self> {
+    pub(super) async fn real(store: Store, executors: usize, term: Option<u64>) -> Option<Self> {
         Self::with_flags(store, executors, term, &[]).await
     }
 
@@ -69,7 +69,7 @@ impl Stage {
         Self::behind(real_proxies().await, store, executors, term, flags).await
     }
 
-    /// Like [`Self::set`], with scripted clusters. Its designs come from [`Self::app`].
+    /// Like [`Self::real`], with scripted clusters. Its designs come from [`Self::app`].
     pub(super) async fn scripted(
         store: Store,
         executors: usize,

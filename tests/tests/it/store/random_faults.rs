@@ -14,14 +14,14 @@ use switchyard_tests::{
     harness::{
         control_planes::heavy,
         objects::with,
-        random::Dice,
+        random::Rng,
         seeds::{has_fixed_seeds, seeds},
         wait::{eventually, within},
     },
     plan::Draft,
 };
 
-use super::fixture::{App, Stage, State, Store, TERM, resumed};
+use super::fixture::{App, State, Store, StoreFixture, TERM, resumed};
 
 const COMPONENTS: usize = 300;
 
@@ -94,16 +94,18 @@ fn trials(fixed: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
-    let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
+    let Some(mut fixture) = StoreFixture::real(Store::Relayed, 3, Some(TERM)).await else { return };
     // Each design begins with an object that the run has to prune.
-    let prepare = async |stage: &Stage| {
+    let prepare = async |fixture: &StoreFixture| {
         let app = App::new().await;
-        stage.run(&app.on(&["east", "west"]).apply("old", &[], &app.config_map("old", "1"))).await;
+        fixture
+            .run(&app.on(&["east", "west"]).apply("old", &[], &app.config_map("old", "1")))
+            .await;
         let draft = design(&app, |_| Some(1)).options(|options| options.set_prune(Prune::Delete));
         (app, draft.options(|options| options.allow_prune_all = true))
     };
-    let (app, draft) = prepare(&stage).await;
-    assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
+    let (app, draft) = prepare(&fixture).await;
+    assert_eq!(fixture.run(&draft).await.verdict(), Verdict::Succeeded);
     let wanted = without_digests(app.state().await);
     assert_eq!(wanted.len(), 2 * COMPONENTS + PLACED.len());
 
@@ -115,9 +117,9 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
         (Disturbance::Restore, 6),
     ];
     for (disturbance, seed) in trials(&fixed) {
-        let (app, draft) = prepare(&stage).await;
+        let (app, draft) = prepare(&fixture).await;
         let outcome =
-            disturb(&mut stage, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed)
+            disturb(&mut fixture, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed)
                 .await;
         let failed: Vec<_> =
             outcome.summary.rows.iter().filter(|row| row.outcome() != Outcome::Succeeded).collect();
@@ -140,12 +142,12 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
-    let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
+    let Some(mut fixture) = StoreFixture::real(Store::Relayed, 3, Some(TERM)).await else { return };
     let app = App::new().await;
     // The run that fails changes a third of the components, leaves a third as they are, and creates
     // a third.
     assert_eq!(
-        stage.run(&design(&app, |number| [Some(1), Some(2), None][number % 3])).await.verdict(),
+        fixture.run(&design(&app, |number| [Some(1), Some(2), None][number % 3])).await.verdict(),
         Verdict::Succeeded
     );
     let before = app.state().await;
@@ -176,7 +178,7 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
         } else {
             (Phase::Rollback, COMPONENTS / 3)
         };
-        let outcome = disturb(&mut stage, &app, &draft, disturbance, phase, seed).await;
+        let outcome = disturb(&mut fixture, &app, &draft, disturbance, phase, seed).await;
         let other: Vec<_> = outcome
             .summary
             .rows
@@ -191,7 +193,7 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
 /// Runs a plan with one disturbance in a phase that applies so many objects. Checks what caller and
 /// watcher see.
 async fn disturb(
-    stage: &mut Stage,
+    fixture: &mut StoreFixture,
     app: &App,
     draft: &Draft,
     disturbance: Disturbance,
@@ -205,141 +207,141 @@ async fn disturb(
         moment.after, moment.path
     );
     let failure = Gate::shut();
-    for proxy in &stage.proxies {
+    for proxy in &fixture.proxies {
         proxy.clear();
         proxy.add(Rule::patch("/configmaps/wrong", Fault::Hold(failure.clone())));
         proxy.forget();
     }
     if phase == Phase::Deployment {
         failure.open();
-        moment.arm(stage);
+        moment.arm(fixture);
     }
-    let (id, execution) = stage.start(draft).await;
+    let (id, execution) = fixture.start(draft).await;
     let caller = tokio::spawn(read_until_it_breaks(execution));
-    let watcher = tokio::spawn(Watcher::new(&stage.fleet.url(), &id).unwrap().finish());
+    let watcher = tokio::spawn(Watcher::new(&fixture.fleet.url(), &id).unwrap().finish());
     if phase == Phase::Rollback {
-        for proxy in &stage.proxies {
+        for proxy in &fixture.proxies {
             proxy.wait_for(1, |seen| seen.is_apply_of("/wrong")).await.unwrap();
         }
-        moment.arm(stage);
+        moment.arm(fixture);
         failure.open();
     }
-    moment.reached(stage).await;
+    moment.reached(fixture).await;
 
-    let owner = stage.fleet.owner(&id).await.unwrap();
-    let is_lost = |stage: &mut Stage| {
-        stage
+    let owner = fixture.fleet.owner(&id).await.unwrap();
+    let is_lost = |fixture: &mut StoreFixture| {
+        fixture
             .fleet
             .member(owner)
             .log()
             .lines()
             .any(|line| line.contains(LOST) && line.contains(&id))
     };
-    let writes = |stage: &Stage| {
+    let writes = |fixture: &StoreFixture| {
         // It tries to release its Leases, which changes nothing once they have another holder.
         let is_ours = |seen: &Seen| {
             seen.is_write() && !seen.is_about_a_lock() && seen.path.contains(&app.namespace)
         };
-        stage.proxies.iter().map(|proxy| proxy.count(is_ours)).sum::<usize>()
+        fixture.proxies.iter().map(|proxy| proxy.count(is_ours)).sum::<usize>()
     };
     let mut backup = None;
     let outcome = match disturbance {
         Disturbance::Kill => {
-            stage.fleet.kill(owner);
-            stage.proxies.iter().for_each(|proxy| proxy.clear());
-            stage.fleet.restart(owner).await.unwrap();
+            fixture.fleet.kill(owner);
+            fixture.proxies.iter().for_each(|proxy| proxy.clear());
+            fixture.fleet.restart(owner).await.unwrap();
             watcher.await
         }
         Disturbance::Pause => {
-            stage.fleet.pause(owner).await.unwrap();
+            fixture.fleet.pause(owner).await.unwrap();
             // The responses wait in its sockets, and would let it go on with the next tier.
             moment.gate.open();
             let outcome = watcher.await;
-            let before = writes(stage);
-            stage.fleet.resume(owner);
-            eventually("the former owner to give the run up", async || is_lost(stage)).await;
-            assert!(stage.fleet.drain(owner).await.unwrap().success());
-            assert_eq!(writes(stage), before, "the former owner writes nothing more");
-            stage.fleet.restart(owner).await.unwrap();
+            let before = writes(fixture);
+            fixture.fleet.resume(owner);
+            eventually("the former owner to give the run up", async || is_lost(fixture)).await;
+            assert!(fixture.fleet.drain(owner).await.unwrap().success());
+            assert_eq!(writes(fixture), before, "the former owner writes nothing more");
+            fixture.fleet.restart(owner).await.unwrap();
             outcome
         }
         Disturbance::Restart => {
-            stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
+            fixture.own_postgres.as_mut().unwrap().stop().await.unwrap();
             moment.gate.open();
-            stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
+            fixture.own_postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
         }
         Disturbance::ReadOnly => {
-            stage.set_read_only(true).await;
-            eventually("the claim to expire", async || is_lost(stage)).await;
+            fixture.set_read_only(true).await;
+            eventually("the claim to expire", async || is_lost(fixture)).await;
             moment.gate.open();
-            stage.set_read_only(false).await;
+            fixture.set_read_only(false).await;
             watcher.await
         }
         Disturbance::Full => {
-            let before = stage.logged("accepts no writes");
-            stage.set_full(true).await;
+            let before = fixture.logged("accepts no writes");
+            fixture.set_full(true).await;
             moment.gate.open();
-            eventually("a refused write", async || stage.logged("accepts no writes") > before)
+            eventually("a refused write", async || fixture.logged("accepts no writes") > before)
                 .await;
-            stage.set_full(false).await;
+            fixture.set_full(false).await;
             watcher.await
         }
         Disturbance::Silence => {
-            stage.relay.as_ref().unwrap().silence();
+            fixture.relay.as_ref().unwrap().silence();
             moment.gate.open();
             watcher.await
         }
         Disturbance::Restore => {
-            backup = Some(stage.database().dump(&stage.url).await.unwrap());
+            backup = Some(fixture.database().dump(&fixture.url).await.unwrap());
             moment.gate.open();
             watcher.await
         }
         Disturbance::RollingRestart => {
             for number in (owner..3).chain(0..owner) {
-                assert!(stage.fleet.drain(number).await.unwrap().success());
-                stage.proxies.iter().for_each(|proxy| proxy.clear());
-                stage.fleet.restart(number).await.unwrap();
+                assert!(fixture.fleet.drain(number).await.unwrap().success());
+                fixture.proxies.iter().for_each(|proxy| proxy.clear());
+                fixture.fleet.restart(number).await.unwrap();
             }
             watcher.await
         }
         Disturbance::Outage => {
-            stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
-            eventually("the claim to expire", async || is_lost(stage)).await;
-            let before = writes(stage);
+            fixture.own_postgres.as_mut().unwrap().stop().await.unwrap();
+            eventually("the claim to expire", async || is_lost(fixture)).await;
+            let before = writes(fixture);
             moment.gate.open();
             eventually("the responses", async || {
-                stage.proxies.iter().all(|proxy| proxy.in_flight() == 0)
+                fixture.proxies.iter().all(|proxy| proxy.in_flight() == 0)
             })
             .await;
-            assert_eq!(writes(stage), before, "a run starts nothing once its claim has expired");
-            stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
+            assert_eq!(writes(fixture), before, "a run starts nothing once its claim has expired");
+            fixture.own_postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
         }
     };
 
     let outcome = outcome.unwrap().unwrap();
-    assert!(outcome.events == stage.watch(&id).await.events, "a sequence number has one meaning");
+    assert!(outcome.events == fixture.watch(&id).await.events, "a sequence number has one meaning");
     let seen_by_caller = within(caller).await.unwrap();
     assert!(
         outcome.events[1..].starts_with(&seen_by_caller),
         "the caller has seen only events that are stored"
     );
-    let run = stage.get(&id).await.run.unwrap();
+    let run = fixture.get(&id).await.run.unwrap();
     assert_eq!(
         (run.last_sequence, run.verdict()),
         (outcome.events.len() as u64, outcome.verdict())
     );
     if let Some(backup) = backup {
-        let before = writes(stage);
-        stage.restore(&backup).await;
-        let summary = stage.watch(&id).await.summary;
+        let before = writes(fixture);
+        fixture.restore(&backup).await;
+        let summary = fixture.watch(&id).await.summary;
         assert!(
             summary.warnings.iter().any(|warning| warning.contains("records that it ended")),
             "{:?}",
             summary.warnings
         );
-        assert_eq!(writes(stage), before, "a run that has ended is not revived");
+        assert_eq!(writes(fixture), before, "a run that has ended is not revived");
     }
     let may_keep_owner =
         [Disturbance::Restart, Disturbance::Full, Disturbance::Silence, Disturbance::Restore];
@@ -373,37 +375,37 @@ struct Moment {
 impl Moment {
     /// Draws one of a phase that applies at least `applies` objects to each cluster.
     fn draw(app: &App, disturbance: Disturbance, applies: usize, seed: u64) -> Self {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         match disturbance {
             // A request that is half sent cannot be taken back, so writes are counted only where
             // none is.
             Disturbance::Pause | Disturbance::Outage | Disturbance::ReadOnly => {
-                let path = format!("/configmaps/{}", name(TIER * dice.below(COMPONENTS / TIER)));
+                let path = format!("/configmaps/{}", name(TIER * rng.below(COMPONENTS / TIER)));
                 Self { clusters: vec![0, 1], path, after: 0, gate: Gate::shut_for_responses() }
             }
             _ => Self {
-                clusters: vec![dice.below(2)],
+                clusters: vec![rng.below(2)],
                 path: format!("/namespaces/{}/", app.namespace),
-                after: dice.below(applies),
-                gate: if dice.percent(50) { Gate::shut() } else { Gate::shut_for_responses() },
+                after: rng.below(applies),
+                gate: if rng.percent(50) { Gate::shut() } else { Gate::shut_for_responses() },
             },
         }
     }
 
-    fn arm(&self, stage: &Stage) {
+    fn arm(&self, fixture: &StoreFixture) {
         for &cluster in &self.clusters {
-            stage.proxies[cluster].forget();
-            stage.proxies[cluster].add(
+            fixture.proxies[cluster].forget();
+            fixture.proxies[cluster].add(
                 Rule::patch(&self.path, Fault::Hold(self.gate.clone())).after(self.after as u32),
             );
         }
     }
 
-    async fn reached(&self, stage: &Stage) {
+    async fn reached(&self, fixture: &StoreFixture) {
         for &cluster in &self.clusters {
             let is_held =
                 |seen: &Seen| seen.method == http::Method::PATCH && seen.path.contains(&self.path);
-            stage.proxies[cluster].wait_for(self.after + 1, is_held).await.unwrap();
+            fixture.proxies[cluster].wait_for(self.after + 1, is_held).await.unwrap();
         }
     }
 }
@@ -414,14 +416,14 @@ fn name(number: usize) -> String {
 
 /// Returns a plan for both clusters with those components for which `version` returns one.
 fn design(app: &App, version: impl Fn(usize) -> Option<u32>) -> Draft {
-    let mut dice = Dice(0);
+    let mut rng = Rng(0);
     let draft = (0..COMPONENTS).fold(app.on(&["east", "west"]), |draft, number| {
         let head = number / TIER * TIER;
         let mut needs = match number - head {
             0 => (head.saturating_sub(TIER)..head).collect(),
             // One that every version has: an object records its dependencies, and would change with
             // them.
-            place => vec![head, head + dice.below(place) / 3 * 3],
+            place => vec![head, head + rng.below(place) / 3 * 3],
         };
         needs.dedup();
         let needs: Vec<_> =

@@ -14,14 +14,14 @@ use switchyard_tests::{
         api::ClusterApi,
         design::Design,
         services::Services,
-        wait::{LIMIT, RUNS_OUT_MS, eventually},
+        wait::{LIMIT, SHORT_TIMEOUT_MS, eventually},
     },
     plan::Draft,
     sandbox::Sandbox,
 };
 
 use super::{
-    fixture::{App, Stage, Store, TERM, begin, resumed},
+    fixture::{App, Store, StoreFixture, TERM, begin, resumed},
     takeover::stored,
 };
 
@@ -37,7 +37,12 @@ fn design(app: &App) -> Design {
 }
 
 /// Plans a design for east, and starts a run that goes on without its caller. Returns its id.
-async fn start(stage: &Stage, design: &Design, adapter: &Adapter, operation: Operation) -> String {
+async fn start(
+    fixture: &StoreFixture,
+    design: &Design,
+    adapter: &Adapter,
+    operation: Operation,
+) -> String {
     let request = PlanRequest {
         registry: Some(adapter::registry(adapter.address(), AdapterProtocol::Provision)),
         operation: operation.into(),
@@ -49,9 +54,9 @@ async fn start(stage: &Stage, design: &Design, adapter: &Adapter, operation: Ope
     };
     let plan = Services::shared().await.client().await.plan(request).await.unwrap();
     let access =
-        Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig().to_string()));
+        Part::Cluster(client::kubeconfig("east", fixture.proxies[0].kubeconfig().to_string()));
     let parts = [Part::Start(Start::default()), access].into_iter().chain(plan.into_parts());
-    begin(&stage.fleet.url(), parts.collect()).await.0
+    begin(&fixture.fleet.url(), parts.collect()).await.0
 }
 
 /// Returns the change that the first target of a component reports, which is its adapter if it has
@@ -65,8 +70,8 @@ fn called(adapter: &Adapter) -> Vec<String> {
 }
 
 /// Holds the response to the next DELETE of the ConfigMap `name` on east.
-fn hold_deletion(stage: &Stage, name: &str) {
-    stage.proxies[0].add(
+fn hold_deletion(fixture: &StoreFixture, name: &str) {
+    fixture.proxies[0].add(
         Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_responses()))
             .times(1),
     );
@@ -75,19 +80,19 @@ fn hold_deletion(stage: &Stage, name: &str) {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeated() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let adapter = Adapter::prepare().start().await.unwrap();
     let design = design(&app);
     let creation = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
-    stage.proxies[0].add(
+    fixture.proxies[0].add(
         Rule::any(&creation, Fault::Hold(Gate::shut_for_responses())).whole().after(1).times(1),
     );
-    let id = start(&stage, &design, &adapter, Operation::Deploy).await;
+    let id = start(&fixture, &design, &adapter, Operation::Deploy).await;
     eventually("the second object", async || app.values().await.len() == 2).await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert!(!resumed(&outcome).is_empty());
     assert_eq!(["first", "second"].map(|name| change(&outcome, name)), [Change::Created; 2]);
@@ -99,12 +104,12 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
         (vec!["first".into(), "second".into()], 3)
     );
 
-    hold_deletion(&stage, "second");
-    let id = start(&stage, &design, &adapter, Operation::Undeploy).await;
+    hold_deletion(&fixture, "second");
+    let id = start(&fixture, &design, &adapter, Operation::Undeploy).await;
     eventually("the second deletion", async || app.values().await.len() == 1).await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(
         ["first", "second", "last"].map(|name| change(&outcome, name)),
@@ -117,14 +122,14 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_call_that_left_no_trace_is_indeterminate() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let adapter = Adapter::prepare().knob("--hang").start().await.unwrap();
-    let id = start(&stage, &design(&app), &adapter, Operation::Deploy).await;
+    let id = start(&fixture, &design(&app), &adapter, Operation::Deploy).await;
     adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     let outcomes = ["first", "second", "last"].map(|name| outcome.outcomes()[name]);
     assert_eq!(outcomes, [Outcome::Indeterminate, Outcome::Withheld, Outcome::Withheld]);
     assert_eq!(called(&adapter), ["first"]);
@@ -133,13 +138,13 @@ async fn adapter_call_that_left_no_trace_is_indeterminate() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn repeated_write_does_not_claim_that_nothing_changed() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let (id, _execution) =
-        stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_responses()).await;
+        fixture.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await.len() == 2).await;
-    stage.replace_owner(&id).await;
-    let outcome = stage.watch(&id).await;
+    fixture.replace_owner(&id).await;
+    let outcome = fixture.watch(&id).await;
     let target = outcome.target("map-1", "east").unwrap();
     // Times decide, and they are in whole seconds.
     assert!(
@@ -148,11 +153,11 @@ async fn repeated_write_does_not_claim_that_nothing_changed() {
     );
 
     let draft = app.chain(2, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
-    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
+    let (id, _execution) = fixture.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await == ["2"; 2]).await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
     assert_eq!(
-        change(&stage.watch(&id).await, "map-1"),
+        change(&fixture.watch(&id).await, "map-1"),
         Change::Configured,
         "the former state shows it"
     );
@@ -161,20 +166,20 @@ async fn repeated_write_does_not_claim_that_nothing_changed() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let draft = app.chain(3, "1").apply("wrong", &["map-2"], &app.wrong());
-    hold_deletion(&stage, "map-1");
+    hold_deletion(&fixture, "map-1");
     let (id, _execution) =
-        stage.start(&draft.options(|options| options.set_on_failure(OnFailure::RollBack))).await;
-    stage.proxies[0]
+        fixture.start(&draft.options(|options| options.set_on_failure(OnFailure::RollBack))).await;
+    fixture.proxies[0]
         .wait_for(1, |seen| seen.method == "DELETE" && seen.path.ends_with("/map-1"))
         .await
         .unwrap();
     eventually("the deletion", async || app.values().await.len() == 1).await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert_eq!(outcome.summary.counts["rolled_back"], 3, "{:#?}", outcome.summary);
     assert!(app.values().await.is_empty());
 }
@@ -182,17 +187,17 @@ async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn prune_reports_what_the_predecessor_has_deleted() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
-    stage.run(&app.chain(3, "1")).await;
-    hold_deletion(&stage, "map-2");
+    fixture.run(&app.chain(3, "1")).await;
+    hold_deletion(&fixture, "map-2");
     let (id, _execution) =
-        stage.start(&app.chain(1, "1").options(|options| options.set_prune(Prune::Delete))).await;
+        fixture.start(&app.chain(1, "1").options(|options| options.set_prune(Prune::Delete))).await;
     eventually("the deletion", async || !app.state().await.contains_key("east configmaps map-2"))
         .await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     let left_overs = outcome.events.iter().filter_map(|response| match &response.event {
         Some(Event::LeftOver(left_over)) => {
             Some((left_over.object.as_ref()?.name.as_str(), left_over.change()))
@@ -216,20 +221,20 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn successor_prunes_only_what_was_approved() {
-    let mut stage = Stage::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let app = stage.app();
-    stage.run(&app.chain(2, "1")).await;
+    let mut fixture = StoreFixture::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = fixture.app();
+    fixture.run(&app.chain(2, "1")).await;
     let upgrade = || app.chain(1, "2").options(|options| options.set_prune(Prune::Delete));
-    let digest = stage.run(&upgrade().dry_run()).await.summary.digest;
+    let digest = fixture.run(&upgrade().dry_run()).await.summary.digest;
 
-    let mut parts = stage.parts(Start::default(), &upgrade());
+    let mut parts = fixture.parts(Start::default(), &upgrade());
     parts.insert(3, Part::Approval(Approval { digest }));
-    let held = stage.hold("map-0", &Gate::shut_for_responses());
-    let (id, _execution) = begin(&stage.fleet.url(), parts).await;
-    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&held)).await.unwrap();
+    let held = fixture.hold("map-0", &Gate::shut_for_responses());
+    let (id, _execution) = begin(&fixture.fleet.url(), parts).await;
+    fixture.proxies[0].wait_for(1, |seen| seen.is_apply_of(&held)).await.unwrap();
 
     // The successor searches for left-overs anew, and finds one that no preview has shown.
-    let east = stage.proxies[0].scripted();
+    let east = fixture.proxies[0].scripted();
     let mut late =
         east.get(&format!("/api/v1/namespaces/{}/configmaps/map-1", app.namespace)).unwrap();
     late["metadata"]["name"] = "unseen".into();
@@ -238,9 +243,9 @@ async fn successor_prunes_only_what_was_approved() {
         late["metadata"].as_object_mut().unwrap().remove(field);
     }
     east.create(&late);
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert!(!resumed(&outcome).is_empty());
     assert_eq!(app.values().await, ["2", "unseen"]);
     assert_eq!(outcome.summary.left_overs, 2, "{:#?}", outcome.events);
@@ -249,13 +254,13 @@ async fn successor_prunes_only_what_was_approved() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let add = |draft: Draft, name: &str, after: &[&str]| {
         draft.apply(name, after, &app.config_map(name, name))
     };
     let up = add(add(add(app.on(&["east"]), "base", &[]), "other", &["base"]), "kept", &["base"]);
-    stage.run(&add(add(up, "early", &[]), "late", &[])).await;
+    fixture.run(&add(add(up, "early", &[]), "late", &[])).await;
 
     // Only the plan has the annotation, so the successor's lists do not show why the object is
     // still there.
@@ -266,13 +271,13 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
     let down = add(add(down, "other", &["early"]), "late", &["other"]);
 
     // The first owner reports one deletion and sends another. The third is left to its successor.
-    hold_deletion(&stage, "other");
-    let (id, _execution) = stage.start(&add(down, "base", &["kept", "other"])).await;
-    stored(&stage, &id, "early").await;
+    hold_deletion(&fixture, "other");
+    let (id, _execution) = fixture.start(&add(down, "base", &["kept", "other"])).await;
+    stored(&fixture, &id, "early").await;
     eventually("the deletion in flight", async || app.values().await.len() == 3).await;
-    stage.replace_owner(&id).await;
+    fixture.replace_owner(&id).await;
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert_eq!(app.values().await, ["base", "kept"]);
     assert_eq!(
         (outcome.verdict(), outcome.summary.kept),
@@ -308,7 +313,7 @@ async fn backdate(api: &ClusterApi, path: &str) {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let mut fixture = StoreFixture::real(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let group = format!("{}.example", app.namespace);
     let version = json!({
@@ -332,7 +337,7 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
         },
     });
     assert_eq!(
-        stage.run(&app.on(&["east"]).design(&group).apply("kind", &[], &crd)).await.verdict(),
+        fixture.run(&app.on(&["east"]).design(&group).apply("kind", &[], &crd)).await.verdict(),
         Verdict::Succeeded
     );
     let plan = |edited: u32, left: u32| {
@@ -352,30 +357,32 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     };
     let api = Sandbox::shared().await.unwrap().east().api().await;
     api.until_schema_is_published(&format!("{group}/v1")).await;
-    assert_eq!(stage.run(&plan(1, 1)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(fixture.run(&plan(1, 1)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
         let path = format!("/apis/{group}/v1/namespaces/{}/widgets/{name}/status", app.namespace);
         let status = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
         api.write("PATCH", &path, &status).await;
     }
     // The status of `left` is older than its spec too, but that is from an earlier run.
-    assert_eq!(stage.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(fixture.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
         let path = format!("/apis/{group}/v1/namespaces/{}/widgets/{name}", app.namespace);
         backdate(&api, &path).await;
     }
 
-    stage.proxies[0].forget();
-    let (id, _execution) = stage
+    fixture.proxies[0].forget();
+    let (id, _execution) = fixture
         .start(
-            &plan(2, 2).step_timeout(RUNS_OUT_MS).options(|options| options.require_ready = true),
+            &plan(2, 2)
+                .step_timeout(SHORT_TIMEOUT_MS)
+                .options(|options| options.require_ready = true),
         )
         .await;
-    stage.proxies[0].wait_for(1, Seen::is_watch).await.unwrap();
-    assert!(stage.fleet.drain(0).await.unwrap().success());
-    stage.fleet.restart(0).await.unwrap();
+    fixture.proxies[0].wait_for(1, Seen::is_watch).await.unwrap();
+    assert!(fixture.fleet.drain(0).await.unwrap().success());
+    fixture.fleet.restart(0).await.unwrap();
 
-    let outcome = stage.watch(&id).await;
+    let outcome = fixture.watch(&id).await;
     assert!(!resumed(&outcome).is_empty());
     for (name, readiness) in [("edited", Readiness::Unknown), ("left", Readiness::Ready)] {
         let target = outcome.target(name, "east").unwrap();

@@ -5,7 +5,7 @@ use serde_json::json;
 use switchyard_proto::v1::{OnFailure, Start, Verdict, execute_request::Part};
 use switchyard_tests::{client, fault::Gate, sandbox::Postgres};
 
-use super::fixture::{App, Stage, Store, begin};
+use super::fixture::{App, Store, StoreFixture, begin};
 
 const FORMER: &str = "planted-in-the-former-state";
 const PLANNED: &str = "planted-in-the-plan";
@@ -22,7 +22,7 @@ async fn planted_secrets_are_not_in_a_dump_of_postgres() {
 }
 
 async fn plant(store: Store) {
-    let Some(stage) = Stage::set(store, 1, None).await else { return };
+    let Some(fixture) = StoreFixture::real(store, 1, None).await else { return };
     let app = App::new().await;
     let version = |value: &str| {
         let data =
@@ -34,46 +34,46 @@ async fn plant(store: Store) {
             &app.object("text", text),
         )
     };
-    assert_eq!(stage.run(&version(FORMER)).await.verdict(), Verdict::Succeeded);
+    assert_eq!(fixture.run(&version(FORMER)).await.verdict(), Verdict::Succeeded);
     // Its events have the differences.
-    assert_eq!(stage.run(&version(PLANNED).dry_run()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(fixture.run(&version(PLANNED).dry_run()).await.verdict(), Verdict::Succeeded);
 
     let draft = version(PLANNED).apply("wrong", &["data", "text"], &app.wrong());
-    let mut parts = stage.parts(
+    let mut parts = fixture.parts(
         Start::default(),
         &draft.options(|options| options.set_on_failure(OnFailure::RollBack)),
     );
     parts[1] = Part::Cluster(client::kubeconfig(
         "east",
-        stage.proxies[0].kubeconfig_with_token(TOKEN).to_string(),
+        fixture.proxies[0].kubeconfig_with_token(TOKEN).to_string(),
     ));
     let gate = Gate::shut();
-    let path = stage.hold("wrong", &gate);
-    let (id, _execution) = begin(&stage.fleet.url(), parts).await;
-    stage.proxies[0]
+    let path = fixture.hold("wrong", &gate);
+    let (id, _execution) = begin(&fixture.fleet.url(), parts).await;
+    fixture.proxies[0]
         .wait_for(1, |seen| seen.is_apply_of(&path) && seen.authorization.contains(TOKEN))
         .await
         .unwrap();
 
     // Kubeconfigs and former states are stored only while the run is in progress.
-    search(&stage, &id).await;
+    search(&fixture, &id).await;
     gate.open();
-    assert_eq!(stage.watch(&id).await.summary.counts["rolled_back"], 2);
-    search(&stage, &id).await;
+    assert_eq!(fixture.watch(&id).await.summary.counts["rolled_back"], 2);
+    search(&fixture, &id).await;
 }
 
-async fn search(stage: &Stage, run_id: &str) {
-    let stored = match stage.postgres() {
-        Some(postgres) => postgres.dump(&stage.url).await.unwrap(),
+async fn search(fixture: &StoreFixture, run_id: &str) {
+    let stored = match fixture.postgres() {
+        Some(postgres) => postgres.dump(&fixture.url).await.unwrap(),
         None => {
-            let files = std::fs::read_dir(stage.folder.path()).unwrap();
+            let files = std::fs::read_dir(fixture.folder.path()).unwrap();
             let bytes: Vec<u8> =
                 files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
             String::from_utf8_lossy(&bytes).into_owned()
         }
     };
     assert!(stored.contains(run_id), "this is the run's database");
-    let log: String = stage.fleet.members().map(|member| member.log()).collect();
+    let log: String = fixture.fleet.members().map(|member| member.log()).collect();
     for secret in [FORMER, PLANNED, TOKEN, Postgres::PASSWORD] {
         // Twice, since the values of Secrets are in base64 already.
         for form in encodings(secret).iter().flat_map(|form| encodings(form)) {

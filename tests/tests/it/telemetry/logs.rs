@@ -15,11 +15,11 @@ use switchyard_tests::{
     sandbox::{Sandbox, Trace},
 };
 
-use super::programs::Traced;
+use super::programs::TelemetryFixture;
 
 /// Returns the lines of the executor's log that belong to a trace, once it has the message `last`.
 /// Lines may be written after the response.
-async fn lines(traced: &Traced, trace_id: &str, last: &str) -> Vec<Value> {
+async fn lines(traced: &TelemetryFixture, trace_id: &str, last: &str) -> Vec<Value> {
     let mut of_trace = Vec::new();
     eventually(last, async || {
         let log = traced.executor.log();
@@ -39,7 +39,7 @@ fn named<'a>(lines: &'a [Value], message: &'a str) -> Vec<&'a Value> {
 /// the rest.
 #[tokio::test]
 async fn log_and_trace_show_what_failed_where_and_why() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let east = Sandbox::shared().await.unwrap().east();
     let namespace = east.namespace_for("story").await.unwrap();
     let address = adapter::free_address().unwrap();
@@ -150,7 +150,7 @@ async fn log_and_trace_show_what_failed_where_and_why() {
 /// A successful run has only two lines, both at level INFO.
 #[tokio::test]
 async fn run_that_went_well_is_two_lines() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     let design = (0..20).fold(Design::new(), |design, number| {
         design.config_map(&format!("c{number}"), "shop", &[])
@@ -173,7 +173,7 @@ async fn run_that_went_well_is_two_lines() {
 /// The reason for refusing a cluster is in the log as well as in the response.
 #[tokio::test]
 async fn log_says_why_a_cluster_is_refused() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     proxy.close();
     let parent = TraceParent::random();

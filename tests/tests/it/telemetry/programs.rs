@@ -8,16 +8,16 @@ use switchyard_tests::{
 use tokio::sync::OnceCell;
 
 /// Both programs and their collector. The executor has no clusters of its own.
-pub(crate) struct Traced {
+pub(crate) struct TelemetryFixture {
     pub(crate) collector: Collector,
     pub(crate) executor: Running,
     planner: Running,
 }
 
-impl Traced {
+impl TelemetryFixture {
     /// Returns the programs, which are started on first use and end with the process.
     pub(crate) async fn shared() -> &'static Self {
-        static TRACED: OnceCell<Traced> = OnceCell::const_new();
+        static TRACED: OnceCell<TelemetryFixture> = OnceCell::const_new();
         TRACED.get_or_init(|| async { Self::start().await.expect("the programs start") }).await
     }
 

@@ -13,13 +13,13 @@ use switchyard_tests::{
         clusters::{access, scripted},
         design::Design,
         services::Services,
-        wait::RUNS_OUT_MS,
+        wait::SHORT_TIMEOUT_MS,
     },
     programs::Program,
     sandbox::{Span, Trace},
 };
 
-use super::programs::Traced;
+use super::programs::TelemetryFixture;
 
 /// API servers and etcd export their spans in batches, every five seconds.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -121,7 +121,7 @@ fn server_side<'a>(trace: &'a Trace, span: &Span) -> BTreeSet<&'a str> {
 /// A plan that is piped from Plan to Execute carries the trace with it.
 #[tokio::test]
 async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     let design = Design::new().config_map("carried", "default", &[]);
     let client = traced.client().await;
@@ -145,7 +145,7 @@ async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
 /// the executor.
 #[tokio::test]
 async fn api_servers_are_told_to_sample_what_somebody_records() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = Program::Executor.prepare().start().await.unwrap();
@@ -176,7 +176,7 @@ async fn api_servers_are_told_to_sample_what_somebody_records() {
 /// Two runs whose callers do not trace have separate traces.
 #[tokio::test]
 async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     let client = traced.client().await;
     let run = |name: &'static str| {
@@ -212,7 +212,7 @@ async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
-    let traced = Traced::shared().await;
+    let traced = TelemetryFixture::shared().await;
     let proxy = scripted("east").await;
     let write = Gate::shut();
     proxy.add(Rule::patch("/configmaps/traced-renewal", Fault::Hold(write.clone())));
@@ -261,7 +261,7 @@ async fn whole_trace_is_as_the_conventions_say() {
     let mut request = client::deploy(design.text(), &["east"]);
     request.registry = Some(adapter::registry(slow.address(), AdapterProtocol::Provision));
     request.options = Some(RunOptions {
-        step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()),
+        step_timeout: Some(Duration::from_millis(SHORT_TIMEOUT_MS).try_into().unwrap()),
         ..RunOptions::default()
     });
     let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];

@@ -1,6 +1,6 @@
 //! What happens to an operator and its application, as drawn from a seed.
 
-use switchyard_tests::harness::random::Dice;
+use switchyard_tests::harness::random::Rng;
 
 /// The versions in which the API server serves Databases.
 pub(super) const API_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
@@ -81,26 +81,26 @@ impl Fault {
 impl History {
     /// The first faults of any eight consecutive seeds are all that there are.
     pub(super) fn of(seed: u64) -> Self {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
 
         let mut faults = vec![Fault::ALL[seed as usize % Fault::ALL.len()]];
-        if dice.percent(30) {
-            faults.push(*dice.one_of(&Fault::ALL));
+        if rng.percent(30) {
+            faults.push(*rng.one_of(&Fault::ALL));
         }
         let bad_day = |fault| BadDay {
             fault,
-            upgrade: *dice.one_of(&[Upgrade::Plain, Upgrade::Waiting, Upgrade::Atomic]),
-            repair: *dice.one_of(&[Repair::Rollback, Repair::NewVersion]),
+            upgrade: *rng.one_of(&[Upgrade::Plain, Upgrade::Waiting, Upgrade::Atomic]),
+            repair: *rng.one_of(&[Repair::Rollback, Repair::NewVersion]),
         };
 
         Self {
             bad_days: faults.into_iter().map(bad_day).collect(),
-            layout: *dice.one_of(&[Layout::OneDeployment, Layout::Project]),
-            strategy: dice.one_of::<&str>(&["Recreate", "RollingUpdate"]),
-            always_restarts: dice.percent(50),
-            stored_as: dice.one_of::<&str>(&API_VERSIONS),
-            written_as: dice.one_of::<&str>(&API_VERSIONS),
-            keeps_claim: dice.percent(40),
+            layout: *rng.one_of(&[Layout::OneDeployment, Layout::Project]),
+            strategy: rng.one_of::<&str>(&["Recreate", "RollingUpdate"]),
+            always_restarts: rng.percent(50),
+            stored_as: rng.one_of::<&str>(&API_VERSIONS),
+            written_as: rng.one_of::<&str>(&API_VERSIONS),
+            keeps_claim: rng.percent(40),
         }
     }
 }

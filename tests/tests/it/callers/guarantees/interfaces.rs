@@ -23,7 +23,7 @@ const FLEET: &str = r#"{"clusters": [{"name": "east", "labels": {"ring": "canary
     "stages": [{"name": "canary", "select": "ring=canary"}, {"name": "prod", "approval": true}]}"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum Interface {
     Command,
     CommandWithExecutor,
     Grpcurl,
@@ -33,9 +33,9 @@ pub(super) enum Door {
     Deploy,
 }
 
-/// Somebody at a door.
-pub(super) struct Visitor<'a> {
-    pub(super) door: Door,
+/// A caller who uses one interface.
+pub(super) struct Caller<'a> {
+    pub(super) interface: Interface,
     pub(super) planner: &'a Running,
     pub(super) executor: &'a Running,
     /// For the services.
@@ -63,7 +63,7 @@ pub(super) struct Order {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answer {
     pub(super) has_succeeded: bool,
-    /// All that the visitor was told.
+    /// All that the caller was told.
     pub(super) text: String,
     digest: String,
     tokens: Vec<v1::Expectation>,
@@ -94,17 +94,17 @@ impl Answer {
     }
 }
 
-impl Visitor<'_> {
-    /// Reports whether the visitor passes plans from the planner to the executor.
+impl Caller<'_> {
+    /// Reports whether the caller passes plans from the planner to the executor.
     pub(super) fn relays_plans(&self) -> bool {
-        matches!(self.door, Door::Grpcurl | Door::RustClient)
+        matches!(self.interface, Interface::Grpcurl | Interface::RustClient)
     }
 
     pub(super) async fn send(&self, order: &Order) -> Answer {
-        match self.door {
-            Door::Command | Door::CommandWithExecutor => self.command_for(order).await,
-            Door::Grpcurl | Door::RustClient => self.relay(order).await,
-            Door::Deploy => self.deploy(order).await,
+        match self.interface {
+            Interface::Command | Interface::CommandWithExecutor => self.command_for(order).await,
+            Interface::Grpcurl | Interface::RustClient => self.relay(order).await,
+            Interface::Deploy => self.deploy(order).await,
         }
     }
 
@@ -134,14 +134,14 @@ impl Visitor<'_> {
         Answer::of(events)
     }
 
-    /// Passes on whatever parts of the plan the visitor understands.
+    /// Passes on whatever parts of the plan the caller understands.
     async fn relay(&self, order: &Order) -> Answer {
         let mut parts: Vec<ExecuteRequest> = self.plan(order).await;
         // The stages are the first message, and no part of the plan.
         parts.drain(..usize::from(order.has_stages));
-        let hold = match (&order.approved, self.door) {
+        let hold = match (&order.approved, self.interface) {
             (None, _) => Vec::new(),
-            (Some(preview), Door::RustClient) => {
+            (Some(preview), Interface::RustClient) => {
                 preview.tokens.iter().cloned().map(Part::Expect).collect()
             }
             (Some(preview), _) => {
@@ -150,8 +150,11 @@ impl Visitor<'_> {
         };
         parts.splice(1..1, hold.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
 
-        let method =
-            if order.is_preview && self.door == Door::Grpcurl { "Compare" } else { "Execute" };
+        let method = if order.is_preview && self.interface == Interface::Grpcurl {
+            "Compare"
+        } else {
+            "Execute"
+        };
         self.run(method, parts).await
     }
 
@@ -176,17 +179,17 @@ impl Visitor<'_> {
         .await;
     }
 
-    /// Goes back from the second of two runs to the first, as far as the door can say that.
+    /// Goes back from the second of two runs to the first, as far as the interface can say that.
     pub(super) async fn go_back(&self, name: &str, first: &Answer, second: &Answer) -> Answer {
-        let part = match self.door {
-            Door::Command | Door::CommandWithExecutor => {
+        let part = match self.interface {
+            Interface::Command | Interface::CommandWithExecutor => {
                 return self.command(&format!("rollback {name} --yes"), "").await;
             }
-            Door::Grpcurl | Door::Deploy => Part::FollowUp(v1::FollowUp {
+            Interface::Grpcurl | Interface::Deploy => Part::FollowUp(v1::FollowUp {
                 run_id: second.run_id.clone(),
                 action: Some(v1::follow_up::Action::Revert(v1::FollowUpRevert::default())),
             }),
-            Door::RustClient => {
+            Interface::RustClient => {
                 Part::Stored(v1::StoredPlan { run_id: first.run_id.clone(), ..Default::default() })
             }
         };
@@ -222,19 +225,19 @@ impl Visitor<'_> {
         user.write("app.yaml", manifests);
         user.write("fleet.yaml", FLEET);
         user.write("token", self.token);
-        let server = match self.door {
-            Door::Command => String::new(),
+        let server = match self.interface {
+            Interface::Command => String::new(),
             _ => format!("--executor {} --token-file token", self.executor.url()),
         };
 
         let place = format!("--context {} -n {}", CLUSTERS.join(","), self.namespace);
-        let ran = user.run(&format!("switchyard {line} {place} {server}")).await;
-        assert_ne!(ran.code, 2, "the command line is wrong: {ran:?}");
-        let after_flag = ran.out.split_once("--digest ").map_or("", |(_, rest)| rest);
+        let finished = user.run(&format!("switchyard {line} {place} {server}")).await;
+        assert_ne!(finished.code, 2, "the command line is wrong: {finished:?}");
+        let after_flag = finished.out.split_once("--digest ").map_or("", |(_, rest)| rest);
         Answer {
-            has_succeeded: ran.code == 0,
+            has_succeeded: finished.code == 0,
             digest: after_flag.split_whitespace().take(1).collect(),
-            text: ran.out + &ran.err,
+            text: finished.out + &finished.err,
             ..Answer::default()
         }
     }
@@ -254,7 +257,7 @@ impl Visitor<'_> {
             dry_run: order.is_preview,
             clusters: CLUSTERS.map(String::from).into(),
             // The Rust client passes on a plan with stages in its decoded form.
-            encoded: self.door == Door::Grpcurl || !order.has_stages,
+            encoded: self.interface == Interface::Grpcurl || !order.has_stages,
             one_plan: true,
             fleet: order.has_stages.then(|| v1::FleetInput {
                 source: Some(v1::fleet_input::Source::File(fleet)),
@@ -289,7 +292,7 @@ impl Visitor<'_> {
         }
     }
 
-    /// Calls a method such as `PlannerService/Plan`. The error is what the visitor was told.
+    /// Calls a method such as `PlannerService/Plan`. The error is what the caller was told.
     async fn call<Request: Message + Default + 'static, Response: Message + Default + 'static>(
         &self,
         method: &str,
@@ -305,7 +308,7 @@ impl Visitor<'_> {
         self.note_use(method, &dynamic_requests);
 
         let server = if method.starts_with("Planner") { self.planner } else { self.executor };
-        if self.door != Door::Grpcurl {
+        if self.interface != Interface::Grpcurl {
             let responses = self.by_tonic(server, method, requests).await;
             return responses.map_err(|status| format!("{status:?}"));
         }

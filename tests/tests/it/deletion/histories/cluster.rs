@@ -9,7 +9,7 @@ use switchyard_tests::{
     harness::{
         api::ClusterApi,
         objects::{lease, object, path, text, with},
-        random::Dice,
+        random::Rng,
         wait::eventually,
     },
     sandbox::Cluster,
@@ -31,7 +31,7 @@ pub(super) const COMPONENTS: [(&str, Option<usize>); 7] = [
 ];
 const NAMESPACED: usize = 4;
 
-pub(super) struct Site<'a> {
+pub(super) struct ModelledCluster<'a> {
     pub(super) cluster: &'a Cluster,
     api: &'a ClusterApi,
     /// Begins the names of the history's objects.
@@ -43,7 +43,7 @@ pub(super) struct Site<'a> {
     pub(super) lost_leases: Vec<String>,
 }
 
-impl<'a> Site<'a> {
+impl<'a> ModelledCluster<'a> {
     pub(super) fn new(cluster: &'a Cluster, api: &'a ClusterApi, tag: &str) -> Self {
         Self {
             cluster,
@@ -62,10 +62,10 @@ impl<'a> Site<'a> {
     }
 
     /// Adds, renames, moves, edits or drops a component.
-    pub(super) fn edit(&mut self, who: usize, dice: &mut Dice) {
-        let ix = dice.below(COMPONENTS.len());
-        let side = dice.below(2);
-        let edited = match (self.designs[who].remove(&ix), dice.below(9)) {
+    pub(super) fn edit(&mut self, who: usize, rng: &mut Rng) {
+        let ix = rng.below(COMPONENTS.len());
+        let side = rng.below(2);
+        let edited = match (self.designs[who].remove(&ix), rng.below(9)) {
             (None, _) => component(&self.tag, ix),
             (Some(old), 0 | 1) if ix >= 3 => {
                 with(&old, "metadata name", format!("{}r", text(&old["metadata"]["name"])))
@@ -86,15 +86,15 @@ impl<'a> Site<'a> {
         &mut self,
         design: String,
         serial: usize,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> Option<String> {
         let objects: Vec<_> =
             self.now.values().filter(|object| !is_terminating(object)).cloned().collect();
         if objects.is_empty() {
             return None;
         }
-        let object = dice.one_of(&objects);
-        let side = dice.below(2);
+        let object = rng.one_of(&objects);
+        let side = rng.below(2);
         let metadata = &object["metadata"];
         let is_namespaced = metadata["namespace"].is_string();
         let name = format!("{}c{serial}", text(&metadata["name"]));
@@ -102,7 +102,7 @@ impl<'a> Site<'a> {
         let create = async |copy: Value| {
             format!("created {} ({:?}) from", path(&copy), self.api.restore(&copy).await.err())
         };
-        let what = match dice.below(9) {
+        let what = match rng.below(9) {
             0 if is_namespaced => create(with(object, "metadata name", name)).await,
             // A copy of a copy could land where the original was, which is a restore in place.
             1 | 2 if is_namespaced && self.model.is_used(&path(object)) => {

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::json;
-use switchyard_tests::harness::{design::Design, services::Services, wait::RUNS_OUT};
+use switchyard_tests::harness::{design::Design, services::Services, wait::SHORT_TIMEOUT};
 
 use super::{deploy, undeploy};
 
@@ -29,7 +29,7 @@ async fn namespace_that_hangs_says_what_it_waits_for() {
     let mut request = undeploy(&design);
     let options = request.options.as_mut().unwrap();
     options.delete_foreign = true;
-    options.step_timeout = Some(prost_types::Duration { seconds: 3 * RUNS_OUT, nanos: 0 });
+    options.step_timeout = Some(prost_types::Duration { seconds: 3 * SHORT_TIMEOUT, nanos: 0 });
     let down = services.run(request).await;
     let failure = down.target(&namespace, "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FINALIZERS_PENDING", "{failure:?}");

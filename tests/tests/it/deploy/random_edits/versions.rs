@@ -1,7 +1,7 @@
 //! Versions of a design with one object of each of five kinds.
 
 use serde_json::{Value, json};
-use switchyard_tests::harness::random::Dice;
+use switchyard_tests::harness::random::Rng;
 
 pub(super) const KINDS: [&str; 5] =
     ["Deployment", "StatefulSet", "Service", "Job", "HorizontalPodAutoscaler"];
@@ -13,13 +13,13 @@ const CHOICES: usize = 6;
 pub(super) struct Version([[usize; CHOICES]; 5]);
 
 impl Version {
-    pub(super) fn draw(dice: &mut Dice) -> Self {
-        Self(KINDS.map(|_| [(); CHOICES].map(|()| dice.below(4))))
+    pub(super) fn draw(rng: &mut Rng) -> Self {
+        Self(KINDS.map(|_| [(); CHOICES].map(|()| rng.below(4))))
     }
 
-    pub(super) fn edited(&self, dice: &mut Dice) -> Self {
+    pub(super) fn edited(&self, rng: &mut Rng) -> Self {
         Self(self.0.map(|choices| {
-            choices.map(|choice| if dice.percent(35) { dice.below(4) } else { choice })
+            choices.map(|choice| if rng.percent(35) { rng.below(4) } else { choice })
         }))
     }
 

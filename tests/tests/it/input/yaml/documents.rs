@@ -1,20 +1,6 @@
 //! Documents to parse: written, generated and mutated ones, the same in every run.
 
-/// Reproducible pseudorandom numbers.
-pub(super) struct Dice(pub(super) u64);
-
-impl Dice {
-    pub(super) fn roll(&mut self, sides: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % sides as u64).unwrap()
-    }
-
-    pub(super) fn one<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.roll(of.len())]
-    }
-}
+use switchyard_tests::harness::random::Rng;
 
 /// Number of documents.
 const MANY: usize = 12_000;
@@ -25,25 +11,25 @@ pub(super) fn all() -> Vec<String> {
     for scalar in SCALARS {
         all.extend(PLACES.iter().map(|place| place.replace('$', scalar)));
     }
-    let mut dice = Dice(0x5eed_0000_1234_5678);
+    let mut rng = Rng(0x5eed_0000_1234_5678);
     while all.len() < MANY {
-        all.push(mutated(&mut dice));
+        all.push(mutated(&mut rng));
     }
     all
 }
 
-fn mutated(dice: &mut Dice) -> String {
-    let mut text: Vec<char> = dice.one(DOCUMENTS).chars().collect();
-    for _ in 0..=dice.roll(3) {
-        let place = dice.roll(text.len() + 1);
-        match dice.roll(4) {
+fn mutated(rng: &mut Rng) -> String {
+    let mut text: Vec<char> = rng.one_of(DOCUMENTS).chars().collect();
+    for _ in 0..=rng.below(3) {
+        let place = rng.below(text.len() + 1);
+        match rng.below(4) {
             0 if place < text.len() => drop(text.remove(place)),
-            1 => drop(text.splice(place..place, dice.one(SCALARS).chars())),
+            1 => drop(text.splice(place..place, rng.one_of(SCALARS).chars())),
             2 if place < text.len() => {
-                let other = dice.roll(text.len());
+                let other = rng.below(text.len());
                 text.swap(place, other);
             }
-            _ => drop(text.splice(place..place, dice.one(PIECES).chars())),
+            _ => drop(text.splice(place..place, rng.one_of(PIECES).chars())),
         }
     }
     text.into_iter().collect()

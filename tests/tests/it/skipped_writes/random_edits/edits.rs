@@ -1,7 +1,7 @@
 //! Edits of an object by a second writer.
 
 use serde_json::{Value, json};
-use switchyard_tests::harness::random::Dice;
+use switchyard_tests::harness::random::Rng;
 
 use super::{
     Server,
@@ -14,7 +14,7 @@ const JSON: &str = "application/json";
 
 /// Makes one edit and returns a description. `applied` is the object after our first apply.
 pub(super) async fn edit(
-    dice: &mut Dice,
+    rng: &mut Rng,
     server: &Server,
     drawn: &Drawn,
     manager: &str,
@@ -23,43 +23,43 @@ pub(super) async fn edit(
     let path = &drawn.path;
     let by = |who: &str| format!("{path}?fieldManager={who}");
     let Some(mut object) = server.get(path).await else { return "nothing: it is gone".into() };
-    match dice.below(12) {
+    match rng.below(12) {
         0 | 1 => {
-            let patch = patch(dice, &drawn.object);
+            let patch = patch(rng, &drawn.object);
             server.ask("PATCH", &by("kubectl-patch"), MERGE, &patch).await;
             format!("merge patch {patch}")
         }
         2 | 3 => {
-            let what = change(dice, &mut object);
+            let what = change(rng, &mut object);
             server.ask("PUT", &by("kubectl-edit"), JSON, &object).await;
             format!("update {what}")
         }
         4 => {
             // Sharing a value in its stored form makes our apply of another form a conflict.
             let mut source = drawn.object.clone();
-            if applied["spec"].is_object() && dice.percent(50) {
+            if applied["spec"].is_object() && rng.percent(50) {
                 source["spec"] = applied["spec"].clone();
             }
-            let patch = part(dice, &source, drawn);
+            let patch = part(rng, &source, drawn);
             server.ask("PATCH", &by("other&force=true"), APPLY, &patch).await;
             format!("apply of a part as it is {patch}")
         }
         5 => {
-            let mut patch = part(dice, &drawn.object, drawn);
-            let what = change(dice, &mut patch);
+            let mut patch = part(rng, &drawn.object, drawn);
+            let what = change(rng, &mut patch);
             server.ask("PATCH", &by("other&force=true"), APPLY, &patch).await;
             format!("apply of a part, {what}")
         }
         6 if drawn.has_scale => {
-            let scale = json!({"spec": {"replicas": dice.below(3)}});
-            let who = if dice.percent(20) { manager } else { "autoscaler" };
+            let scale = json!({"spec": {"replicas": rng.below(3)}});
+            let who = if rng.percent(20) { manager } else { "autoscaler" };
             let path = format!("{path}/scale?fieldManager={who}");
             server.ask("PATCH", &path, MERGE, &scale).await;
             format!("scale {scale}")
         }
         6 | 7 => {
             // Set to its current value.
-            let what = change(dice, &mut object);
+            let what = change(rng, &mut object);
             server.ask("PUT", &by("kubectl-edit"), JSON, &object).await;
             let Some(now) = server.get(path).await else {
                 return format!("{what}, and it is gone");
@@ -71,25 +71,25 @@ pub(super) async fn edit(
             format!("{what} and back again")
         }
         8 => {
-            let none = *dice.one_of(&["[{}]", "[]"]);
+            let none = *rng.one_of(&["[{}]", "[]"]);
             let none: Value = serde_json::from_str(none).unwrap();
             let clear = json!({"metadata": {"managedFields": none}});
             server.ask("PATCH", &by("somebody"), MERGE, &clear).await;
             format!("{clear}")
         }
         9 => {
-            let what = reorder(dice, &mut object);
+            let what = reorder(rng, &mut object);
             server.ask("PUT", &by("kubectl-edit"), JSON, &object).await;
             format!("another order of {what}")
         }
         10 => {
-            let status = json!({"metadata": {"labels": {"seen": format!("{}", dice.below(9))}}});
+            let status = json!({"metadata": {"labels": {"seen": format!("{}", rng.below(9))}}});
             server.ask("PATCH", &by("somebody"), MERGE, &status).await;
             "a label of its own".into()
         }
         _ => {
             // A writer that uses our field manager.
-            let what = change(dice, &mut object);
+            let what = change(rng, &mut object);
             server.ask("PUT", &by(manager), JSON, &object).await;
             format!("update under our name, {what}")
         }
@@ -137,12 +137,12 @@ fn is_open(path: &str) -> bool {
 }
 
 /// Returns another value of the same type.
-fn other(dice: &mut Dice, value: &Value) -> Value {
+fn other(rng: &mut Rng, value: &Value) -> Value {
     match value {
         Value::String(text) if text == "1Gi" => json!("1024Mi"),
         Value::String(text) if text == "TCP" => json!("UDP"),
-        Value::String(_) => json!(*dice.one_of(&["edited", "ZWRpdGVk", "64Mi", "1"])),
-        Value::Number(_) => json!(1 + dice.below(5)),
+        Value::String(_) => json!(*rng.one_of(&["edited", "ZWRpdGVk", "64Mi", "1"])),
+        Value::Number(_) => json!(1 + rng.below(5)),
         Value::Bool(value) => json!(!value),
         Value::Array(items) => items.iter().skip(1).cloned().collect(),
         Value::Object(_) => json!({}),
@@ -151,20 +151,20 @@ fn other(dice: &mut Dice, value: &Value) -> Value {
 }
 
 /// Makes one change: another value, or a removed or added field or item. Returns a description.
-pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
+pub(super) fn change(rng: &mut Rng, object: &mut Value) -> String {
     let is_leaf = |_: &str, value: &Value| !value.is_object() && !value.is_array();
     let leaves = places(object, |path, value| is_open(path) && is_leaf(path, value));
     let parents =
         places(object, |path, value| is_open(path) && (value.is_object() || value.is_array()));
-    match dice.below(10) {
+    match rng.below(10) {
         0..5 if !leaves.is_empty() => {
-            let place = dice.one_of(&leaves);
+            let place = rng.one_of(&leaves);
             let value = object.pointer_mut(place).unwrap();
-            *value = other(dice, value);
+            *value = other(rng, value);
             format!("{place} is {value}")
         }
         5 | 6 if !leaves.is_empty() => {
-            let place = dice.one_of(&leaves);
+            let place = rng.one_of(&leaves);
             let (parent, key) = place.rsplit_once('/').unwrap();
             match object.pointer_mut(parent).unwrap() {
                 Value::Object(map) => {
@@ -176,7 +176,7 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
             format!("{place} is gone")
         }
         _ if !parents.is_empty() => {
-            let place = dice.one_of(&parents);
+            let place = rng.one_of(&parents);
             match object.pointer_mut(place).unwrap() {
                 Value::Object(map) => _ = map.insert("added".into(), json!("x")),
                 Value::Array(items) => {
@@ -186,7 +186,7 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
                             for key in ["name", "port", "containerPort", "mountPath", "ip"] {
                                 if let Some(value) = map.get_mut(key) {
                                     *value = if value.is_number() {
-                                        json!(9000 + dice.below(3))
+                                        json!(9000 + rng.below(3))
                                     } else {
                                         json!("added")
                                     };
@@ -196,7 +196,7 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
                         }
                         item => *item = json!("added"),
                     }
-                    let at = dice.below(items.len() + 1);
+                    let at = rng.below(items.len() + 1);
                     items.insert(at, item);
                 }
                 _ => {}
@@ -211,14 +211,14 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
 }
 
 /// Reverses a list with several items.
-fn reorder(dice: &mut Dice, object: &mut Value) -> String {
+fn reorder(rng: &mut Rng, object: &mut Value) -> String {
     let lists = places(object, |path, value| {
         is_open(path) && value.as_array().is_some_and(|items| items.len() > 1)
     });
     if lists.is_empty() {
         return "nothing".into();
     }
-    let place = dice.one_of(&lists);
+    let place = rng.one_of(&lists);
     if let Some(Value::Array(items)) = object.pointer_mut(place) {
         items.reverse();
     }
@@ -226,14 +226,14 @@ fn reorder(dice: &mut Dice, object: &mut Value) -> String {
 }
 
 /// Returns a merge patch for one place of the manifest.
-fn patch(dice: &mut Dice, manifest: &Value) -> Value {
+fn patch(rng: &mut Rng, manifest: &Value) -> Value {
     let places = places(manifest, |path, value| is_open(path) && !value.is_object());
-    let place = dice.one_of(&places);
+    let place = rng.one_of(&places);
     let value = manifest.pointer(place).unwrap();
-    let mut said = match dice.below(3) {
+    let mut said = match rng.below(3) {
         0 => json!(null),
         1 => value.clone(),
-        _ => other(dice, value),
+        _ => other(rng, value),
     };
     let mut keys: Vec<_> =
         place.split('/').skip(1).map(|key| key.replace("~1", "/").replace("~0", "~")).collect();
@@ -249,7 +249,7 @@ fn patch(dice: &mut Dice, manifest: &Value) -> Value {
         let rest: String =
             keys[list..].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
         if let Some(inside) = whole.pointer_mut(&rest) {
-            *inside = if said.is_null() { other(dice, inside) } else { said };
+            *inside = if said.is_null() { other(rng, inside) } else { said };
         }
         said = whole;
         keys.truncate(list);
@@ -259,7 +259,7 @@ fn patch(dice: &mut Dice, manifest: &Value) -> Value {
 
 /// Returns a part of the manifest for another manager to apply: the identity, and some of the
 /// fields.
-fn part(dice: &mut Dice, manifest: &Value, drawn: &Drawn) -> Value {
+fn part(rng: &mut Rng, manifest: &Value, drawn: &Drawn) -> Value {
     let mut part = manifest.clone();
     for (holder, keep) in [("/spec", 70), ("/data", 70), ("/metadata/labels", 50), ("", 80)] {
         if let Some(Value::Object(map)) = part.pointer_mut(holder) {
@@ -275,7 +275,7 @@ fn part(dice: &mut Dice, manifest: &Value, drawn: &Drawn) -> Value {
             ];
             let keys: Vec<String> = map.keys().cloned().collect();
             for key in keys {
-                if !needed.contains(&key.as_str()) && !dice.percent(keep) {
+                if !needed.contains(&key.as_str()) && !rng.percent(keep) {
                     map.shift_remove(&key);
                 }
             }

@@ -2,7 +2,7 @@
 //! some with a minimum of fields.
 
 use serde_json::{Map, Value, json};
-use switchyard_tests::harness::{api::ClusterApi, random::Dice, wait::eventually};
+use switchyard_tests::harness::{api::ClusterApi, random::Rng, wait::eventually};
 
 use super::Server;
 
@@ -22,14 +22,14 @@ impl Drawn {
 }
 
 /// Returns an object with a random selection of these fields.
-fn some(dice: &mut Dice, fields: Value) -> Value {
+fn some(rng: &mut Rng, fields: Value) -> Value {
     let Value::Object(fields) = fields else { panic!("fields") };
-    fields.into_iter().filter(|_| dice.percent(60)).collect()
+    fields.into_iter().filter(|_| rng.percent(60)).collect()
 }
 
-fn list(dice: &mut Dice, most: usize, mut item: impl FnMut(&mut Dice, usize) -> Value) -> Value {
+fn list(rng: &mut Rng, most: usize, mut item: impl FnMut(&mut Rng, usize) -> Value) -> Value {
     // Empty lists are rarely written.
-    (0..dice.below(most) + usize::from(dice.percent(95))).map(|ix| item(dice, ix)).collect()
+    (0..rng.below(most) + usize::from(rng.percent(95))).map(|ix| item(rng, ix)).collect()
 }
 
 fn merged(mut base: Value, more: Value) -> Value {
@@ -38,10 +38,10 @@ fn merged(mut base: Value, more: Value) -> Value {
     base
 }
 
-fn container(dice: &mut Dice, name: &str) -> Value {
-    let env = list(dice, 4, |dice, ix| {
+fn container(rng: &mut Rng, name: &str) -> Value {
+    let env = list(rng, 4, |rng, ix| {
         let name = format!("VARIABLE_{ix}");
-        match dice.below(9) {
+        match rng.below(9) {
             0 => json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}),
             1 => json!({"name": name, "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}}),
             2 => {
@@ -50,20 +50,20 @@ fn container(dice: &mut Dice, name: &str) -> Value {
                     "valueFrom": {"configMapKeyRef": {"name": "a", "key": "b", "optional": true}},
                 })
             }
-            _ => json!({"name": name, "value": format!("value-{}", dice.below(3))}),
+            _ => json!({"name": name, "value": format!("value-{}", rng.below(3))}),
         }
     });
-    let ports = list(dice, 3, |dice, ix| {
+    let ports = list(rng, 3, |rng, ix| {
         let port = json!({"containerPort": 8000 + ix});
         let spelt_out =
-            json!({"protocol": *dice.one_of(&["TCP", "UDP"]), "name": format!("port-{ix}")});
-        merged(port, some(dice, spelt_out))
+            json!({"protocol": *rng.one_of(&["TCP", "UDP"]), "name": format!("port-{ix}")});
+        merged(port, some(rng, spelt_out))
     });
-    let mounts = list(dice, 2, |dice, ix| {
+    let mounts = list(rng, 2, |rng, ix| {
         let mount = json!({"name": format!("volume-{ix}"), "mountPath": format!("/mnt/{ix}")});
-        merged(mount, some(dice, json!({"readOnly": true})))
+        merged(mount, some(rng, json!({"readOnly": true})))
     });
-    let cpu = dice
+    let cpu = rng
         .one_of(&[
             json!("100m"),
             json!("250m"),
@@ -74,7 +74,7 @@ fn container(dice: &mut Dice, name: &str) -> Value {
             json!(0.5),
         ])
         .clone();
-    let memory = *dice.one_of(&["64Mi", "128Mi", "512Mi", "1Gi", "2Gi", "1024Mi"]);
+    let memory = *rng.one_of(&["64Mi", "128Mi", "512Mi", "1Gi", "2Gi", "1024Mi"]);
     let probe = json!({"httpGet": {"path": "/", "port": 8000}, "periodSeconds": 5});
     let optional = json!({
         "args": ["--verbose", "--level", "2"],
@@ -92,15 +92,15 @@ fn container(dice: &mut Dice, name: &str) -> Value {
         },
         "volumeMounts": mounts,
     });
-    merged(json!({"name": name, "image": format!("example/{name}:1")}), some(dice, optional))
+    merged(json!({"name": name, "image": format!("example/{name}:1")}), some(rng, optional))
 }
 
-fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
-    let count = 1 + dice.below(3);
+fn pod(rng: &mut Rng, restart: Option<&str>) -> Value {
+    let count = 1 + rng.below(3);
     let containers: Value =
-        (0..count).map(|ix| container(dice, &format!("container-{ix}"))).collect();
-    let init = list(dice, 2, |dice, ix| {
-        let mut init = container(dice, &format!("init-{ix}"));
+        (0..count).map(|ix| container(rng, &format!("container-{ix}"))).collect();
+    let init = list(rng, 2, |rng, ix| {
+        let mut init = container(rng, &format!("init-{ix}"));
         // API servers accept neither for pods that end.
         for field in ["lifecycle", "livenessProbe"] {
             fields(&mut init).shift_remove(field);
@@ -111,7 +111,7 @@ fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
         json!({"name": "volume-0", "emptyDir": {}}),
         json!({"name": "volume-1", "configMap": {"name": "a"}}),
     ];
-    if dice.percent(40) {
+    if rng.percent(40) {
         volumes.push(json!({
             "name": "volume-2",
             "projected": {
@@ -153,7 +153,7 @@ fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
             "labelSelector": {"matchLabels": {"app": "a"}},
         }],
     });
-    let spec = merged(json!({"containers": containers, "volumes": volumes}), some(dice, optional));
+    let spec = merged(json!({"containers": containers, "volumes": volumes}), some(rng, optional));
     let spec = match restart {
         Some(restart) => merged(spec, json!({"restartPolicy": restart})),
         None => spec,
@@ -164,16 +164,16 @@ fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
     })
 }
 
-fn workload(dice: &mut Dice, own: Value, optional: Value) -> Value {
-    let optional = some(dice, optional);
-    let spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": pod(dice, None)});
+fn workload(rng: &mut Rng, own: Value, optional: Value) -> Value {
+    let optional = some(rng, optional);
+    let spec = json!({"selector": {"matchLabels": {"app": "a"}}, "template": pod(rng, None)});
     json!({"spec": merged(merged(spec, own), optional)})
 }
 
-fn texts(dice: &mut Dice, most: usize) -> Value {
-    let count = dice.below(most + 1);
+fn texts(rng: &mut Rng, most: usize) -> Value {
+    let count = rng.below(most + 1);
     (0..count)
-        .map(|ix| (format!("key-{ix}.txt"), json!(format!("line {}\nline 2\n", dice.below(3)))))
+        .map(|ix| (format!("key-{ix}.txt"), json!(format!("line {}\nline 2\n", rng.below(3)))))
         .collect()
 }
 
@@ -182,10 +182,10 @@ type Kind = (&'static str, &'static str, &'static str);
 
 const GADGET: Kind = ("Gadget", "/apis/proof.example/v1", "gadgets");
 
-fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
-    match dice.below(20) {
+fn drawn_kind(rng: &mut Rng) -> (Kind, Value) {
+    match rng.below(20) {
         0..3 => {
-            let strategy = match dice.below(2) {
+            let strategy = match rng.below(2) {
                 0 => json!({"type": "Recreate"}),
                 _ => {
                     json!({
@@ -195,15 +195,15 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                 }
             };
             let optional =
-                json!({"replicas": dice.below(3), "strategy": strategy, "revisionHistoryLimit": 3});
-            (("Deployment", "/apis/apps/v1", "deployments"), workload(dice, json!({}), optional))
+                json!({"replicas": rng.below(3), "strategy": strategy, "revisionHistoryLimit": 3});
+            (("Deployment", "/apis/apps/v1", "deployments"), workload(rng, json!({}), optional))
         }
         3 => {
             let claim = json!([{
                 "metadata": {"name": "data"},
                 "spec": {
                     "accessModes": ["ReadWriteOnce"],
-                    "resources": {"requests": {"storage": *dice.one_of(&["1Gi", "1024Mi"])}},
+                    "resources": {"requests": {"storage": *rng.one_of(&["1Gi", "1024Mi"])}},
                 },
             }]);
             let optional = json!({
@@ -213,62 +213,62 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
             });
             (
                 ("StatefulSet", "/apis/apps/v1", "statefulsets"),
-                workload(dice, json!({"serviceName": "a"}), optional),
+                workload(rng, json!({"serviceName": "a"}), optional),
             )
         }
         4 => (
             ("DaemonSet", "/apis/apps/v1", "daemonsets"),
-            workload(dice, json!({}), json!({"minReadySeconds": 1})),
+            workload(rng, json!({}), json!({"minReadySeconds": 1})),
         ),
         5 | 6 => {
-            let count = 1 + dice.below(3);
-            let port = |dice: &mut Dice, ix| {
+            let count = 1 + rng.below(3);
+            let port = |rng: &mut Rng, ix| {
                 let port = json!({"port": 80 + ix, "name": format!("port-{ix}")});
-                let target = dice.one_of(&[json!(8080), json!("http")]).clone();
-                let protocol = *dice.one_of(&["TCP", "UDP"]);
-                merged(port, some(dice, json!({"protocol": protocol, "targetPort": target})))
+                let target = rng.one_of(&[json!(8080), json!("http")]).clone();
+                let protocol = *rng.one_of(&["TCP", "UDP"]);
+                merged(port, some(rng, json!({"protocol": protocol, "targetPort": target})))
             };
-            let ports: Value = (0..count).map(|ix| port(dice, ix)).collect();
+            let ports: Value = (0..count).map(|ix| port(rng, ix)).collect();
             let optional = json!({
-                "type": *dice.one_of(&["ClusterIP", "NodePort"]),
+                "type": *rng.one_of(&["ClusterIP", "NodePort"]),
                 "sessionAffinity": "None",
                 "externalIPs": ["192.0.2.1"],
                 "selector": {"app": "a", "tier": "b"},
             });
             (
                 ("Service", "/api/v1", "services"),
-                json!({"spec": merged(json!({"ports": ports}), some(dice, optional))}),
+                json!({"spec": merged(json!({"ports": ports}), some(rng, optional))}),
             )
         }
         7 | 8 => {
             let optional =
-                json!({"data": texts(dice, 4), "binaryData": {"a": "AAEC"}, "immutable": false});
-            (("ConfigMap", "/api/v1", "configmaps"), some(dice, optional))
+                json!({"data": texts(rng, 4), "binaryData": {"a": "AAEC"}, "immutable": false});
+            (("ConfigMap", "/api/v1", "configmaps"), some(rng, optional))
         }
         9 => {
             let raw =
-                if dice.percent(30) { json!({"stringData": texts(dice, 2)}) } else { json!({}) };
+                if rng.percent(30) { json!({"stringData": texts(rng, 2)}) } else { json!({}) };
             let optional =
-                some(dice, json!({"data": {"user": "YQ==", "password": "Yg=="}, "type": "Opaque"}));
+                some(rng, json!({"data": {"user": "YQ==", "password": "Yg=="}, "type": "Opaque"}));
             (("Secret", "/api/v1", "secrets"), merged(optional, raw))
         }
         10 => {
-            let path = |dice: &mut Dice, ix: usize| {
-                json!({"path": format!("/{ix}"), "pathType": *dice.one_of(&["Prefix", "Exact"]),
+            let path = |rng: &mut Rng, ix: usize| {
+                json!({"path": format!("/{ix}"), "pathType": *rng.one_of(&["Prefix", "Exact"]),
                     "backend": {"service": {"name": "a", "port": {"number": 80}}}})
             };
-            let paths: Value = (0..1 + dice.below(3)).map(|ix| path(dice, ix)).collect();
+            let paths: Value = (0..1 + rng.below(3)).map(|ix| path(rng, ix)).collect();
             let optional = json!({
                 "ingressClassName": "nginx",
                 "tls": [{"hosts": ["a.example"], "secretName": "b"}],
             });
             let spec = json!({"rules": [{"host": "a.example", "http": {"paths": paths}}]});
-            let spec = merged(spec, some(dice, optional));
+            let spec = merged(spec, some(rng, optional));
             (("Ingress", "/apis/networking.k8s.io/v1", "ingresses"), json!({"spec": spec}))
         }
         11 => {
-            let rule = |dice: &mut Dice, _| {
-                let verbs = *dice.one_of(&[&["get"][..], &["get", "list", "watch"]]);
+            let rule = |rng: &mut Rng, _| {
+                let verbs = *rng.one_of(&[&["get"][..], &["get", "list", "watch"]]);
                 json!({
                     "apiGroups": ["", "apps"],
                     "resources": ["pods", "deployments"],
@@ -277,11 +277,11 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
             };
             (
                 ("Role", "/apis/rbac.authorization.k8s.io/v1", "roles"),
-                json!({"rules": list(dice, 3, rule)}),
+                json!({"rules": list(rng, 3, rule)}),
             )
         }
         12 => {
-            let subject = |_: &mut Dice, ix| {
+            let subject = |_: &mut Rng, ix| {
                 json!({
                     "kind": "User",
                     "name": format!("user-{ix}"),
@@ -290,7 +290,7 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
             };
             let role =
                 json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "a"});
-            let binding = json!({"roleRef": role, "subjects": list(dice, 3, subject)});
+            let binding = json!({"roleRef": role, "subjects": list(rng, 3, subject)});
             (("RoleBinding", "/apis/rbac.authorization.k8s.io/v1", "rolebindings"), binding)
         }
         13 => {
@@ -306,7 +306,7 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                 ],
             });
             let spec =
-                merged(json!({"podSelector": {"matchLabels": {"app": "a"}}}), some(dice, optional));
+                merged(json!({"podSelector": {"matchLabels": {"app": "a"}}}), some(rng, optional));
             (
                 ("NetworkPolicy", "/apis/networking.k8s.io/v1", "networkpolicies"),
                 json!({"spec": spec}),
@@ -332,15 +332,15 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
             });
             let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"});
             let spec =
-                merged(json!({"maxReplicas": 3, "scaleTargetRef": target}), some(dice, optional));
+                merged(json!({"maxReplicas": 3, "scaleTargetRef": target}), some(rng, optional));
             let kind =
                 ("HorizontalPodAutoscaler", "/apis/autoscaling/v2", "horizontalpodautoscalers");
             (kind, json!({"spec": spec}))
         }
         15 => {
-            let least = dice.one_of(&[json!(1), json!("50%")]).clone();
+            let least = rng.one_of(&[json!(1), json!("50%")]).clone();
             let optional = some(
-                dice,
+                rng,
                 json!({"minAvailable": least, "unhealthyPodEvictionPolicy": "AlwaysAllow"}),
             );
             let spec = merged(json!({"selector": {"matchLabels": {"app": "a"}}}), optional);
@@ -356,7 +356,7 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                 "completions": 1,
                 "ttlSecondsAfterFinished": 60,
             });
-            let spec = merged(json!({"template": pod(dice, Some("Never"))}), some(dice, optional));
+            let spec = merged(json!({"template": pod(rng, Some("Never"))}), some(rng, optional));
             (("Job", "/apis/batch/v1", "jobs"), json!({"spec": spec}))
         }
         17 => {
@@ -365,27 +365,25 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                 "suspend": false,
                 "successfulJobsHistoryLimit": 1,
             });
-            let job = json!({"spec": {"template": pod(dice, Some("OnFailure"))}});
-            let spec = merged(
-                json!({"schedule": "*/5 * * * *", "jobTemplate": job}),
-                some(dice, optional),
-            );
+            let job = json!({"spec": {"template": pod(rng, Some("OnFailure"))}});
+            let spec =
+                merged(json!({"schedule": "*/5 * * * *", "jobTemplate": job}), some(rng, optional));
             (("CronJob", "/apis/batch/v1", "cronjobs"), json!({"spec": spec}))
         }
-        _ => (GADGET, json!({"spec": gadget(dice)})),
+        _ => (GADGET, json!({"spec": gadget(rng)})),
     }
 }
 
-fn gadget(dice: &mut Dice) -> Value {
-    let parts = list(dice, 4, |dice, ix| {
-        merged(json!({"name": format!("part-{ix}")}), some(dice, json!({"size": ix, "on": true})))
+fn gadget(rng: &mut Rng) -> Value {
+    let parts = list(rng, 4, |rng, ix| {
+        merged(json!({"name": format!("part-{ix}")}), some(rng, json!({"size": ix, "on": true})))
     });
-    let doors = list(dice, 3, |dice, ix| {
+    let doors = list(rng, 3, |rng, ix| {
         let key = json!({"port": ix + 1});
-        let protocol = *dice.one_of(&["TCP", "UDP"]);
-        merged(key, some(dice, json!({"protocol": protocol, "note": "x"})))
+        let protocol = *rng.one_of(&["TCP", "UDP"]);
+        merged(key, some(rng, json!({"protocol": protocol, "note": "x"})))
     });
-    let tags: Value = ["red", "green", "blue"].into_iter().filter(|_| dice.percent(60)).collect();
+    let tags: Value = ["red", "green", "blue"].into_iter().filter(|_| rng.percent(60)).collect();
     let groups = json!({"a": {"members": ["x", "y"], "level": 1}, "b": {}});
     let optional = json!({
         "parts": parts,
@@ -397,26 +395,26 @@ fn gadget(dice: &mut Dice) -> Value {
         "free": {"any": [{"x": 1}, {"y": [true]}], "text": "z"},
         "weight": 0.5,
         "count": 3,
-        "either": *dice.one_of(&[1, 2]),
+        "either": *rng.one_of(&[1, 2]),
     });
-    some(dice, optional)
+    some(rng, optional)
 }
 
-pub(super) fn object(dice: &mut Dice, namespace: &str, name: &str) -> Drawn {
-    let ((kind, root, plural), rest) = drawn_kind(dice);
+pub(super) fn object(rng: &mut Rng, namespace: &str, name: &str) -> Drawn {
+    let ((kind, root, plural), rest) = drawn_kind(rng);
     let group_version = root.trim_start_matches("/apis/").trim_start_matches("/api/");
     let mut annotations =
         json!({"design.meshery.io/version": "0.0.1", "component.meshery.io/id": name});
-    if dice.percent(30) {
+    if rng.percent(30) {
         annotations["example.com/note"] = json!("text");
     }
     let labels = merged(
         json!({"design.meshery.io/id": "design"}),
-        some(dice, json!({"app": "a", "tier": "b"})),
+        some(rng, json!({"app": "a", "tier": "b"})),
     );
     let mut metadata =
         json!({"name": name, "namespace": namespace, "labels": labels, "annotations": annotations});
-    if dice.percent(10) {
+    if rng.percent(10) {
         metadata["finalizers"] = json!(["example.com/one", "example.com/two"]);
     }
     let object =
@@ -430,7 +428,7 @@ pub(super) fn object(dice: &mut Dice, namespace: &str, name: &str) -> Drawn {
 }
 
 /// Adds values to a pod template that an API server drops, completes or respells.
-pub(super) fn add_converted(dice: &mut Dice, object: &mut Value) {
+pub(super) fn add_converted(rng: &mut Rng, object: &mut Value) {
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
     let empty = json!({
         "affinity": null,
@@ -439,12 +437,12 @@ pub(super) fn add_converted(dice: &mut Dice, object: &mut Value) {
         "nodeSelector": {},
         "tolerations": [],
     });
-    *pod = merged(some(dice, empty), pod.take());
+    *pod = merged(some(rng, empty), pod.take());
     let limit =
         json!({"name": "LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}});
-    let env = dice.one_of(&[json!([]), json!([{"name": "EMPTY", "value": ""}, limit])]).clone();
+    let env = rng.one_of(&[json!([]), json!([{"name": "EMPTY", "value": ""}, limit])]).clone();
     let resources =
-        dice.one_of(&[Value::Null, json!({"limits": {"memory": "1.5Gi", "cpu": "2000m"}})]).clone();
+        rng.one_of(&[Value::Null, json!({"limits": {"memory": "1.5Gi", "cpu": "2000m"}})]).clone();
     let mount = json!({"name": "volume-0", "mountPath": "/mnt", "readOnly": false});
     let converted = json!({
         "args": [],
@@ -455,7 +453,7 @@ pub(super) fn add_converted(dice: &mut Dice, object: &mut Value) {
         "volumeMounts": [mount],
     });
     let container = &mut pod["containers"][0];
-    *container = merged(container.take(), some(dice, converted));
+    *container = merged(container.take(), some(rng, converted));
 }
 
 /// Defines a kind with lists and maps of all ownership types.

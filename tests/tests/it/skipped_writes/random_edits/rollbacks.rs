@@ -6,7 +6,7 @@ use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};
 use switchyard_tests::{
     client,
     embedded::Executor,
-    harness::{control_planes::heavy, random::Dice, seeds::seeds},
+    harness::{control_planes::heavy, random::Rng, seeds::seeds},
     plan::Draft,
     sandbox::ControlPlane,
 };
@@ -72,9 +72,9 @@ async fn roll_back_random_changes(seed: u64) {
             .unwrap()
     };
 
-    let dice = &mut Dice(seed);
+    let rng = &mut Rng(seed);
     let drawn: Vec<_> = (0..objects)
-        .map(|ix| objects::object(dice, server.namespace, &format!("object-{ix}")))
+        .map(|ix| objects::object(rng, server.namespace, &format!("object-{ix}")))
         .collect();
     let name =
         |drawn: &objects::Drawn| drawn.object["metadata"]["name"].as_str().unwrap().to_owned();
@@ -87,12 +87,12 @@ async fn roll_back_random_changes(seed: u64) {
     for drawn in &drawn {
         let Some(applied) = server.get(&drawn.path).await else { continue };
         let mut history = Vec::new();
-        for _ in 0..dice.below(3) {
-            history.push(edits::edit(dice, &server, drawn, MANAGER, &applied).await);
+        for _ in 0..rng.below(3) {
+            history.push(edits::edit(rng, &server, drawn, MANAGER, &applied).await);
         }
         let mut changed = drawn.object.clone();
-        for _ in 0..=dice.below(3) {
-            history.push(format!("our own change, {}", edits::change(dice, &mut changed)));
+        for _ in 0..=rng.below(3) {
+            history.push(format!("our own change, {}", edits::change(rng, &mut changed)));
         }
         // What an API server refuses would end the run before the others are changed.
         let path = format!(

@@ -17,13 +17,13 @@ use switchyard_tests::{
         controllers::reconcile,
         design::Design,
         repository::read,
-        wait::RUNS_OUT_MS,
+        wait::SHORT_TIMEOUT_MS,
     },
     sandbox::{Sandbox, Span, Trace, closed_address},
 };
 
 use super::LIMIT;
-use crate::telemetry::programs::Traced;
+use crate::telemetry::programs::TelemetryFixture;
 
 /// Two clusters behind proxies, and a namespace of one test on `east`.
 struct Scene {
@@ -58,7 +58,7 @@ impl Scene {
         let mut clusters = [access("east", &self.east), access("west", &self.west)].concat();
         clusters.retain(|cluster| request.clusters.contains(&cluster.name));
 
-        let traced = Traced::shared().await;
+        let traced = TelemetryFixture::shared().await;
         let client = traced.client().await.traced(parent.clone());
         let outcome = client.run(request, clusters).await.unwrap();
         let complete = |trace: &Trace| {
@@ -73,7 +73,7 @@ impl Scene {
 /// Returns the options of a run in which a step is meant to time out.
 fn running_out() -> RunOptions {
     RunOptions {
-        step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()),
+        step_timeout: Some(Duration::from_millis(SHORT_TIMEOUT_MS).try_into().unwrap()),
         ..RunOptions::default()
     }
 }

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{
 };
 use tonic::Status;
 
-use super::Stage;
+use super::Testbed;
 use crate::{
     client::{self, Execution, Outcome},
     harness::wait::within,
@@ -15,14 +15,14 @@ use crate::{
 };
 
 /// Returns a plan of ConfigMaps from `map-0` on, each of which depends on the one before.
-pub fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
+pub fn chain(testbed: &Testbed, clusters: &[&str], number: usize) -> Draft {
     (0..number).fold(Draft::on(clusters), |draft, number| {
         let name = format!("map-{number}");
         let before = number.checked_sub(1).map(|before| format!("map-{before}"));
         draft.apply(
             &name,
             &before.iter().map(String::as_str).collect::<Vec<_>>(),
-            &stage.config_map(&name),
+            &testbed.config_map(&name),
         )
     })
 }
@@ -35,9 +35,9 @@ pub async fn run_id(execution: &mut Execution) -> String {
 }
 
 /// Reads a run's events from `after` on, to its end.
-pub async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Outcome {
+pub async fn watch(testbed: &Testbed, run_id: &str, after: u64) -> client::Outcome {
     let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: after };
-    let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
+    let mut events = testbed.client.executor().watch_run(request).await.unwrap().into_inner();
     let mut outcome = client::Outcome::default();
     while let Some(event) = within(events.message()).await.unwrap() {
         let event = event.event.unwrap();
@@ -48,9 +48,9 @@ pub async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Outcome {
 }
 
 /// Waits until a run has reported the results of this number of steps.
-pub async fn wait_for_results(stage: &Stage, run_id: &str, number: usize) {
+pub async fn wait_for_results(testbed: &Testbed, run_id: &str, number: usize) {
     let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: 0 };
-    let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
+    let mut events = testbed.client.executor().watch_run(request).await.unwrap().into_inner();
     let mut results = 0;
     while results < number {
         let event = within(events.message())
@@ -64,36 +64,37 @@ pub async fn wait_for_results(stage: &Stage, run_id: &str, number: usize) {
 }
 
 /// Returns the request to deploy a ConfigMap for each name and value, on both clusters.
-pub fn request(stage: &Stage, objects: &[(&str, &str)]) -> PlanRequest {
+pub fn request(testbed: &Testbed, objects: &[(&str, &str)]) -> PlanRequest {
     let manifests = objects.iter().map(|(name, value)| {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
         format!("---\n{map}\n")
     });
     let options =
-        v1::RunOptions { default_namespace: stage.namespace.clone(), ..Default::default() };
+        v1::RunOptions { default_namespace: testbed.namespace.clone(), ..Default::default() };
     PlanRequest {
-        name: stage.namespace.clone(),
+        name: testbed.namespace.clone(),
         options: Some(options),
         ..client::deploy(manifests.collect::<String>(), &["east", "west"])
     }
 }
 
-pub fn by_name(stage: &Stage, name: &str) -> PlanRequest {
+/// Returns the request to undeploy a deployment by its name alone.
+pub fn by_name(testbed: &Testbed, name: &str) -> PlanRequest {
     let operation = v1::Operation::Undeploy.into();
-    PlanRequest { name: name.into(), design: None, operation, ..request(stage, &[]) }
+    PlanRequest { name: name.into(), design: None, operation, ..request(testbed, &[]) }
 }
 
-/// Calls Execute with the stage's kubeconfigs and these parts.
-pub async fn execute(stage: &Stage, parts: Vec<Part>) -> Result<Outcome, Status> {
-    let parts = stage.access().into_iter().map(Part::Cluster).chain(parts).collect();
-    within(async { stage.client.open(parts).await?.finish().await }).await
+/// Calls Execute with the testbed's kubeconfigs and these parts.
+pub async fn execute(testbed: &Testbed, parts: Vec<Part>) -> Result<Outcome, Status> {
+    let parts = testbed.access().into_iter().map(Part::Cluster).chain(parts).collect();
+    within(async { testbed.client.open(parts).await?.finish().await }).await
 }
 
 /// Lists the deployments on both clusters, with kubeconfigs that the executor does not have.
-pub async fn deployments(stage: &Stage, name: &str) -> Vec<v1::Deployment> {
+pub async fn deployments(testbed: &Testbed, name: &str) -> Vec<v1::Deployment> {
     let filter = Some(v1::DeploymentFilter { name: name.into(), ..Default::default() });
-    let request = v1::ListDeploymentsRequest { filter, access: stage.access() };
-    let responses = stage.client.deployments().list_deployments(request).await.unwrap();
+    let request = v1::ListDeploymentsRequest { filter, access: testbed.access() };
+    let responses = testbed.client.deployments().list_deployments(request).await.unwrap();
 
     let responses: Vec<_> = responses.into_inner().try_collect().await.unwrap();
     responses

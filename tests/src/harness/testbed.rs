@@ -24,27 +24,32 @@ use crate::{
 
 pub mod runs;
 
-pub struct Stage {
+/// An executor in the test's process, and the clusters `east` and `west`.
+pub struct Testbed {
+    /// The proxy of the cluster `east`.
     pub east: Proxy,
+    /// The proxy of the cluster `west`.
     pub west: Proxy,
+    /// The executor.
     pub executor: Executor,
+    /// A client of the executor.
     pub client: Client,
     /// The namespace, which exists on both clusters.
     pub namespace: String,
-    /// The connections of a stage in memory.
+    /// The connections of a testbed in memory.
     network: Option<Network>,
 }
 
-impl Stage {
-    /// Creates a stage on the shared real clusters. Every write that a proxy counts belongs to the
-    /// plan. The executor takes Leases, as by default.
-    pub async fn set(test: &str) -> Self {
-        Self::set_with(test, &[]).await.with_locks_apart()
+impl Testbed {
+    /// Creates a testbed on the shared real clusters. Every write that a proxy counts belongs to
+    /// the plan. The executor takes Leases, as by default.
+    pub async fn real(test: &str) -> Self {
+        Self::real_with(test, &[]).await.with_locks_apart()
     }
 
     /// Does the same with an executor that has these flags. The proxies count the requests about
     /// Leases like all others.
-    pub async fn set_with(test: &str, flags: &[&str]) -> Self {
+    pub async fn real_with(test: &str, flags: &[&str]) -> Self {
         let sandbox = Sandbox::shared().await.unwrap();
         let executor = Executor::start(flags).await.unwrap();
         Self {
@@ -57,12 +62,12 @@ impl Stage {
         }
     }
 
-    /// Like [`Self::set`], with scripted clusters and no socket. Time has to be paused.
+    /// Like [`Self::real`], with scripted clusters and no socket. Time has to be paused.
     pub async fn in_memory() -> Self {
         Self::in_memory_with(&[]).await.with_locks_apart()
     }
 
-    /// Like [`Self::set_with`], with scripted clusters and no socket.
+    /// Like [`Self::real_with`], with scripted clusters and no socket.
     pub async fn in_memory_with(flags: &[&str]) -> Self {
         // The executor relies on a Lease by whichever clock is ahead, the real one or Tokio's. On a
         // busy machine, that would be the real one at first.
@@ -80,13 +85,20 @@ impl Stage {
         }
     }
 
-    /// Like [`Self::set`], with scripted clusters that other processes can reach. Time must not be
+    /// Like [`Self::in_memory`], and [`reconcile`] plays the controllers of the cluster east.
+    pub async fn with_controllers() -> Self {
+        let testbed = Self::in_memory().await;
+        testbed.east.scripted().control(reconcile);
+        testbed
+    }
+
+    /// Like [`Self::real`], with scripted clusters that other processes can reach. Time must not be
     /// paused.
     pub async fn on_loopback() -> Self {
         Self::on_loopback_with(&[]).await.with_locks_apart()
     }
 
-    /// Like [`Self::set_with`], with scripted clusters that other processes can reach.
+    /// Like [`Self::real_with`], with scripted clusters that other processes can reach.
     pub async fn on_loopback_with(flags: &[&str]) -> Self {
         let executor = Executor::start(flags).await.unwrap();
         Self {
@@ -161,6 +173,7 @@ impl Stage {
         within(async { self.client.execute(plan, access).await?.finish().await }).await.unwrap()
     }
 
+    /// Runs a plan with this access, and returns its unchecked outcome or its refusal.
     pub async fn try_run(
         &self,
         draft: &Draft,
@@ -182,6 +195,7 @@ impl Stage {
         object
     }
 
+    /// Returns a ConfigMap in the test's namespace.
     pub fn config_map(&self, name: &str) -> Value {
         config_map(&self.namespace, name)
     }
@@ -226,24 +240,18 @@ impl Stage {
     }
 }
 
-/// Returns a stage in memory, on whose cluster east [`reconcile`] plays the controllers.
-pub async fn controlled_stage() -> Stage {
-    let stage = Stage::in_memory().await;
-    stage.east.scripted().control(reconcile);
-    stage
-}
-
 /// Creates an object as a controller does for its owner, and returns it.
-pub fn create_owned(stage: &Stage, owner: &Value, object: &Value) -> Value {
-    let cluster = stage.east.scripted();
+pub fn create_owned(testbed: &Testbed, owner: &Value, object: &Value) -> Value {
+    let cluster = testbed.east.scripted();
     cluster.create(&owned_by(&cluster.get(&path(owner)).unwrap(), object))
 }
 
-pub fn exists(stage: &Stage, object: &Value) -> bool {
-    stage.east.scripted().get(&path(object)).is_some()
+/// Reports whether the scripted cluster `east` stores an object.
+pub fn exists(testbed: &Testbed, object: &Value) -> bool {
+    testbed.east.scripted().get(&path(object)).is_some()
 }
 
 /// Creates the CRD of Widgets, which then belongs to no deployment.
-pub fn define_widgets(stage: &Stage) {
-    stage.east.scripted().create(&object(CRD, "shop", "shop"));
+pub fn define_widgets(testbed: &Testbed) {
+    testbed.east.scripted().create(&object(CRD, "shop", "shop"));
 }
