@@ -54,7 +54,7 @@ pub(super) fn prologue(source: &str) -> Option<(usize, &'static str)> {
     const BOM: char = '\u{feff}';
     let content = source.strip_prefix(BOM).unwrap_or(source);
     let mut offset = source.len() - content.len();
-    for line in content.split_inclusive('\n') {
+    for line in content.split_inclusive(['\r', '\n']) {
         let mut words = line.split_ascii_whitespace();
         match (words.next(), words.next()) {
             (None, _) | (Some("%YAML"), Some("1.1" | "1.2")) => {}
@@ -162,7 +162,8 @@ mod tests {
         }
         assert_eq!(prologue("# c\n%FOO\n---\n").map(|(offset, _)| offset), Some(4));
         assert_eq!(prologue("\n...\na: 1\n").map(|(offset, _)| offset), Some(1));
-        for wrong in ["%YAML1.1\n---\n", "%TAG ! x\n---\n", "# c\n\u{feff}a: b\n"] {
+        for wrong in ["%YAML1.1\n---\n", "%TAG ! x\n---\n", "# c\n\u{feff}a: b\n", "\r%FOO\r---\r"]
+        {
             assert!(prologue(wrong).is_some(), "{wrong:?}");
         }
         assert_eq!(prologue("\u{feff}a: b\n"), None);

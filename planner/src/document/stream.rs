@@ -173,7 +173,7 @@ fn has_word(node: &Node<'_>, source: &str) -> bool {
 /// Reports whether a text may have a merge key, or end in a block scalar without a line break.
 fn has_sign(source: &str) -> bool {
     let mut merges = memchr::memmem::find_iter(source.as_bytes(), "<<");
-    merges.any(|at| source[at + 2..].trim_start_matches(' ').starts_with(':'))
+    merges.any(|at| source[at + 2..].trim_start_matches([' ', '"', '\'']).starts_with(':'))
         || (!source.ends_with('\n') && source.contains(['|', '>']))
 }
 
@@ -254,6 +254,19 @@ mod tests {
             .read(text, 0..text.len(), |_| true, &Limits::default(), &Budget::unlimited())
             .expect("no limit");
         stream
+    }
+
+    #[test]
+    fn merge_key_with_a_tag_is_merged() {
+        for key in ["!!merge <<", "!!merge '<<'", "! <<"] {
+            let text = format!("kind: A\napiVersion: v1\nmode: own\n{key}: {{mode: merged}}\n");
+
+            let documents = crate::document::read_as_kubectl(&text, 0, Format::Manifest).unwrap();
+
+            let map = documents[0].as_map().unwrap();
+            assert_eq!(map.get("mode").unwrap().as_str(), Some("merged"), "{key}");
+            assert!(map.get("<<").is_none(), "{key}");
+        }
     }
 
     #[test]

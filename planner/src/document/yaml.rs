@@ -152,9 +152,8 @@ impl<'t> YamlReader<'t, '_> {
                 Event::Scalar(text, style, anchor, tag) => {
                     let key = self.builder.key_is_due();
                     let mut text = keep(text);
-                    if key && style == ScalarStyle::Plain && tag.is_none() && text == MERGE {
-                        // A quoted `<<` is an ordinary key. Maps that contain both are not
-                        // distinguished.
+                    if key && is_merge_key(&text, style, tag.as_deref()) {
+                        // If the map also has an ordinary key `<<`, the two are not distinguished.
                         let merges =
                             &mut self.open.last_mut().expect("a key is inside a map").merges;
                         if *merges > 0 && self.dialect != Dialect::Design {
@@ -449,6 +448,18 @@ impl<'t> YamlReader<'t, '_> {
             ),
             kind => self.wrong(at(marker), &kind.to_string()),
         }
+    }
+}
+
+/// Reports whether Go's reader takes a key for the merge key. yq writes it as `!!merge <<`.
+fn is_merge_key(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> bool {
+    if text != MERGE {
+        return false;
+    }
+
+    match tag {
+        Some(tag) => matches!(full(tag).as_str(), "!" | "tag:yaml.org,2002:merge"),
+        None => style == ScalarStyle::Plain,
     }
 }
 

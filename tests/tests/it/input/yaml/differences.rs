@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use regex::Regex;
 use serde_json::Value;
 use switchyard_planner::problem::{Problem, ProblemCode};
 
@@ -188,6 +189,8 @@ fn reported(document: &str, message: &str) -> bool {
         "this alias has no anchor before it; put text that starts with `*` in quotes" => {
             document.contains('*')
         }
+        // The parser takes the colon and the key for a part of the anchor's name.
+        "a key must be a string" => Regex::new(r"&\w+:").unwrap().is_match(document),
         "illegal placement of ':' indicator" => ends_in_colon(),
         _ if message.starts_with("while parsing a flow mapping, did not find expected") => {
             ends_in_colon()

@@ -75,6 +75,7 @@ const DOCUMENTS: &[&str] = &[
     "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\n  labels: {app: web}\n\
      data:\n  key: value\n",
     "a: 1\n<<: {a: 2, b: 3}\nb: 4\n",
+    "a: &x {b: 1}\nc:\n  !!merge <<: *x\n  d: 2\n",
     "a: &x {b: 1}\nc: {b: 2, <<: *x}\n",
     "a: &x {b: 1, c: 2}\nd: {<<: [*x, {c: 3}], e: 4}\n",
     "- &a a\n- *a\n- &b [1]\n- *b\n",
