@@ -128,7 +128,7 @@ impl Testbed {
     }
 
     fn network(&self) -> &Network {
-        self.network.as_ref().expect("the stage is in memory")
+        self.network.as_ref().expect("the testbed is in memory")
     }
 
     /// Returns access to both clusters, through the proxies.

@@ -73,17 +73,17 @@ impl HelmFixture {
 
     /// Starts an executor for one test, with this path of helm.
     async fn with_helm(helm: &str) -> Self {
-        Self::start(Path::new(helm), None).await.expect("the stand is set up")
+        Self::start(Path::new(helm), None).await.expect("the fixture starts")
     }
 
     /// Starts an executor for one test, with one of the sandbox's versions of helm.
     async fn with_tool(tool: Tool) -> Self {
-        Self::start(&helm_of(tool).await, None).await.expect("the stand is set up")
+        Self::start(&helm_of(tool).await, None).await.expect("the fixture starts")
     }
 
     /// Starts an executor for one test that has this log filter. It and its planner export spans.
     async fn with_telemetry(helm: &Path, log: &str) -> Self {
-        Self::start(helm, Some(log)).await.expect("the stand is set up")
+        Self::start(helm, Some(log)).await.expect("the fixture starts")
     }
 
     async fn start(helm: &Path, log: Option<&str>) -> anyhow::Result<Self> {
