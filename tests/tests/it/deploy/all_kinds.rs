@@ -165,10 +165,10 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let control_plane =
         control_plane.flag("--disable-admission-plugins=StorageObjectInUseProtection");
     let control_plane = control_plane.start().await.unwrap();
-    let [services, peer] = control_plane.clusters() else { panic!("two were asked for") };
+    let [tested, peer] = control_plane.clusters() else { panic!("two were asked for") };
     let tag = format!("t{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let names = Names { namespace: format!("large-{tag}"), limited: format!("limited-{tag}"), tag };
-    for cluster in [services, peer] {
+    for cluster in [tested, peer] {
         for name in [&names.namespace, &names.limited] {
             cluster.api().await.create_namespace(name).await;
         }
@@ -180,7 +180,7 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
 
     let client = Services::shared().await.client().await;
     let run = async |request: PlanRequest| {
-        let access = vec![client::kubeconfig("pair", services.kubeconfig_admin().to_string())];
+        let access = vec![client::kubeconfig("pair", tested.kubeconfig_admin().to_string())];
         tokio::time::timeout(LIMIT, client.run(request, access))
             .await
             .expect("the run ends")
@@ -211,13 +211,13 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
 
     let mut known = BTreeMap::new();
     let mut paths = Vec::new();
-    let looker = services.api().await;
+    let looker = tested.api().await;
     for object in &all {
         paths.push(path(&looker, object, &mut known).await);
     }
     // API servers update the status of some kinds with a delay.
     wait_for(async || {
-        let mut ours = read(services, &paths).await;
+        let mut ours = read(tested, &paths).await;
         let mut theirs = read(peer, &paths).await;
         ours.values_mut().chain(theirs.values_mut()).for_each(comparable);
         let differs = |path: &&String| ours[*path] != theirs[*path] || ours[*path].is_null();
@@ -231,6 +231,6 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up };
     assert_all(&run(down).await, all.len(), Change::Removed);
     let left: Vec<_> =
-        read(services, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
+        read(tested, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
     assert!(left.is_empty(), "{left:#?}");
 }
