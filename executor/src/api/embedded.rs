@@ -191,7 +191,7 @@ impl Embedded {
         let rollout_service =
             grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());
         let ahead = Arc::<EarlyPreflight>::default();
-        let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_bytes);
+        let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_plan_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
         let routes = Routes::new(grpc::Executor::server(
             engine.clone(),

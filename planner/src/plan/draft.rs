@@ -462,7 +462,7 @@ impl Draft<'_, '_> {
         let message = if first.is_manifest() {
             format!("{} is written twice, with the same content; it is applied once", first.id)
         } else {
-            format!("is identical to {COMPONENT} {}; the two become one step", first.id)
+            format!("is identical to component {}; the two become one step", first.id)
         };
         self.component.warning(self.component.name.location, WarningCode::IdenticalCopy, message)
     }

@@ -829,6 +829,8 @@ fn copies_become_one_step_and_differences_are_refused() {
     assert_eq!(edges(&copied), ["web", "x < web"]);
     assert_eq!(copied.steps.remove(0).id, "a");
     assert_eq!(warned(&copied), ["IDENTICAL_COPY components[1].displayName"]);
+    let message = &copied.warnings[0].message.text;
+    assert!(message.contains("is identical to component a;"), "{message}");
     // The copy has the same id.
     assert_eq!(plan(&design([pod("a", "1"), pod("a", "1")])).steps.len(), 1);
     assert_eq!(

@@ -282,9 +282,11 @@ fn known<const N: usize>(facts: [(&'static str, String); N]) -> Vec<(&'static st
     facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
+/// Starts a text with a capital letter, and ends it with a full stop.
 pub(crate) fn as_sentence(text: &str) -> Option<String> {
-    let (first, rest) = text.split_at_checked(1)?;
-    Some(format!("{}{rest}.", first.to_uppercase()))
+    let mut rest = text.chars();
+    let first = rest.next()?;
+    Some(format!("{}{}.", first.to_uppercase(), rest.as_str()))
 }
 
 #[cfg(test)]
@@ -292,6 +294,12 @@ mod tests {
     use switchyard_proto::v1::{self, watch_rollout_response::Event};
 
     use super::*;
+
+    #[test]
+    fn notice_may_start_with_any_letter() {
+        assert_eq!(as_sentence("état is paused").unwrap(), "État is paused.");
+        assert_eq!(as_sentence(""), None);
+    }
 
     #[test]
     fn names_stay_text_and_diffs_that_are_not_shown_are_accounted_for() {

@@ -6,7 +6,8 @@ use kube::Api;
 use serde_json::json;
 use switchyard_executor::embedded::{Embedded, Settings};
 use switchyard_proto::v1::{
-    CancelledBy, ExecuteRequest, ExecuteResponse, Verdict, execute_response::Event,
+    self, CancelledBy, ExecuteRequest, ExecuteResponse, Verdict,
+    deployment_service_client::DeploymentServiceClient, execute_response::Event,
     executor_service_client::ExecutorServiceClient,
 };
 use switchyard_service::status::{ErrorReason, reason_and_message, reason_of};
@@ -16,6 +17,8 @@ use switchyard_tests::{
     harness::{
         clusters::{SHOP, cluster_with_controllers, scripted_cluster},
         objects::text,
+        request::with_options,
+        testbed::{Testbed, runs::request},
     },
     plan::Draft,
 };
@@ -134,4 +137,33 @@ async fn missing_plugin_is_refused_with_its_name_and_hint_also_in_a_large_plan()
         message.ends_with("its exec plugin `no-such-login` was not found; see the wiki"),
         "{message}"
     );
+}
+
+#[tokio::test]
+async fn revision_is_read_within_the_memory_limit_for_plans() {
+    let testbed = Testbed::on_loopback().await;
+    let deploy = request(&testbed, &[("large", &"x".repeat(200_000))]);
+    let outcome = testbed.run_design(with_options(deploy, |options| options.history_max = 1)).await;
+    let revision = v1::StoredRevision {
+        design_id: outcome.started().unwrap().design.clone().unwrap().id,
+        namespace: testbed.namespace.clone(),
+        number: 1,
+        clusters: vec!["east".into()],
+    };
+    let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(kubeconfig.path(), testbed.east.kubeconfig().to_string()).unwrap();
+
+    for (limit, refusal) in [(100_000, Some(ErrorReason::MessageTooLarge)), (10_000_000, None)] {
+        let mut settings = Settings::default();
+        settings.kubeconfig = Some(kubeconfig.path().into());
+        settings.max_plan_bytes = limit;
+        let executor = Embedded::start(settings).await.unwrap();
+        let request =
+            v1::GetRevisionRequest { revision: Some(revision.clone()), ..Default::default() };
+
+        let response = DeploymentServiceClient::new(executor.routes()).get_revision(request).await;
+
+        assert_eq!(response.err().map(|status| reason_of(&status).unwrap()), refusal);
+        executor.finish().await;
+    }
 }
