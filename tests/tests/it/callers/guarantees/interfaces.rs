@@ -63,7 +63,7 @@ pub(super) struct Order {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answer {
     pub(super) has_succeeded: bool,
-    /// All that the caller was told.
+    /// The whole output or response.
     pub(super) text: String,
     digest: String,
     tokens: Vec<v1::Expectation>,
@@ -292,7 +292,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Calls a method such as `PlannerService/Plan`. The error is what the caller was told.
+    /// Calls a method such as `PlannerService/Plan`. The error is the text of its refusal.
     async fn call<Request: Message + Default + 'static, Response: Message + Default + 'static>(
         &self,
         method: &str,
