@@ -27,9 +27,8 @@ impl Request {
     }
 
     /// Changes the run options.
-    pub fn options(mut self, change: impl FnOnce(&mut RunOptions)) -> Self {
-        change(self.0.options.get_or_insert_default());
-        self
+    pub fn options(self, change: impl FnOnce(&mut RunOptions)) -> Self {
+        Self(with_options(self.0, change))
     }
 
     /// Makes the run delete leftover objects.
@@ -39,7 +38,7 @@ impl Request {
 
     /// Turns the request into an undeploy.
     pub fn undeploy(self) -> Self {
-        Self(PlanRequest { operation: Operation::Undeploy.into(), ..self.0 })
+        Self(undeploy(&self.0))
     }
 
     /// Returns the request for a dry run.

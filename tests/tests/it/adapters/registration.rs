@@ -11,9 +11,8 @@ use switchyard_proto::v1::{ListModelsResponse, ModelSource, plan_step::Route};
 use switchyard_tests::{
     adapter::Adapter,
     client::{self, Client},
-    fault::Proxy,
     harness::{
-        clusters::{SHOP, scripted_cluster},
+        clusters::{SHOP, scripted},
         design::Design,
         user::User,
         wait::SHORT_TIMEOUT,
@@ -64,7 +63,7 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
     let address = adapter.address();
     register(&server(&planner).unwrap(), address, &entity("mesh", "ConfigMap")).await.unwrap();
     listed(&planner, "mesh", |entries| !entries.is_empty()).await.unwrap();
-    let east = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let east = scripted("east").await;
     let user = User::in_namespace(&east.kubeconfig(), SHOP);
     user.write(
         "design.yaml",

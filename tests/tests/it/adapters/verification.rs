@@ -4,9 +4,8 @@ use serde_json::Value;
 use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, Verdict};
 use switchyard_tests::{
     chart, client,
-    fault::Proxy,
     harness::{
-        clusters::{SHOP, namespace_on_both, scripted_cluster},
+        clusters::{SHOP, namespace_on_both, scripted},
         design::{Design, config_map},
         objects::CRDS,
         request::{undeploy, with_step_timeout},
@@ -570,7 +569,7 @@ async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
 #[tokio::test]
 async fn component_that_only_its_adapter_knows_counts_as_deployed() {
     let adapter = adapter(&["--ok-nothing"]).await;
-    let east = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let east = scripted("east").await;
     let user = User::in_namespace(&east.kubeconfig(), SHOP);
     let name = "adapter-only";
     let host = adapter.address().ip();

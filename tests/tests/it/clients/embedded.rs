@@ -15,7 +15,7 @@ use switchyard_tests::{
     client::Outcome,
     fault::Proxy,
     harness::{
-        clusters::{SHOP, cluster_with_controllers, scripted_cluster},
+        clusters::{SHOP, cluster_with_controllers, scripted},
         objects::text,
         request::with_options,
         testbed::{Testbed, runs::request},
@@ -80,7 +80,7 @@ async fn plan_is_deployed_to_the_current_context() {
 
 #[tokio::test]
 async fn finish_cancels_a_run_and_releases_its_lease_while_nobody_reads() {
-    let cluster = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let cluster = scripted("east").await;
     let executor = start(&cluster.kubeconfig().to_string(), SHOP).await;
     // The cluster has no volumes, so the claim is never bound.
     let claim = json!({

@@ -2,13 +2,11 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{
-    Change, LeftOver, Outcome, Prune, Verdict, execute_response::Event, plan_step::Route,
-};
+use switchyard_proto::v1::{Change, LeftOver, Outcome, Prune, Verdict, plan_step::Route};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule},
-    harness::testbed::Testbed,
+    harness::{outcomes, testbed::Testbed},
     plan::Draft,
 };
 
@@ -63,11 +61,7 @@ fn pruned(draft: Draft) -> Draft {
 }
 
 fn left_overs(outcome: &client::Outcome) -> Vec<LeftOver> {
-    let left_over = |event: &switchyard_proto::v1::ExecuteResponse| match &event.event {
-        Some(Event::LeftOver(left_over)) => Some(left_over.clone()),
-        _ => None,
-    };
-    outcome.events.iter().filter_map(left_over).collect()
+    outcomes::left_overs(outcome).cloned().collect()
 }
 
 /// Returns names, outcomes and changes.
