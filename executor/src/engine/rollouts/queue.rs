@@ -177,7 +177,7 @@ enum Attempted {
 
 async fn attempt(
     rollouts: &Rollouts,
-    rollout: &Rollout,
+    rollout: &Arc<Rollout>,
     task: StoredTask,
 ) -> Result<Attempted, Error> {
     let Some(work) = RolloutWork::load(rollouts, rollout, task).await? else {

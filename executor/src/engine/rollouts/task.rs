@@ -13,7 +13,7 @@ use switchyard_service::{
     rollout::{PURPOSE_LABEL, ROLLOUT_LABEL, purpose_name},
 };
 use tokio::sync::OnceCell;
-use tracing::Span;
+use tracing::{Instrument as _, Span};
 
 use super::{
     Rollouts,
@@ -49,7 +49,7 @@ const ROLLBACK_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct RolloutWork<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) history: &'a History,
-    pub(super) rollout: &'a Rollout,
+    pub(super) rollout: &'a Arc<Rollout>,
     pub(super) task: StoredTask,
     pub(super) purpose: Purpose,
     pub(super) target: &'a RolloutTarget,
@@ -66,7 +66,7 @@ impl<'a> RolloutWork<'a> {
     /// Returns `None` if the task has ended.
     pub(super) async fn load(
         rollouts: &'a Rollouts,
-        rollout: &'a Rollout,
+        rollout: &'a Arc<Rollout>,
         task: StoredTask,
     ) -> Result<Option<Self>, Error> {
         rollout.pause_if_restored().await?;
@@ -124,8 +124,16 @@ impl<'a> RolloutWork<'a> {
         }
     }
 
+    /// Commits a report in a separate Tokio task. The last report removes this work from the store,
+    /// and the queue may then abort the work before the commit has exported its spans and logs.
     pub(super) async fn commit(&self, report: &TaskReport) -> Result<(), store::Error> {
-        self.rollout.commit(|machine, now| machine.report(report, now)).await.map(drop)
+        let rollout = self.rollout.clone();
+        let report = report.clone();
+        let committing =
+            async move { rollout.commit(|machine, now| machine.report(&report, now)).await };
+
+        let committed = tokio::spawn(committing.in_current_span()).await;
+        committed.expect("a commit neither panics nor is aborted").map(drop)
     }
 
     /// Returns the rollout's author, if they may still deploy to the cluster.
