@@ -27,7 +27,7 @@ use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest};
 
 pub(crate) use self::{calls::Calls, from_helm::refuse_releases};
-use self::{files::OfClusters, origin::Origin, request::PlannerRequest};
+use self::{origin::Origin, request::PlannerRequest};
 use crate::{
     args,
     client::{
@@ -210,7 +210,7 @@ impl Inputs {
         };
 
         if let DeploymentSource::Files { files, namespace_setting } = &self.source {
-            let files_by_group = self.groups.iter().map(|group| OfClusters {
+            let files_by_group = self.groups.iter().map(|group| v1::FileGroup {
                 clusters: group.clusters.clone(),
                 files: [&files[..], &group.files].concat(),
             });
@@ -242,7 +242,7 @@ impl Inputs {
             let manifests = chart
                 .render_offline(&release, offline.kube_version.as_deref(), &offline.api_versions)
                 .await?;
-            rendered.push(OfClusters { clusters, files: manifests.into_files() });
+            rendered.push(v1::FileGroup { clusters, files: manifests.into_files() });
         }
 
         request.message.design = Some(files::design(rendered));

@@ -13,7 +13,7 @@ use tokio::sync::SetOnce;
 use super::{
     calls::Calls,
     earlier_values::{self, ValuesRequest},
-    files::{self, OfClusters},
+    files,
     from_helm::{self, Takeover},
     history::{self, DeploymentHistory, InstallStage, Last},
     kept_rendering,
@@ -141,7 +141,7 @@ impl Renderer<'_> {
         &self,
         context: &str,
         group: &ClusterGroup,
-    ) -> Result<(OfClusters, OnCluster), Error> {
+    ) -> Result<(v1::FileGroup, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
         let options = &source.options;
         let mut release = Release {
@@ -253,7 +253,7 @@ impl Renderer<'_> {
         }
 
         let on_cluster = OnCluster { context: context.to_owned(), source: plan_source, takeover };
-        Ok((OfClusters { clusters: vec![context.to_owned()], files }, on_cluster))
+        Ok((v1::FileGroup { clusters: vec![context.to_owned()], files }, on_cluster))
     }
 
     async fn history(&self, context: &str) -> &DeploymentHistory {

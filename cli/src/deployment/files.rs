@@ -2,17 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use switchyard_proto::v1::{self, File, FileGroup, design::Source};
+use switchyard_proto::v1::{self, FileGroup, design::Source};
 
-/// The files of some clusters.
-pub(super) struct OfClusters {
-    /// Never empty.
-    pub(super) clusters: Vec<String>,
-    pub(super) files: Vec<File>,
-}
-
-/// Returns the design that gives each cluster its files, in their order.
-pub(super) fn design(mut sets: Vec<OfClusters>) -> v1::Design {
+/// Returns the design that gives each cluster its files, in their order. Each of the `sets` must
+/// name at least one cluster.
+pub(super) fn design(mut sets: Vec<FileGroup>) -> v1::Design {
     if sets.iter().all(|set| set.files == sets[0].files) {
         let files = sets.pop().map(|only| only.files).unwrap_or_default();
         return v1::Design { source: Some(Source::Files(v1::Files { files })) };
@@ -22,7 +16,7 @@ pub(super) fn design(mut sets: Vec<OfClusters>) -> v1::Design {
     let most_files = sets.iter().map(|set| set.files.len()).max().unwrap_or_default();
     for position in 0..most_files {
         let mut group_of_file = HashMap::new();
-        for OfClusters { clusters, files } in &sets {
+        for FileGroup { clusters, files } in &sets {
             let Some(file) = files.get(position) else { continue };
             let group = *group_of_file.entry(file).or_insert(groups.len());
             if group == groups.len() {
@@ -70,15 +64,17 @@ pub(super) fn narrow(design: &mut v1::Design, clusters: &[String]) {
 
 #[cfg(test)]
 mod tests {
+    use switchyard_proto::v1::File;
+
     use super::*;
 
-    fn of(cluster: &str, files: &[(&str, &'static str)]) -> OfClusters {
+    fn of(cluster: &str, files: &[(&str, &'static str)]) -> FileGroup {
         let file = |&(name, content): &(&str, &'static str)| File {
             name: name.into(),
             content: content.into(),
             ..File::default()
         };
-        OfClusters { clusters: vec![cluster.into()], files: files.iter().map(file).collect() }
+        FileGroup { clusters: vec![cluster.into()], files: files.iter().map(file).collect() }
     }
 
     #[test]
