@@ -22,7 +22,10 @@ use super::{
     request::PlannerRequest,
 };
 use crate::{
-    client::plan::{Plan, default_namespace, only_report_left_overs},
+    client::{
+        plan::{Plan, default_namespace, only_report_left_overs},
+        plan_sources,
+    },
     error::{Error, Exit},
     input::{
         chart::{
@@ -362,18 +365,10 @@ fn secret_values(
 impl Rendered<'_> {
     /// Returns the sources of the plan. Clusters with equal sources share one entry.
     fn sources(&self) -> Vec<PlanSource> {
-        let mut sources = Vec::<PlanSource>::new();
-        let mut positions = HashMap::new();
-        for OnCluster { context, source, .. } in &self.clusters {
-            let source = PlanSource { clusters: Vec::new(), ..source.clone() };
-            let position =
-                *positions.entry(prost::Message::encode_to_vec(&source)).or_insert(sources.len());
-            if position == sources.len() {
-                sources.push(source);
-            }
-            sources[position].clusters.push(context.clone());
-        }
-
+        let by_cluster = self.clusters.iter().map(|OnCluster { context, source, .. }| {
+            (context.clone(), PlanSource { clusters: Vec::new(), ..source.clone() })
+        });
+        let mut sources = plan_sources::grouped(by_cluster.collect());
         kept_rendering::limit(&mut sources);
         sources
     }
