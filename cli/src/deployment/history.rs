@@ -30,6 +30,8 @@ pub(super) struct DeploymentHistory {
     pub(super) next_revision: u32,
     /// The objects that the deployment has, if they were searched for.
     pub(super) objects: Vec<v1::ObjectRef>,
+    /// Whether the revisions are gone, as they are with their namespace.
+    pub(super) has_lost_namespace: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,25 +128,21 @@ pub(super) async fn read(
             Some(deployment) if deployment.state() != DeploymentState::Undeployed => {
                 recorded(calls, cluster, deployment).await
             }
-            _ => RecordedHistory::default(),
+            _ => DeploymentHistory::default(),
         };
         (cluster.clone(), recorded)
     });
     let mut histories: HashMap<_, _> =
         stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
 
-    search.clusters.retain(|cluster| {
-        needs_objects || histories[cluster].history.stage == InstallStage::Nothing
-    });
+    search
+        .clusters
+        .retain(|cluster| needs_objects || histories[cluster].stage == InstallStage::Nothing);
     if !search.clusters.is_empty() {
         for left_over in objects(calls, search, id).await? {
-            let Some(RecordedHistory { history, has_lost_namespace }) =
-                histories.get_mut(&left_over.cluster)
-            else {
-                continue;
-            };
+            let Some(history) = histories.get_mut(&left_over.cluster) else { continue };
             if history.stage == InstallStage::Nothing
-                && shows_deployment(&left_over, *has_lost_namespace)
+                && shows_deployment(&left_over, history.has_lost_namespace)
             {
                 history.stage = InstallStage::Installed;
             }
@@ -163,35 +161,27 @@ pub(super) async fn read(
         )));
     }
 
-    Ok(histories.into_iter().map(|(cluster, recorded)| (cluster, recorded.history)).collect())
+    Ok(histories)
 }
 
-/// The history according to the record alone. If the record does not tell the stage, the stage is
-/// [`InstallStage::Nothing`].
-#[derive(Default)]
-struct RecordedHistory {
-    history: DeploymentHistory,
-    /// Whether the revisions are gone, as they are with their namespace.
-    has_lost_namespace: bool,
-}
-
-async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) -> RecordedHistory {
+/// Returns the history according to the record alone. If the record does not tell the stage, the
+/// stage is [`InstallStage::Nothing`].
+async fn recorded(
+    calls: Calls<'_>,
+    cluster: &str,
+    deployment: &v1::Deployment,
+) -> DeploymentHistory {
     let next_revision = deployment.revisions.last().map_or(0, |revision| revision.number) + 1;
     let stage =
         if deployment.installing { InstallStage::Installing } else { InstallStage::Nothing };
     let mut history = DeploymentHistory { stage, next_revision, ..DeploymentHistory::default() };
 
-    let Some(revision) = with_values(deployment) else {
-        return RecordedHistory { history, has_lost_namespace: false };
-    };
+    let Some(revision) = with_values(deployment) else { return history };
     if revision.chart.is_empty() {
         if revision.state() != DeploymentState::Deployed && deployment.revisions[0].number == 1 {
             history.stage = InstallStage::Installing;
         }
-        return RecordedHistory {
-            history: DeploymentHistory { last: Last::WithoutChart, ..history },
-            has_lost_namespace: false,
-        };
+        return DeploymentHistory { last: Last::WithoutChart, ..history };
     }
 
     let request = v1::GetRevisionRequest {
@@ -221,13 +211,8 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
             }
         }
         Err(gone) if gone.code() == Code::InvalidArgument => {
-            return RecordedHistory {
-                history: DeploymentHistory {
-                    last: Last::Unreadable(gone.message().to_owned()),
-                    ..history
-                },
-                has_lost_namespace: true,
-            };
+            let last = Last::Unreadable(gone.message().to_owned());
+            return DeploymentHistory { last, has_lost_namespace: true, ..history };
         }
         Err(status) => Last::Unreadable(status.message().to_owned()),
     };
@@ -235,7 +220,7 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
     if !deployment.installing {
         history.stage = InstallStage::Installed;
     }
-    RecordedHistory { history, has_lost_namespace: false }
+    history
 }
 
 /// Returns the revision whose values count, as with Helm: the current revision if it has succeeded,
