@@ -5,12 +5,7 @@ use std::io::Read as _;
 use prost::Message as _;
 use switchyard_proto::v1::{self, File};
 
-use super::calls::Calls;
-use crate::{
-    digest::{self, Digest},
-    input::chart::{Chart, ChartCluster, Dependence, Release, fingerprint},
-    limits::MAX_BYTES,
-};
+use crate::{digest::Digest, limits::MAX_BYTES};
 
 /// Compressed bytes that one revision keeps. With its values, they fit into one Secret.
 const LARGEST: usize = 640 * 1024;
@@ -20,7 +15,7 @@ const LARGEST_TOGETHER: usize = 8 * 1024 * 1024;
 const WINDOW_LOG: u32 = 23;
 /// Changes with the way in which the command calls helm, reads its output or examines a chart, so
 /// that what another release has kept is rendered again.
-const FORMAT: &str = "1";
+pub(super) const FORMAT: &str = "1";
 
 /// Kinds that whoever may edit a namespace can create in it, with their API groups.
 const ORDINARY_KINDS: [(&str, &[&str]); 6] = [
@@ -44,59 +39,12 @@ pub(super) enum Trust {
     Never,
 }
 
-/// Computes the digest of all that a rendering follows from.
-pub(super) struct Fingerprinter<'a> {
-    pub(super) calls: Calls<'a>,
-    pub(super) chart: &'a Chart,
-    pub(super) dependence: Dependence,
-    pub(super) cluster: &'a ChartCluster,
-    /// The digest of the patches and images, with which the chart may get another revision.
-    pub(super) changes: Vec<u8>,
-}
-
-impl Fingerprinter<'_> {
-    /// Returns `None` if something cannot be found out.
-    pub(super) async fn of(&self, release: &Release) -> Option<Digest> {
-        let (of_chart, of_cluster) = tokio::join!(
-            self.chart.fingerprint(release, self.dependence),
-            self.of_cluster(release.context.as_deref()?)
-        );
-        Some(digest::of([FORMAT.as_bytes(), &of_chart?, &of_cluster?, &self.changes]))
-    }
-
-    async fn of_cluster(&self, context: &str) -> Option<Digest> {
-        if !self.dependence.on_version && !self.dependence.on_apis {
-            return Some(Digest::default());
-        }
-
-        match self.cluster {
-            ChartCluster::Described(described) => {
-                fingerprint::of_cluster(&described.response, self.dependence)
-            }
-            ChartCluster::Direct(_) => {
-                let response = self.calls.executor.describe(context).await.ok()?;
-                fingerprint::of_cluster(&response, self.dependence)
-            }
-        }
-    }
-
-    /// Adds the files to the record of a revision. `before` is the fingerprint from before helm has
-    /// run. If the chart or the cluster has changed since, it is not known which state helm saw.
-    pub(super) async fn keep(
-        &self,
-        release: &Release,
-        before: Digest,
-        files: &[File],
-        record: &mut v1::RenderedChart,
-    ) {
-        let (has_same_files, after) = tokio::join!(self.chart.has_same_files(), self.of(release));
-        if has_same_files
-            && after == Some(before)
-            && let Some(packed) = pack(files).filter(|packed| packed.len() <= LARGEST)
-        {
-            record.fingerprint = before.to_vec();
-            record.rendering = packed;
-        }
+/// Adds the files that follow from this fingerprint to the record of a revision, unless they are
+/// too large.
+pub(super) fn keep(record: &mut v1::RenderedChart, fingerprint: Digest, files: &[File]) {
+    if let Some(packed) = pack(files).filter(|packed| packed.len() <= LARGEST) {
+        record.fingerprint = fingerprint.to_vec();
+        record.rendering = packed;
     }
 }
 
@@ -160,6 +108,7 @@ fn pack(files: &[File]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::digest;
 
     #[test]
     fn files_come_back_only_whole_and_for_their_fingerprint() {

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{self, File, Operation, PlanRequest};
 use super::{
     calls::Calls,
     history::{self, DeploymentHistory, InstallStage, Last},
-    kept_rendering::{self, Fingerprinter, Trust},
+    kept_rendering::{self, Trust},
 };
 use crate::{
     client::{
@@ -17,7 +17,8 @@ use crate::{
     digest::{self, Digest},
     error::{Error, Exit},
     input::chart::{
-        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, output, release,
+        Chart, ChartCluster, Dependence, Manifests, Release, Rendering, WithCrds, fingerprint,
+        output, release,
     },
     view::{changes::MergedChanges, run::Run},
 };
@@ -65,10 +66,7 @@ impl ClusterRenderer<'_> {
         dependence: Dependence,
         template: impl Future<Output = Result<Option<Manifests>, Error>>,
     ) -> Result<(Vec<File>, v1::RenderedChart), Error> {
-        let &Self { calls, chart, cluster, .. } = self;
-        let changes = self.output_digest(&[]);
-        let fingerprinter = Fingerprinter { calls, chart, dependence, cluster, changes };
-        let fingerprint = fingerprinter.of(release).await;
+        let fingerprint = self.fingerprint(release, dependence).await;
         if let (Some(last), Some(fingerprint)) = (self.in_place(), fingerprint)
             && let Some(files) = kept_rendering::files(last, fingerprint)
             && self.is_trusted(release, &files).await?
@@ -86,9 +84,47 @@ impl ClusterRenderer<'_> {
             || self.repeated_by(release, template.as_ref()).await.is_some();
         let (files, mut record) = self.render(release, template).await?;
         if is_repeatable && let Some(before) = fingerprint {
-            fingerprinter.keep(release, before, &files, &mut record).await;
+            // If the chart or the cluster has changed meanwhile, it is not known which state helm
+            // saw.
+            let (has_same_files, after) =
+                tokio::join!(self.chart.has_same_files(), self.fingerprint(release, dependence));
+            if has_same_files && after == Some(before) {
+                kept_rendering::keep(&mut record, before, &files);
+            }
         }
         Ok((files, record))
+    }
+
+    /// Returns the digest of all that a rendering follows from; `None` if something cannot be found
+    /// out.
+    async fn fingerprint(&self, release: &Release, dependence: Dependence) -> Option<Digest> {
+        let (of_chart, of_cluster) = tokio::join!(
+            self.chart.fingerprint(release, dependence),
+            self.fingerprint_of_cluster(release.context.as_deref()?, dependence)
+        );
+        // With other patches and images, the chart may get another revision.
+        let changes = self.output_digest(&[]);
+        Some(digest::of([kept_rendering::FORMAT.as_bytes(), &of_chart?, &of_cluster?, &changes]))
+    }
+
+    async fn fingerprint_of_cluster(
+        &self,
+        context: &str,
+        dependence: Dependence,
+    ) -> Option<Digest> {
+        if !dependence.on_version && !dependence.on_apis {
+            return Some(Digest::default());
+        }
+
+        match self.cluster {
+            ChartCluster::Described(described) => {
+                fingerprint::of_cluster(&described.response, dependence)
+            }
+            ChartCluster::Direct(_) => {
+                let response = self.calls.executor.describe(context).await.ok()?;
+                fingerprint::of_cluster(&response, dependence)
+            }
+        }
     }
 
     /// Returns the files, and what a revision keeps of them. `template` is the release rendered as
