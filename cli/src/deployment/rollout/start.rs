@@ -28,6 +28,7 @@ use crate::{
     interrupt::interruptible,
     output::{self, Format, html::file::ReportFile, text},
     view::{
+        project::DeploymentRollout,
         rollout::{View, on_failure, subject},
         run::Run,
     },
@@ -44,16 +45,6 @@ pub(crate) struct Staged {
     digest_of_settings: Digest,
     /// The same for manifests; `None` if a repeated command is known by its plans.
     digest_of_files: Option<Digest>,
-}
-
-/// How far the rollout of one deployment of a project has got.
-pub(crate) struct RolledOut {
-    pub(crate) view: View,
-    /// The diffs that somebody has to decide on.
-    pub(crate) diffs: String,
-    pub(crate) exit: Exit,
-    /// Whether an earlier command has started it.
-    pub(crate) was_open: bool,
 }
 
 impl Staged {
@@ -141,7 +132,7 @@ impl Staged {
         session: &Session<'_>,
         origin: Origin<'_>,
         terminal: Option<&Terminal>,
-    ) -> Result<RolledOut, Error> {
+    ) -> Result<(DeploymentRollout, Exit), Error> {
         let &Session { executor, format, screen, stop, .. } = session;
         let (started, _) = self.start(session, origin, &Mode::Run).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
@@ -156,7 +147,7 @@ impl Staged {
         }
         follower.say_what_to_keep();
         let diffs = follower.diffs_to_decide_on().await;
-        Ok(RolledOut { view: follower.view, diffs, exit, was_open: started.joined })
+        Ok((DeploymentRollout { view: follower.view, diffs, was_open: started.joined }, exit))
     }
 
     pub(crate) async fn deploy(

@@ -18,14 +18,14 @@ use super::{
 };
 use crate::{
     client::{plan::Plan, rollout, run::Method},
-    deployment::{approval::Terminal, rollout::start::RolledOut, session::Session},
+    deployment::{approval::Terminal, session::Session},
     error::{Error, Exit},
     interrupt::interruptible,
     output::{self, Format, text},
     project::decide::machine::{Deployed, Progress},
     view::{
         changes::MergedChanges,
-        project::{DeploymentRollout, Ending, RecordedRun},
+        project::{Ending, RecordedRun},
     },
 };
 
@@ -169,9 +169,8 @@ impl<'a> Deployer<'a> {
             if let Some(unchanged) = proof_of_no_change(active, &session, &plan, preview).await {
                 return runs::execute(active, &session, origin, plan, Some(&unchanged)).await;
             }
-            let RolledOut { view, diffs, exit, was_open } =
-                staged.roll_out(&session, origin, self.terminal).await?;
-            active.row().rollout = Some(DeploymentRollout { view, diffs, was_open });
+            let (rolled_out, exit) = staged.roll_out(&session, origin, self.terminal).await?;
+            active.row().rollout = Some(rolled_out);
             return Ok(exit);
         }
 
