@@ -107,7 +107,7 @@ impl Session<'_> {
             Mode::Compare => self.show(&origin, &plan, report, Method::Compare, hold).await,
             Mode::DryRun => self.show(&origin, &plan, report, Method::Execute, hold).await,
             Mode::Ask(terminal) => {
-                let preview = self.preview(&plan, Method::Execute, Format::Text).await?;
+                let preview = self.preview(&plan, Method::Execute).await?;
                 let hold =
                     self.ask(&origin, &plan, &Run::read(&plan.steps, &preview), terminal).await?;
                 let approved = origin.plan_again().await?;
@@ -210,18 +210,17 @@ impl Session<'_> {
         }
     }
 
-    /// Does a dry run or a comparison.
+    /// Does a dry run or a comparison whose events are not printed as JSON or Markdown.
     pub(crate) async fn preview(
         &self,
         plan: &Plan,
         method: Method,
-        format: Format,
     ) -> Result<Vec<ExecuteResponse>, Error> {
-        self.held_preview(plan, method, format, Hold::Nothing).await
+        self.held_preview(plan, method, Format::Text, Hold::Nothing).await
     }
 
-    /// Does the same, and fails if it would not show what an earlier preview has.
-    pub(super) async fn held_preview(
+    /// Does the same in any format, and fails if it would not show what an earlier preview has.
+    pub(crate) async fn held_preview(
         &self,
         plan: &Plan,
         method: Method,
@@ -229,8 +228,7 @@ impl Session<'_> {
         hold: Hold,
     ) -> Result<Vec<ExecuteResponse>, Error> {
         let mut live = Live::new(&plan.steps, self.screen).format(format);
-        let source = self.source(plan, method, hold);
-        show_run(self.executor, source, (self.screen, self.stop), &mut live).await?;
+        self.start(self.call(plan, method, hold), &mut live).await?;
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
@@ -273,9 +271,7 @@ impl Session<'_> {
             Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let following = async {
             let has_written = origin.before_run(&mut hold).await?;
-            let source = self.source(plan, Method::Execute, hold);
-            let followed =
-                show_run(self.executor, source, (self.screen, self.stop), &mut live).await;
+            let followed = self.start(self.call(plan, Method::Execute, hold), &mut live).await;
             followed.map_err(|error| error.after_adoption(has_written))
         };
         let followed = following.await;
@@ -288,10 +284,9 @@ impl Session<'_> {
             follow_up: Some(follow_up),
             ..self.call(&Plan::default(), Method::Execute, Hold::Nothing)
         };
-        let source = EventSource::Start(Box::new(call));
 
         let mut live = Live::new(steps, self.screen).format(self.format).diffs(self.shows_diff);
-        let followed = show_run(self.executor, source, (self.screen, self.stop), &mut live).await;
+        let followed = self.start(call, &mut live).await;
         Ran { events: live.finish(), followed }
     }
 
@@ -301,8 +296,10 @@ impl Session<'_> {
         origin.after_run(run, plan, exit, self.format, self.screen).await
     }
 
-    fn source(&self, plan: &Plan, method: Method, hold: Hold) -> EventSource {
-        EventSource::Start(Box::new(self.call(plan, method, hold)))
+    /// Starts a run, and shows its events to the end.
+    async fn start(&self, call: RunCall, live: &mut Live<'_>) -> Result<(), Error> {
+        let source = EventSource::Start(Box::new(call));
+        show_run(self.executor, source, (self.screen, self.stop), live).await
     }
 
     /// Returns the sources that are sent with a plan. A revision brings its own.

@@ -21,7 +21,7 @@ use crate::{
     deployment::{approval::Terminal, session::Session},
     error::{Error, Exit},
     interrupt::interruptible,
-    output::{self, Format, text},
+    output::{self, text},
     project::decide::machine::{Deployed, Progress},
     view::{
         changes::MergedChanges,
@@ -158,7 +158,7 @@ impl<'a> Deployer<'a> {
             }
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
             if preview.is_none() && (staged.is_none() || active.records.before.unread.is_empty()) {
-                let events = session.preview(&plan, Method::Execute, Format::Text).await?;
+                let events = session.preview(&plan, Method::Execute).await?;
                 let now = RecordedRun { steps: plan.steps.clone(), events };
                 approval::confirm(active, terminal, &now.run()).await?;
                 preview = Some(now);
@@ -252,7 +252,7 @@ async fn is_done_by_killed_command(
         return false;
     }
 
-    let Ok(events) = session.preview(plan, Method::Compare, Format::Text).await else {
+    let Ok(events) = session.preview(plan, Method::Compare).await else {
         return false;
     };
     let compared = RecordedRun { steps: plan.steps.clone(), events };
@@ -290,7 +290,7 @@ async fn proof_of_no_change(
         Some(approved) => approved,
         None => RecordedRun {
             steps: Vec::new(),
-            events: session.preview(plan, Method::Compare, Format::Text).await.ok()?,
+            events: session.preview(plan, Method::Compare).await.ok()?,
         },
     };
     let needs_approval = MergedChanges::of(&preview.run()).needs_approval();

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     client::{
+        hold::Hold,
         plan::Plan,
         plan_sources::{by_cluster, grouped},
         run::Method,
@@ -144,7 +145,7 @@ impl<'a> Previewer<'a> {
             .iter()
             .any(|&need| self.tasks[need].is_new() && self.provided[need].has_workloads);
 
-        let events = session.preview(&plan, method, format).await?;
+        let events = session.held_preview(&plan, method, format, Hold::Nothing).await?;
         Ok(Some(RecordedRun { steps: plan.steps, events }))
     }
 

@@ -15,7 +15,6 @@ use crate::{
     client::{plan::Plan, run::Method},
     deployment::origin::Origin,
     error::{Error, Exit},
-    output::Format,
     project::decide::{
         declarations::ClusterObject,
         ownership::Departure,
@@ -172,7 +171,7 @@ async fn leave_to_other_environments(active: &ActiveTask<'_>) -> Result<(), Erro
         let mut session = active.session();
         session.labels.extend(labels.clone());
         let plan = Plan::stored(StoredPlan { history_max: None, ..stored }, header);
-        let events = session.preview(&plan, Method::Execute, Format::Text).await?;
+        let events = session.preview(&plan, Method::Execute).await?;
 
         let run = Run::read(&[], &events);
         if run.exit(false) != Exit::Done {

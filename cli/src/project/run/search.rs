@@ -9,7 +9,6 @@ use crate::{
         run::Method,
     },
     error::Error,
-    output::Format,
     project::decide::{declarations::ClusterObject, removal::Found},
     view::{
         project::{Ending, RecordedRun},
@@ -108,7 +107,7 @@ async fn search_with(
 ) -> Result<(Vec<Found>, Option<String>), Error> {
     let plan = plan::plan(active.command.planner, request).await?;
     let session = active.session();
-    let events = session.preview(&plan, Method::Compare, Format::Text).await?;
+    let events = session.preview(&plan, Method::Compare).await?;
 
     let run = Run::read(&[], &events);
     Ok((found_in(&run), run.search_gap().map(str::to_owned)))
@@ -136,7 +135,7 @@ async fn search_after_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Err
 
 async fn compare(active: &ActiveTask<'_>, plan: &Plan) -> Result<Vec<Found>, Error> {
     let session = active.session();
-    let events = session.preview(plan, Method::Compare, Format::Text).await?;
+    let events = session.preview(plan, Method::Compare).await?;
 
     // The prune might find an object that was missed here, and delete it although another
     // deployment declares it.
