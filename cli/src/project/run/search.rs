@@ -76,7 +76,9 @@ async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error
         .and_then(|prepared| prepared.origin.request_for_a_search());
     let Some(mut request) = request else { return Ok(Vec::new()) };
 
-    let (found, gap) = search_with(active, request.clone()).await?;
+    let planner = active.command.planner;
+    let plan = plan::plan(planner, request.clone()).await?;
+    let (found, gap) = search_with(active, &plan).await?;
     if gap.is_none() || active.is_new() {
         return Ok(found);
     }
@@ -85,7 +87,8 @@ async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error
     let options = request.options.get_or_insert_default();
     options.set_prune(v1::Prune::Delete);
     options.allow_prune_all = true;
-    let (found, gap) = search_with(active, request).await?;
+    let plan = plan::plan(planner, request).await?;
+    let (found, gap) = search_with(active, &plan).await?;
     let Some(why) = gap else { return Ok(found) };
 
     // The undeploy might find an object that was missed here, and delete it although another
@@ -100,14 +103,13 @@ async fn search_all_objects(active: &ActiveTask<'_>) -> Result<Vec<Found>, Error
     )))
 }
 
-/// Returns the left-overs of a plan without objects, and why there may be more.
+/// Returns the left-overs of a plan, and why there may be more.
 async fn search_with(
     active: &ActiveTask<'_>,
-    request: v1::PlanRequest,
+    plan: &Plan,
 ) -> Result<(Vec<Found>, Option<String>), Error> {
-    let plan = plan::plan(active.command.planner, request).await?;
     let session = active.session();
-    let events = session.preview(&plan, Method::Compare).await?;
+    let events = session.preview(plan, Method::Compare).await?;
 
     let run = Run::read(&[], &events);
     Ok((found_in(&run), run.search_gap().map(str::to_owned)))
@@ -134,16 +136,10 @@ async fn search_after_the_run(active: &ActiveTask<'_>) -> Result<Vec<Found>, Err
 }
 
 async fn compare(active: &ActiveTask<'_>, plan: &Plan) -> Result<Vec<Found>, Error> {
-    let session = active.session();
-    let events = session.preview(plan, Method::Compare).await?;
+    let (found, gap) = search_with(active, plan).await?;
+    let Some(why) = gap else { return Ok(found) };
 
     // The prune might find an object that was missed here, and delete it although another
     // deployment declares it.
-    let run = Run::read(&[], &events);
-    match run.search_gap() {
-        None => Ok(found_in(&run)),
-        Some(gap) => Err(Error::Cluster(format!(
-            "not all its left-overs are known: {gap}. Repeat the command"
-        ))),
-    }
+    Err(Error::Cluster(format!("not all its left-overs are known: {why}. Repeat the command")))
 }
