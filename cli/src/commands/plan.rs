@@ -22,11 +22,20 @@ use crate::{
 };
 
 /// What a plan without clusters is for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PlanPurpose {
     Validate,
     Plan,
     Render,
+}
+
+impl PlanPurpose {
+    pub(super) fn without_key(self) -> WithoutKey {
+        match self {
+            Self::Validate | Self::Plan => WithoutKey::UsePlaceholders,
+            Self::Render => WithoutKey::Fail,
+        }
+    }
 }
 
 pub(super) async fn validate(
@@ -137,12 +146,8 @@ pub(super) async fn planned(
     is_json: bool,
     screen: &Screen,
 ) -> Result<(Plan, Option<v1::Strategy>), Error> {
-    let without_key = match purpose {
-        PlanPurpose::Validate | PlanPurpose::Plan => WithoutKey::UsePlaceholders,
-        PlanPurpose::Render => WithoutKey::Fail,
-    };
     let kubeconfig = offline.kubeconfig.as_deref();
-    let mut sops = Sops::new(without_key, screen);
+    let mut sops = Sops::new(purpose.without_key(), screen);
     let source = match given::chart(input, &mut sops).await? {
         Some(chart) => DeploymentSource::Chart(chart),
         None if offline.describes_cluster() => {
@@ -161,15 +166,12 @@ pub(super) async fn planned(
     let namespace = match &input.namespace {
         Some(namespace) => namespace.clone(),
         // The target of a patch may name the namespace that `deploy` takes from the context.
-        None if fleet.is_some()
-            || !input.patches.is_empty()
-            || matches!(purpose, PlanPurpose::Render) =>
-        {
+        None if fleet.is_some() || !input.patches.is_empty() || purpose == PlanPurpose::Render => {
             namespace_of_context(input, fleet.as_ref(), kubeconfig).await.unwrap_or_default()
         }
         None => String::new(),
     };
-    let check_schemas = matches!(purpose, PlanPurpose::Validate);
+    let check_schemas = purpose == PlanPurpose::Validate;
     let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
     patches::add(&mut request, input, &mut sops).await?;
     let plan = Deployment { source, fleet, request, sops }
@@ -188,7 +190,7 @@ async fn namespace_of_context(
     let executor = Executor::connecting(kubeconfig).await.ok()?;
     let contexts = match fleet {
         Some(fleet) if input.contexts.is_empty() => {
-            fleet.members(executor.all_contexts().await.ok()?).ok()?
+            given::contexts_of(fleet, &executor).await.ok()?
         }
         _ => input.contexts.clone(),
     };

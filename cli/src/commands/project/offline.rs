@@ -6,10 +6,13 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     args::{self, Input, Offline, Output, PlanFormat, Render, connect},
     client::{connect::Executor, plan::Plan},
-    commands::{plan, render::print},
-    deployment::session::Recording,
+    commands::{
+        plan::{self, PlanPurpose},
+        render::print,
+    },
+    deployment::{given, session::Recording},
     error::{Error, Exit},
-    input::{deployment_source::DeploymentSource, sops::WithoutKey},
+    input::deployment_source::DeploymentSource,
     interrupt::interruptible,
     output::{self, Screen, json, picture, text},
     project::{
@@ -22,25 +25,11 @@ use crate::{
     view::project::Planned,
 };
 
-/// A command that writes nothing.
-struct OfflineCommand<'a> {
+/// A project with the input of its deployments, for a command that writes nothing.
+struct LoadedProject<'a> {
     input: &'a Input,
-    flags: &'a args::ProjectArgs,
-    offline: &'a Offline,
-    purpose: OfflineVerb,
     is_json: bool,
     screen: &'a Screen,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OfflineVerb {
-    Validate,
-    Plan,
-    Render,
-}
-
-/// A project with the input of its deployments.
-struct LoadedProject {
     project: Project,
     clusters: Vec<String>,
     tasks: Vec<DeploymentTask>,
@@ -54,10 +43,9 @@ pub(super) async fn validate(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = output.is_json();
-    let reading =
-        OfflineCommand { input, flags, offline, purpose: OfflineVerb::Validate, is_json, screen };
-    let read = reading.read().await?;
-    let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
+    let read =
+        LoadedProject::read(input, flags, offline, PlanPurpose::Validate, is_json, screen).await?;
+    let plans = read.plans(RenderTarget::Offline(offline)).await?;
 
     for (task, plan) in read.tasks.iter().zip(&plans) {
         if let Some(strategy) = read.project.fleet().strategy(&task.clusters) {
@@ -83,10 +71,9 @@ pub(super) async fn plan(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = format == PlanFormat::Json;
-    let reading =
-        OfflineCommand { input, flags, offline, purpose: OfflineVerb::Plan, is_json, screen };
-    let read = reading.read().await?;
-    let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
+    let read =
+        LoadedProject::read(input, flags, offline, PlanPurpose::Plan, is_json, screen).await?;
+    let plans = read.plans(RenderTarget::Offline(offline)).await?;
 
     if let Some(strategy) = read.project.fleet().strategy(&read.clusters) {
         plan::show_stages(strategy, format, screen);
@@ -118,21 +105,15 @@ pub(super) async fn render(
 ) -> Result<Exit, Error> {
     let Render { input, project, without_cluster: offline, output, .. } = flags;
     let is_json = output.is_json();
-    let kubeconfig = flags.without_cluster.kubeconfig.as_deref();
-    let reading = OfflineCommand {
-        input,
-        flags: project,
-        offline,
-        purpose: OfflineVerb::Render,
-        is_json,
-        screen,
-    };
-    let read = interruptible(stop, reading.read()).await?;
+    let kubeconfig = offline.kubeconfig.as_deref();
+    let reading =
+        LoadedProject::read(input, project, offline, PlanPurpose::Render, is_json, screen);
+    let read = interruptible(stop, reading).await?;
 
     let has_chart =
         read.tasks.iter().any(|task| matches!(task.inputs.source, DeploymentSource::Chart(_)));
     let plans = if flags.offline || offline.describes_cluster() || !has_chart {
-        interruptible(stop, reading.plans(&read, RenderTarget::Offline(offline))).await?
+        interruptible(stop, read.plans(RenderTarget::Offline(offline))).await?
     } else {
         let executor = interruptible(
             stop,
@@ -158,7 +139,7 @@ pub(super) async fn render(
                 rolls_out: false,
                 stop,
             };
-            reading.plans(&read, RenderTarget::Clusters(online)).await
+            read.plans(RenderTarget::Clusters(online)).await
         };
         let ended = interruptible(stop, rendering).await;
         executor.finish(ended).await?
@@ -173,18 +154,19 @@ pub(super) async fn render(
     Ok(Exit::Done)
 }
 
-impl<'a> OfflineCommand<'a> {
-    async fn read(&self) -> Result<LoadedProject, Error> {
-        let &Self { input, flags, is_json, screen, .. } = self;
-        let without_key = if self.purpose == OfflineVerb::Render {
-            WithoutKey::Fail
-        } else {
-            WithoutKey::UsePlaceholders
-        };
-        let mut files = ProjectFiles::new(flags.file(), without_key, screen);
+impl<'a> LoadedProject<'a> {
+    async fn read(
+        input: &'a Input,
+        flags: &args::ProjectArgs,
+        offline: &Offline,
+        purpose: PlanPurpose,
+        is_json: bool,
+        screen: &'a Screen,
+    ) -> Result<Self, Error> {
+        let mut files = ProjectFiles::new(flags.file(), purpose.without_key(), screen);
         let project = Project::read(flags.choice(), Extent::All, &mut files).await?;
         project.report_doubts(input.is_strict(), &mut files)?;
-        let clusters = self.clusters(&project).await?;
+        let clusters = clusters(&project, &input.contexts, offline).await?;
 
         let reading = Tasks { input, screen, is_json };
         let tasks = reading.read(
@@ -194,56 +176,24 @@ impl<'a> OfflineCommand<'a> {
                 project.describe(selected.declared, &selected.clusters, false, files).await
             },
             |_, described, request| {
-                request.check_schemas = self.purpose == OfflineVerb::Validate;
+                request.check_schemas = purpose == PlanPurpose::Validate;
                 described.options.add_to(request.options.get_or_insert_default(), false);
                 if let DeploymentSource::Chart(chart) = &mut described.source {
-                    chart.helm.clone_from(&self.offline.helm);
-                    chart.kubeconfig.clone_from(&self.offline.kubeconfig);
+                    chart.helm.clone_from(&offline.helm);
+                    chart.kubeconfig.clone_from(&offline.kubeconfig);
                 }
             },
         );
 
         let tasks = tasks.await?;
         project.check_vars(&mut files)?;
-        Ok(LoadedProject { project, clusters, tasks })
+        Ok(Self { input, is_json, screen, project, clusters, tasks })
     }
 
-    /// Returns the clusters of the environment. If the kubeconfig cannot resolve the patterns, they
-    /// stand in for their clusters.
-    async fn clusters(&self, project: &Project) -> Result<Vec<String>, Error> {
-        let fleet = project.fleet();
-        if !self.input.contexts.is_empty() {
-            fleet.check_members(&self.input.contexts)?;
-            return Ok(self.input.contexts.clone());
-        }
-
-        let names = fleet.names();
-        if !names.iter().any(|name| name.contains('*')) {
-            return Ok(names);
-        }
-        let members = async {
-            fleet
-                .members(
-                    Executor::connecting(self.offline.kubeconfig.as_deref())
-                        .await
-                        .ok()?
-                        .all_contexts()
-                        .await
-                        .ok()?,
-                )
-                .ok()
-        };
-        Ok(members.await.unwrap_or(names))
-    }
-
-    async fn plans(
-        &self,
-        read: &LoadedProject,
-        target: RenderTarget<'_>,
-    ) -> Result<Vec<Plan>, Error> {
+    async fn plans(&self, target: RenderTarget<'_>) -> Result<Vec<Plan>, Error> {
         let planner = connect::planner(self.input).await?;
         let preparer = Preparer {
-            project: &read.project,
+            project: &self.project,
             planner: &planner,
             target,
             is_json: self.is_json,
@@ -252,7 +202,7 @@ impl<'a> OfflineCommand<'a> {
 
         let is_whole = self.input.selection().is_whole() && self.input.contexts.is_empty();
         let mut plans = Vec::new();
-        for preparation in preparer.all(&read.tasks, |_| None, is_whole).await?.each {
+        for preparation in preparer.all(&self.tasks, |_| None, is_whole).await?.each {
             match preparation {
                 Preparation::Ready(prepared) => plans.push(prepared.plan),
                 Preparation::Idle => {}
@@ -261,6 +211,29 @@ impl<'a> OfflineCommand<'a> {
         }
         Ok(plans)
     }
+}
+
+/// Returns the clusters of the environment: those that `--context` names, or all. If the kubeconfig
+/// cannot resolve the patterns, they stand in for their clusters.
+async fn clusters(
+    project: &Project,
+    named: &[String],
+    offline: &Offline,
+) -> Result<Vec<String>, Error> {
+    let fleet = project.fleet();
+    if !named.is_empty() {
+        fleet.check_members(named)?;
+        return Ok(named.to_vec());
+    }
+
+    let names = fleet.names();
+    if !names.iter().any(|name| name.contains('*')) {
+        return Ok(names);
+    }
+    let Ok(executor) = Executor::connecting(offline.kubeconfig.as_deref()).await else {
+        return Ok(names);
+    };
+    Ok(given::contexts_of(fleet, &executor).await.unwrap_or(names))
 }
 
 fn planned<'t>(tasks: &'t [DeploymentTask], plans: &'t [Plan]) -> Vec<Planned<'t>> {
