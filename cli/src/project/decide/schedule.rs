@@ -1,13 +1,15 @@
 //! Decides when each deployment of a project starts. Pure: events go in, and commands come out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::reversed;
 
 pub(crate) struct Schedule {
     /// For each deployment, those that wait for it.
     waiting: Vec<Vec<usize>>,
-    states: Vec<ScheduleState>,
+    /// The deployments that were neither started nor skipped, each with the number of those that it
+    /// still waits for.
+    pending: BTreeMap<usize, usize>,
     ready: BTreeSet<usize>,
     /// Number of deployments that may still start beside those in progress.
     room: usize,
@@ -47,13 +49,6 @@ pub(crate) enum Skipped {
     Stopped,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ScheduleState {
-    Pending { waits_for: usize },
-    Started,
-    Skipped,
-}
-
 impl Schedule {
     /// `after` has for each deployment those that it waits for. At most `at_once` are in progress.
     pub(crate) fn new(
@@ -63,10 +58,7 @@ impl Schedule {
     ) -> Self {
         Self {
             waiting: reversed(after),
-            states: after
-                .iter()
-                .map(|earlier| ScheduleState::Pending { waits_for: earlier.len() })
-                .collect(),
+            pending: after.iter().map(Vec::len).enumerate().collect(),
             ready: (0..after.len()).filter(|&position| after[position].is_empty()).collect(),
             room: at_once.max(1),
             on_failure,
@@ -96,7 +88,7 @@ impl Schedule {
             && let Some(next) = self.ready.pop_first()
         {
             self.room -= 1;
-            self.states[next] = ScheduleState::Started;
+            self.pending.remove(&next);
             commands.push(ScheduleCommand::Start(next));
         }
         commands
@@ -104,7 +96,7 @@ impl Schedule {
 
     fn release(&mut self, ended: usize) {
         for &later in &self.waiting[ended] {
-            if let ScheduleState::Pending { waits_for } = &mut self.states[later] {
+            if let Some(waits_for) = self.pending.get_mut(&later) {
                 *waits_for -= 1;
                 if *waits_for == 0 {
                     self.ready.insert(later);
@@ -116,8 +108,7 @@ impl Schedule {
     fn withhold(&mut self, because: usize, commands: &mut Vec<ScheduleCommand>) {
         let mut open = self.waiting[because].clone();
         while let Some(later) = open.pop() {
-            if matches!(self.states[later], ScheduleState::Pending { .. }) {
-                self.states[later] = ScheduleState::Skipped;
+            if self.pending.remove(&later).is_some() {
                 commands.push(ScheduleCommand::Skip(later, Skipped::Withheld { because }));
                 open.extend(&self.waiting[later]);
             }
@@ -126,11 +117,8 @@ impl Schedule {
 
     fn stop(&mut self, commands: &mut Vec<ScheduleCommand>) {
         self.ready.clear();
-        for (position, state) in self.states.iter_mut().enumerate() {
-            if matches!(state, ScheduleState::Pending { .. }) {
-                *state = ScheduleState::Skipped;
-                commands.push(ScheduleCommand::Skip(position, Skipped::Stopped));
-            }
+        for position in std::mem::take(&mut self.pending).into_keys() {
+            commands.push(ScheduleCommand::Skip(position, Skipped::Stopped));
         }
     }
 }
