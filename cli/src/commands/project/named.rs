@@ -62,9 +62,8 @@ async fn find(
     for cluster in &selected.clusters {
         if let Some(holder) = ownership.holder(selected.declared.place(), cluster) {
             return Err(Error::Cluster(format!(
-                "on cluster {cluster}, {} belongs to {}",
-                named.name,
-                holder.in_words()
+                "on cluster {cluster}, {} belongs to {holder}",
+                named.name
             )));
         }
     }

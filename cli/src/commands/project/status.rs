@@ -122,7 +122,6 @@ async fn of_one(
         if let Some(error) = records.unread.get(cluster) {
             responses.push(GetStatusResponse { error: error.clone(), ..absent });
         } else if let Some(holder) = ownership.holder(place, cluster) {
-            let holder = holder.in_words();
             let warnings = vec![format!("the deployment with this name belongs to {holder}")];
             responses.push(GetStatusResponse { warnings, ..absent });
         } else {

@@ -55,31 +55,16 @@ pub(crate) struct Ownership<'a> {
     pub(crate) likenesses: &'a HashMap<Counterpart, Likeness>,
 }
 
-/// Who has a deployment in place of the command's environment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Who has a deployment in place of the command's environment. The message follows "it belongs to".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Holder {
-    Project {
-        project: String,
-        environment: String,
-    },
+    #[error("project {project} in environment {environment}")]
+    Project { project: String, environment: String },
+    #[error("environment {0}")]
     Environment(String),
     /// The same environment, with other values.
+    #[error("this environment with other values of --var or of environment variables")]
     Values,
-}
-
-impl Holder {
-    /// Returns to whom a deployment belongs, to follow "it belongs to".
-    pub(crate) fn in_words(&self) -> String {
-        match self {
-            Self::Project { project, environment } => {
-                format!("project {project} in environment {environment}")
-            }
-            Self::Environment(environment) => format!("environment {environment}"),
-            Self::Values => {
-                "this environment with other values of --var or of environment variables".into()
-            }
-        }
-    }
 }
 
 /// What an undeploy does on one cluster.
@@ -149,12 +134,8 @@ fn environments_of(record: &v1::Deployment) -> impl Iterator<Item = &str> {
 }
 
 fn counterpart(record: &v1::Deployment, environment: &str, cluster: &str) -> Counterpart {
-    Counterpart {
-        environment: environment.to_owned(),
-        name: name_of(record).to_owned(),
-        namespace: record.default_namespace.clone(),
-        cluster: cluster.to_owned(),
-    }
+    let place = NamespacedName { name: name_of(record), namespace: &record.default_namespace };
+    place.counterpart(environment, cluster)
 }
 
 impl NamespacedName<'_> {

@@ -156,8 +156,7 @@ fn claim(task: &mut DeploymentTask, ownership: &Ownership<'_>, takes_ownership: 
                     }
                 };
                 task.refusal = Some(format!(
-                    "on cluster {cluster}, it belongs to {}; {advice} with --take-ownership",
-                    holder.in_words()
+                    "on cluster {cluster}, it belongs to {holder}; {advice} with --take-ownership"
                 ));
                 break;
             }
@@ -175,11 +174,9 @@ fn release(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
             Departure::Remove => clusters.push(cluster.clone()),
             Departure::Refuse(holder) => {
                 task.refusal = Some(format!(
-                    "on cluster {cluster}, it belongs to {}; `switchyard undeploy {} -n {} \
+                    "on cluster {cluster}, it belongs to {holder}; `switchyard undeploy {} -n {} \
                      --context {cluster}` removes it all the same",
-                    holder.in_words(),
-                    task.name,
-                    task.namespace
+                    task.name, task.namespace
                 ));
                 return;
             }
@@ -195,7 +192,7 @@ fn release(task: &mut DeploymentTask, ownership: &Ownership<'_>) {
 pub(super) fn note_on_sharing(task: &DeploymentTask) -> Option<String> {
     let (_, first) = task.departures.first()?;
     let holder = match first {
-        Departure::Stay(holder) | Departure::Refuse(holder) => holder.in_words(),
+        Departure::Stay(holder) | Departure::Refuse(holder) => holder.to_string(),
         Departure::Leave(_) | Departure::Remove => "another environment".into(),
     };
     let clusters: Vec<_> = task.departures.iter().map(|(cluster, _)| cluster).collect();
