@@ -250,6 +250,7 @@ impl<'a> Previewer<'a> {
             let reason = left_over.kept.as_ref().map(|kept| kept.reason.as_str());
             let is_full = reason == Some("FOREIGN_CONTENTS");
             let is_in_use = reason == Some("IN_USE");
+            let mut others = deleted_by_others(position, all);
             if is_kept {
                 continue;
             } else if is_undecided {
@@ -258,9 +259,9 @@ impl<'a> Previewer<'a> {
                 keep(left_over, "nothing of this deployment is deleted".into());
             } else if let Some(cause) = spare.get(&object) {
                 keep(left_over, why_spared(cause));
-            } else if is_full && is_emptied_by_others(&object, position, all) {
+            } else if is_full && others.any(|other| object.contains(other)) {
                 delete_once_empty(left_over);
-            } else if is_in_use && may_be_freed_by_others(&object, position, all) {
+            } else if is_in_use && others.any(|other| may_use(other, &object)) {
                 delete_once_unused(left_over);
             }
         }
@@ -332,30 +333,19 @@ fn count_kept(preview: &mut RecordedRun) {
     }
 }
 
-/// Reports whether other deployments delete objects in a Namespace, or of a CRD.
-fn is_emptied_by_others(
-    container: &ClusterObject,
+/// Returns the objects that the other deployments would delete.
+fn deleted_by_others(
     position: usize,
     all: &[Option<Vec<Found>>],
-) -> bool {
-    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
-    others
-        .flat_map(|(_, found)| found.iter().flatten())
-        .any(|found| container.contains(&found.object))
+) -> impl Iterator<Item = &ClusterObject> {
+    let others = all.iter().enumerate().filter(move |&(other, _)| other != position);
+    others.flat_map(|(_, found)| found.iter().flatten()).map(|found| &found.object)
 }
 
-/// Reports whether other deployments delete objects in the namespace of an object, which may be its
-/// users.
-fn may_be_freed_by_others(
-    object: &ClusterObject,
-    position: usize,
-    all: &[Option<Vec<Found>>],
-) -> bool {
-    let others = all.iter().enumerate().filter(|&(other, _)| other != position);
-    others.flat_map(|(_, found)| found.iter().flatten()).any(|Found { object: other, .. }| {
-        other.cluster == object.cluster
-            && (object.namespace.is_empty() || other.namespace == object.namespace)
-    })
+/// Reports whether `user` is in the namespace of an object, and so may be one of its users.
+fn may_use(user: &ClusterObject, object: &ClusterObject) -> bool {
+    user.cluster == object.cluster
+        && (object.namespace.is_empty() || user.namespace == object.namespace)
 }
 
 fn would_write(result: &TargetResult) -> bool {
