@@ -257,8 +257,9 @@ impl Crd {
 impl ObjectOwners {
     /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the
     /// CRDs that are `provided`.
-    pub(crate) fn new<'p>(provided: impl Iterator<Item = &'p Provided>) -> Self {
+    pub(crate) fn new(provided: &[Provided]) -> Self {
         let specs = provided
+            .iter()
             .flat_map(|provided| &provided.crds)
             .map(|crd| &crd.spec)
             .filter(|spec| spec.scope == "Cluster");

@@ -150,8 +150,7 @@ impl<'a> Preparer<'a> {
 
         let provided: Vec<_> =
             provided.into_iter().map(|cell| cell.into_inner().unwrap_or_default()).collect();
-        let mut owners = ObjectOwners::new(provided.iter());
-        let mut problems = self.clashes(tasks, &preparations, &mut owners);
+        let mut problems = self.clashes(tasks, &preparations, &provided);
         if is_whole {
             problems.extend(missed_by_all(tasks, &preparations));
         }
@@ -362,11 +361,12 @@ impl<'a> Preparer<'a> {
         &self,
         tasks: &[DeploymentTask],
         preparations: &[Preparation<'_>],
-        owners: &mut ObjectOwners,
+        provided: &[Provided],
     ) -> Vec<Problem> {
         const MOST: usize = 20;
         let map = self.screen.source_map();
 
+        let mut owners = ObjectOwners::new(provided);
         let mut problems = Vec::new();
         for (position, (task, preparation)) in tasks.iter().zip(preparations).enumerate() {
             let Some((prepared, at)) = preparation.ready().zip(task.at) else { continue };
@@ -394,11 +394,7 @@ impl<'a> Preparer<'a> {
 }
 
 fn shares_objects(task: &DeploymentTask) -> bool {
-    task.inputs
-        .request
-        .options
-        .as_ref()
-        .is_some_and(|options| options.existing() == Existing::Share)
+    task.options().existing() == Existing::Share
 }
 
 /// Returns the clusters whose records cannot be read.
