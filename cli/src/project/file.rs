@@ -36,7 +36,7 @@ use self::{
     environment::Environment,
     inputs::ProjectInput,
     reader::{ProjectReader, field},
-    variables::{ClusterVariables, Variables},
+    variables::Variables,
     vars::{MapRule, VarsReader},
 };
 use super::decide::{
@@ -122,7 +122,6 @@ impl Project {
         extent: Extent,
         files: &mut ProjectFiles<'_>,
     ) -> Result<Self, ReadError> {
-        let map = files.map();
         let path = files.project().to_owned();
         let root = match files.document(&path, None).await {
             Err(ReadError::Unreadable { source, .. })
@@ -133,7 +132,7 @@ impl Project {
             read => read?.root,
         };
         let no_variables = Variables::default();
-        let mut reader = ProjectReader::new(map, &no_variables, ClusterVariables::None);
+        let mut reader = files.reader(&no_variables);
         let outline = outline(&mut reader, &root);
         let outline = reader.finish(outline)?;
         let fields = &outline.fields;
@@ -149,7 +148,7 @@ impl Project {
             !in_text.contains(name.as_str()) && !environment::any_declares(&environments, name)
         });
 
-        let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
+        let mut reader = files.reader(&variables);
         inputs::check_types(&mut reader, &outline.inputs, &variables);
         let health_rules = field(fields, "healthRules").and_then(|field| reader.text(field));
         let read = deployments::read(&mut reader, fields, &environments, &chosen.key, extent);

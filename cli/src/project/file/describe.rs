@@ -76,7 +76,7 @@ impl Project {
         resets_values: bool,
         files: &mut ProjectFiles<'_>,
     ) -> Result<Described, ReadError> {
-        let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
+        let mut reader = files.reader(&self.variables);
         let mut options = Options::for_deploy(&mut reader, &declared.fields);
         let source = source::read(&mut reader, declared, resets_values, files);
         let substitution =
@@ -169,7 +169,7 @@ impl Project {
         declared: &Declared,
         files: &ProjectFiles<'_>,
     ) -> Result<Described, ReadError> {
-        let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
+        let mut reader = files.reader(&self.variables);
         let options = Options::for_undeploy(&mut reader, &declared.fields);
         let options = reader.finish(Some(options))?;
         Ok(Described { options, ..Described::by_name() })

@@ -135,14 +135,14 @@ impl Environment {
             });
         }
 
-        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+        let mut reader = files.reader(variables);
         let deletes_data =
             node.as_map().is_some_and(|fields| is_on(&mut reader, fields, DELETE_DATA));
         reader.finish(Some(()))?;
 
         let mut trace = Trace::default();
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
-            let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+            let mut reader = files.reader(variables);
             let name = reader.text(named);
             trace.add(&reader.scope.trace);
             file = files.path(Path::new(&reader.finish(name)?));
@@ -151,7 +151,7 @@ impl Environment {
 
         let used = super::references::names_in(&to_json(&root)).map(str::to_owned).collect();
 
-        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+        let mut reader = files.reader(variables);
         let mut overrides = Vec::new();
         if let Value::Map(fields) = &mut root.value {
             if extent == Extent::Names {

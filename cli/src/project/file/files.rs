@@ -10,7 +10,11 @@ use std::{
 use switchyard_planner::document::{At, Format, Node, form::ONE_DOCUMENT};
 use switchyard_proto::v1::{File, Problem};
 
-use super::{references::has_variable, variables::Mistake};
+use super::{
+    reader::ProjectReader,
+    references::has_variable,
+    variables::{ClusterVariables, Mistake, Variables},
+};
 use crate::{
     input::{
         chart::{Indexes, values::Argument},
@@ -82,6 +86,14 @@ impl<'a> ProjectFiles<'a> {
 
     pub(super) fn map(&self) -> &'a SourceMap {
         self.listener.source_map()
+    }
+
+    /// Returns a reader for values that are the same for all clusters.
+    pub(super) fn reader<'r>(&self, variables: &'r Variables) -> ProjectReader<'r>
+    where
+        'a: 'r,
+    {
+        ProjectReader::new(self.map(), variables, ClusterVariables::None)
     }
 
     pub(super) fn listener(&self) -> &'a dyn Listener {

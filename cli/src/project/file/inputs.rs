@@ -8,7 +8,7 @@ use super::{
     ProjectFiles,
     reader::{MappingField, ProjectReader, field},
     references::literal,
-    variables::{ClusterVariables, Variables},
+    variables::Variables,
     vars::{Given, check_name, check_spelling, is_integer},
 };
 use crate::input::error::ReadError;
@@ -167,7 +167,7 @@ pub(super) async fn read_files(
             continue;
         }
 
-        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+        let mut reader = files.reader(variables);
         let path = reader.text(MappingField { key: "file", node });
         let text = match reader.finish(path) {
             Ok(path) => {

@@ -9,7 +9,7 @@ use super::{
     reader::{MappingField, ProjectReader},
     references::{has_variable, is_name, literal},
     suggestion,
-    variables::{ClusterVariables, Variables},
+    variables::Variables,
 };
 use crate::input::{error::ReadError, sops::is_ciphertext};
 
@@ -70,7 +70,7 @@ impl VarsReader<'_> {
                 }
             }
 
-            let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
+            let mut reader = files.reader(variables);
             let declared = declared(&mut reader, map, is_encrypted);
             let declared = reader.finish(declared)?;
             for entry in declared.0 {
@@ -96,7 +96,7 @@ impl VarsReader<'_> {
             set(&mut so_far, given).ok();
         }
 
-        let mut reader = ProjectReader::new(files.map(), &so_far, ClusterVariables::None);
+        let mut reader = files.reader(&so_far);
         let name = reader.text(MappingField { key: "vars", node: item });
         let is_from_outside = !reader.scope.trace.from_outside.is_empty();
         let name = reader.finish(name)?;
