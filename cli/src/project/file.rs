@@ -357,7 +357,7 @@ fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<Outli
         ("deployments", "deployments: [{name: shop, manifests: [shop/]}]"),
     ] {
         if may_lack_keys && fields.get(key).is_none() {
-            reader.refuse::<()>(root.at, format!("a project needs `{key}`, as in `{example}`"));
+            reader.report(root.at, format!("a project needs `{key}`, as in `{example}`"));
         }
     }
 

@@ -64,8 +64,7 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
             continue;
         }
         if fields.get("name").is_none() {
-            reader
-                .refuse::<()>(item.at, "a deployment needs a `name`, like that of a Helm release");
+            reader.report(item.at, "a deployment needs a `name`, like that of a Helm release");
         }
         source::check_keys(reader, &fields, item.at);
     }
@@ -159,7 +158,7 @@ fn is_in(
     for (name, at) in names.iter().filter(|(name, _)| environments.get(name).is_none()) {
         let advice = suggestion(name, environments.iter().map(|entry| &*entry.key));
         let advice = advice.unwrap_or_else(|| "add it to the project's `environments`".into());
-        reader.refuse::<()>(*at, format!("there is no environment {name}; {advice}"));
+        reader.report(*at, format!("there is no environment {name}; {advice}"));
     }
     names.iter().any(|(name, _)| name == environment)
 }

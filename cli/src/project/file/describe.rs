@@ -204,7 +204,7 @@ impl ClusterInputReader<'_, '_> {
 
         // Without files, every object of the deployment would be a left-over.
         if !declared.has_chart() && self.group.files.is_empty() && self.reader.problems.is_empty() {
-            self.reader.refuse::<()>(
+            self.reader.report(
                 declared.at,
                 format!("{} has no file; name some in `manifests`", declared.name),
             );
@@ -279,7 +279,7 @@ impl ClusterInputReader<'_, '_> {
             None
         };
         if let Some(mistake) = mistake {
-            self.reader.refuse::<()>(at, format!("{} {mistake}", presentable(name)));
+            self.reader.report(at, format!("{} {mistake}", presentable(name)));
             return Ok(());
         }
 
@@ -344,7 +344,7 @@ impl ClusterInputReader<'_, '_> {
                     }
                 }
                 _ => {
-                    self.reader.refuse::<()>(
+                    self.reader.report(
                         node.at,
                         "an item of `values` must be the name of a file, or a map of values",
                     );
@@ -367,8 +367,7 @@ impl ClusterInputReader<'_, '_> {
             if merge.as_str().is_some_and(has_variable)
                 && self.reader.resolve(merge)?.as_str().is_some()
             {
-                self.reader
-                    .refuse::<()>(merge.at, "with a variable, `merge` must be a map and no text");
+                self.reader.report(merge.at, "with a variable, `merge` must be a map and no text");
             }
         }
 

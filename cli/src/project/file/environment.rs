@@ -60,7 +60,7 @@ pub(super) fn check_all(
     for Entry { key: name, node } in all.iter() {
         let at = reader.map.start_of_key(name, node.at);
         if !is_word(name) {
-            reader.refuse::<()>(
+            reader.report(
                 at,
                 "the name of an environment can have up to 63 letters, digits and `-_.`",
             );
@@ -74,7 +74,7 @@ pub(super) fn check_all(
         let of_a_fleet = fields.iter().find(|entry| KEYS_OF_A_FLEET.contains(&&*entry.key));
         if let (Some(_), Some(Entry { key, node })) = (fields.get("fleet"), of_a_fleet) {
             let at = reader.map.start_of_key(key, node.at);
-            reader.refuse::<()>(
+            reader.report(
                 at,
                 format!(
                     "beside `fleet`, an environment cannot have `{key}`; move it into that file"
@@ -85,7 +85,7 @@ pub(super) fn check_all(
         {
             let advice = "add `clusters: [{name: CONTEXT}]` or `fleet: FILE`; a project never \
                           uses the current context";
-            reader.refuse::<()>(at, format!("environment {name} has no clusters; {advice}"));
+            reader.report(at, format!("environment {name} has no clusters; {advice}"));
         }
     }
     Some(())

@@ -100,7 +100,7 @@ fn read_one(reader: &mut ProjectReader<'_>, entry: &Entry<'static>) -> Option<Pr
         && reader.plain_text(file).is_some()
         && fields.get("default").is_some()
     {
-        reader.refuse::<()>(file.node.at, "an input can have `file` or `default`, but not both");
+        reader.report(file.node.at, "an input can have `file` or `default`, but not both");
     }
     if let Some(description) = field(&fields, "description") {
         reader.plain_text(description);

@@ -75,7 +75,7 @@ impl<'a> ProjectReader<'a> {
                 ));
             } else if entry.node.is_null() {
                 // A file that was cut short must not widen a selection, or drop a need.
-                self.refuse::<()>(
+                self.report(
                     self.map.start_of_key(key, entry.node.at),
                     Setting::new(key, &entry.node).without_value(),
                 );
@@ -207,9 +207,14 @@ impl<'a> ProjectReader<'a> {
         read.map_or_else(|why| self.refuse(at, why), Some)
     }
 
+    /// Reports a problem after which there is no value.
     pub(super) fn refuse<T>(&mut self, at: At, message: impl Display) -> Option<T> {
-        self.add(self.map.problem("PROJECT_INVALID", at, message.to_string()));
+        self.report(at, message);
         None
+    }
+
+    pub(super) fn report(&mut self, at: At, message: impl Display) {
+        self.add(self.map.problem("PROJECT_INVALID", at, message.to_string()));
     }
 
     /// Adds a problem unless it is known already, since a default or a variable is read more than
@@ -244,7 +249,7 @@ pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>)
         }
         if matches!(&**key, "select" | "labelSelector") && reader.map.is_unquoted_selector(node.at)
         {
-            reader.refuse::<()>(node.at, NEEDS_QUOTES);
+            reader.report(node.at, NEEDS_QUOTES);
         }
     }
 }

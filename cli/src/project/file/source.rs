@@ -51,7 +51,7 @@ const REQUIRED: [(&str, &str); 4] = [
 pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, at: At) {
     let has_chart = fields.get("chart").is_some();
     if !has_chart && fields.get("manifests").is_none() && fields.get("kustomize").is_none() {
-        reader.refuse::<()>(at, "a deployment needs `manifests`, `kustomize` or `chart`");
+        reader.report(at, "a deployment needs `manifests`, `kustomize` or `chart`");
         return;
     }
 
@@ -72,7 +72,7 @@ pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, 
         } else {
             continue;
         };
-        reader.refuse::<()>(reader.map.start_of_key(key, entry.node.at), why);
+        reader.report(reader.map.start_of_key(key, entry.node.at), why);
     }
 }
 

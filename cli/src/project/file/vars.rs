@@ -270,7 +270,7 @@ pub(super) fn check_name(reader: &mut ProjectReader<'_>, name: &str, value: At) 
     } else {
         return;
     };
-    reader.refuse::<()>(reader.map.start_of_key(name, value), why);
+    reader.report(reader.map.start_of_key(name, value), why);
 }
 
 /// Refuses a value that would come out differently from how it is written, as the tag 1.10 and the
@@ -288,7 +288,7 @@ pub(super) fn check_spelling(reader: &mut ProjectReader<'_>, node: &Node<'static
     let written = reader.map.written(node.at);
     // The position of an alias or of a value with a tag is that of its sign.
     if !written.is_empty() && !written.eq_ignore_ascii_case(&read) {
-        reader.refuse::<()>(
+        reader.report(
             node.at,
             format!("YAML reads {written} as {read}; write that, or put the text in quotes"),
         );
