@@ -74,7 +74,7 @@ impl Deployment<'_> {
     }
 
     /// Returns the digest of all but the source: the name, the clusters, the options and the fleet.
-    pub(crate) fn digest_of_settings(&self) -> Digest {
+    fn digest_of_settings(&self) -> Digest {
         let fleet = self.fleet.as_ref().map(Fleet::digest).unwrap_or_default();
         digest::of([&self.request.encode_to_vec()[..], &fleet])
     }

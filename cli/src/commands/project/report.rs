@@ -15,7 +15,7 @@ use crate::{
     view::{project::Outcome, run::Run},
 };
 
-pub(crate) async fn write(
+pub(super) async fn write(
     outcome: &Outcome,
     file: ReportFile,
     executor: &Executor,

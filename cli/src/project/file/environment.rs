@@ -16,10 +16,9 @@ use super::{
 };
 use crate::input::{error::ReadError, fleet::Fleet};
 
-pub(super) const OWN_KEYS: &[&str] = &["fleet", "vars", DELETE_DATA];
+const OWN_KEYS: &[&str] = &["fleet", "vars", DELETE_DATA];
 const DELETE_DATA: &str = "deleteData";
-pub(super) const KEYS_OF_A_FLEET: &[&str] =
-    &["clusters", "overrides", "stages", "onFailure", "prometheus"];
+const KEYS_OF_A_FLEET: &[&str] = &["clusters", "overrides", "stages", "onFailure", "prometheus"];
 /// The keys of an override that are read for each deployment and cluster.
 const CHANGES: [&str; 3] = ["patches", "images", "values"];
 

@@ -174,7 +174,7 @@ pub(super) fn set(variables: &mut Variables, given: &Given) -> Result<(), ReadEr
 
     let mut node = variables.declared.entry(name.to_owned()).or_insert_with(null);
     for key in keys {
-        node = child(node, key, &path.to_string())?;
+        node = child(node, key, path)?;
     }
 
     let is_untyped = typed.is_none() && (node.is_null() || node.as_str().is_some_and(has_variable));
