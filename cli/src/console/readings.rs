@@ -16,6 +16,8 @@ use tokio::{
 };
 use tonic::Status;
 
+use super::problem::Problem;
+
 /// Time limit for a read. The executor's own limits are shorter, and name their causes.
 const LIMIT: Duration = Duration::from_secs(90);
 /// Time for which a value is still shown while its next read is overdue.
@@ -31,15 +33,9 @@ pub(super) struct Pace {
     pub(super) patience: Duration,
 }
 
-pub(super) enum Answer<T> {
-    Ready {
-        value: Arc<T>,
-        age: Duration,
-    },
-    Failed(Status),
-    /// A read is in progress, and no recent one has ended.
-    Pending,
-}
+/// A value and its age. The error is [`Problem::Pending`] if a read is in progress, and no recent
+/// one has ended.
+type Answer<T> = Result<(Arc<T>, Duration), Problem>;
 
 /// The readings, by the type of their value and a key.
 #[derive(Default)]
@@ -150,11 +146,8 @@ impl State {
 
     fn answer<T: Send + Sync + 'static>(&self, pace: Pace) -> Answer<T> {
         match &self.last {
-            Some(last) if last.holds(pace) => match last.value() {
-                Ok(value) => Answer::Ready { value, age: last.ended.elapsed() },
-                Err(status) => Answer::Failed(status),
-            },
-            _ => Answer::Pending,
+            Some(last) if last.holds(pace) => Ok((last.value()?, last.ended.elapsed())),
+            _ => Err(Problem::Pending),
         }
     }
 }
@@ -208,10 +201,7 @@ mod tests {
     }
 
     fn value(answer: Answer<u32>) -> Option<u32> {
-        match answer {
-            Answer::Ready { value, .. } => Some(*value),
-            Answer::Failed(_) | Answer::Pending => None,
-        }
+        answer.ok().map(|(value, _)| *value)
     }
 
     #[tokio::test(start_paused = true)]
@@ -237,12 +227,12 @@ mod tests {
         assert_eq!(value(counter.get("", Duration::ZERO).await), Some(1));
         sleep(PACE.pause).await;
 
-        let Answer::Ready { age, .. } = counter.get("", hangs).await else { panic!() };
+        let (_, age) = counter.get("", hangs).await.unwrap();
         assert_eq!(age, PACE.pause + PACE.patience);
 
         sleep(GRACE).await;
         let began = Instant::now();
-        assert!(matches!(counter.get("", hangs).await, Answer::Pending));
+        assert!(matches!(counter.get("", hangs).await, Err(Problem::Pending)));
         assert_eq!((began.elapsed(), counter.reads.into_inner()), (Duration::ZERO, 2));
     }
 
@@ -256,16 +246,16 @@ mod tests {
         let refuse = async |_| Err::<u32, _>(Status::permission_denied("revoked"));
         let answer = counter.readings.get(vec!["one".into()], PACE, refuse).await;
 
-        assert!(matches!(answer, Answer::Failed(_)));
+        assert!(matches!(answer, Err(Problem::Refused(_))));
         assert_eq!(value(counter.get("one", Duration::ZERO).await), None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_what_nobody_asks_for_is_dropped() {
         let counter = Counter::default();
-        counter.get("gone", Duration::ZERO).await;
+        counter.get("gone", Duration::ZERO).await.unwrap();
         sleep(UNUSED).await;
-        counter.get("here", Duration::ZERO).await;
+        counter.get("here", Duration::ZERO).await.unwrap();
 
         counter.readings.sweep();
 

@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::{
     problem::Problem,
-    readings::{Answer, Pace, Readings},
+    readings::{Pace, Readings},
 };
 use crate::{
     client::{
@@ -131,7 +131,7 @@ impl Viewer {
         F: Future<Output = Result<T, Status>> + Send + 'static,
     {
         let read = |before| read(self.executor.clone(), before);
-        let (value, age) = ready(self.source.readings.get(self.key(key), pace, read).await)?;
+        let (value, age) = self.source.readings.get(self.key(key), pace, read).await?;
 
         let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         self.age.fetch_max(millis, Ordering::Relaxed);
@@ -150,7 +150,8 @@ impl Viewer {
         F: Future<Output = Result<T, Status>> + Send + 'static,
     {
         let read = |_| read(self.executor.clone());
-        Ok(ready(self.source.readings.get(self.key(key), OF_CONSTANT, read).await)?.0)
+        let (value, _) = self.source.readings.get(self.key(key), OF_CONSTANT, read).await?;
+        Ok(value)
     }
 
     /// Has the next [`read`](Self::read) of this type and key ask the executor.
@@ -228,15 +229,6 @@ impl ListedCluster {
     pub(super) fn as_cluster(&self) -> Cluster<'_> {
         let listing = self.listing.as_ref().map(Arc::as_ref).map_err(String::as_str);
         Cluster { name: &self.name, listing }
-    }
-}
-
-/// Returns the value of an answer, and its age.
-fn ready<T>(answer: Answer<T>) -> Result<(Arc<T>, Duration), Problem> {
-    match answer {
-        Answer::Ready { value, age } => Ok((value, age)),
-        Answer::Failed(status) => Err(Problem::Refused(status)),
-        Answer::Pending => Err(Problem::Pending),
     }
 }
 
