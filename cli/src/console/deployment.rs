@@ -15,7 +15,7 @@ use super::{
     moment::Moment,
     overview::short_image,
     problem::Problem,
-    viewer::{ListedCluster, OF_CLUSTER, Viewer, cause},
+    viewer::{OF_CLUSTER, Viewer, cause},
 };
 use crate::{
     client::connect::Executor,
@@ -67,8 +67,7 @@ struct ClusterRow<'a> {
 }
 
 pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Problem> {
-    let listed = viewer.clusters(|_| true).await;
-    let clusters: Vec<_> = listed.iter().map(ListedCluster::as_cluster).collect();
+    let clusters = viewer.clusters(|_| true).await;
     let mut places = places(&clusters, live.address);
     let mut notices = Vec::from_iter(unknown_clusters(&clusters));
 
@@ -128,7 +127,7 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
 
 /// Returns the clusters that have the deployment of an address, first those where it has failed,
 /// and then those with a rare version.
-fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a Record)> {
+fn places<'a>(clusters: &'a [Cluster], address: &Address) -> Vec<(&'a str, &'a Record)> {
     let id = address.get("id");
     let namespace = address.get("namespace");
 
@@ -141,7 +140,7 @@ fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a 
         let found = exact.or_else(|| {
             copies.find(|record| namespace.is_empty() || record.default_namespace == namespace)
         });
-        places.extend(found.map(|record| (*name, record)));
+        places.extend(found.map(|record| (name.as_str(), record)));
     }
 
     let mut counts = BTreeMap::<_, usize>::new();
@@ -154,7 +153,7 @@ fn places<'a>(clusters: &[Cluster<'a>], address: &Address) -> Vec<(&'a str, &'a 
 
 fn unknown_clusters(clusters: &[Cluster]) -> Option<String> {
     let unknown = clusters.iter().filter(|cluster| cluster.listing.is_err());
-    let names: Vec<_> = unknown.map(|cluster| cluster.name).collect();
+    let names: Vec<_> = unknown.map(|cluster| &cluster.name).collect();
     if names.is_empty() {
         return None;
     }

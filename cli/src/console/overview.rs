@@ -8,7 +8,7 @@ use super::{
     lists::{self, ListRow},
     moment::Moment,
     problem::Problem,
-    viewer::{ListedCluster, Viewer},
+    viewer::Viewer,
 };
 use crate::{
     output::html::{
@@ -87,12 +87,11 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
     let address = live.address;
     let of_clusters = Words::of(address.get("cluster"));
     let open_rollouts = Address::default().with("open", "on");
-    let (listed, rollouts) = tokio::join!(
+    let (clusters, rollouts) = tokio::join!(
         viewer.clusters(|name| of_clusters.are_in([name])),
         lists::listed_rollouts(viewer, &open_rollouts),
     );
 
-    let clusters: Vec<_> = listed.iter().map(ListedCluster::as_cluster).collect();
     let known = clusters.iter().filter(|cluster| cluster.listing.is_ok()).count();
     let mut rows = overview::rows(&clusters);
     let counts = counts(&rows, clusters.len(), known);
@@ -182,7 +181,7 @@ fn notices(clusters: &[Cluster]) -> Vec<String> {
     let mut by_cause = BTreeMap::<_, Vec<_>>::new();
     for Cluster { name, listing } in clusters {
         let cause = match listing {
-            Err(cause) => (*cause).to_owned(),
+            Err(cause) => cause.clone(),
             Ok(listing) if listing.warning.is_empty() => continue,
             Ok(listing) => format!("{}; --namespace searches another.", listing.warning),
         };
@@ -222,8 +221,8 @@ fn groups(rows: &[Row]) -> Vec<Option<(String, String)>> {
 }
 
 impl<'a> Heading<'a> {
-    fn of(column: &Column, clusters: &[Cluster<'a>]) -> Self {
-        let names = column.clusters.iter().map(|&position| clusters[position].name);
+    fn of(column: &Column, clusters: &'a [Cluster]) -> Self {
+        let names = column.clusters.iter().map(|&position| clusters[position].name.as_str());
         Self { kind: column.kind, clusters: names.collect() }
     }
 
@@ -263,10 +262,10 @@ impl<'a> Entry<'a> {
     fn of(row: &Row<'a>, variant: &Variant<'a>, column: &Column, clusters: &[Cluster]) -> Self {
         let members: Vec<_> =
             variant.clusters.iter().map(|&position| &clusters[position]).collect();
-        let names: Vec<_> = members.iter().map(|cluster| cluster.name).collect();
-        let was_searched_in_full = members
-            .iter()
-            .all(|cluster| cluster.listing.is_ok_and(|listing| listing.warning.is_empty()));
+        let names: Vec<_> = members.iter().map(|cluster| &cluster.name).collect();
+        let was_searched_in_full = members.iter().all(|cluster| {
+            cluster.listing.as_ref().is_ok_and(|listing| listing.warning.is_empty())
+        });
 
         let Record { id, namespace, .. } = row.first();
         let described = variant.newest.map(|record| version_and_images(record, row));

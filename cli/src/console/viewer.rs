@@ -63,12 +63,6 @@ pub(super) struct Viewer {
     age: AtomicU64,
 }
 
-/// What a cluster has answered, or why it has not.
-pub(super) struct ListedCluster {
-    name: String,
-    listing: Result<Arc<Listing>, String>,
-}
-
 impl Source {
     pub(super) fn new(executor: &Executor, contexts: Vec<String>, namespace: String) -> Self {
         Self {
@@ -201,7 +195,7 @@ impl Viewer {
 
     /// Lists the deployments of each cluster whose name is `wanted`. Each has a call of its own,
     /// since one call answers for its clusters in their order.
-    pub(super) async fn clusters(&self, wanted: impl Fn(&str) -> bool) -> Vec<ListedCluster> {
+    pub(super) async fn clusters(&self, wanted: impl Fn(&str) -> bool) -> Vec<Cluster> {
         let mut contexts = self.contexts();
         let of_fleet = PAUSE_PER_CLUSTER * u32::try_from(contexts.len()).unwrap_or(u32::MAX);
         let pace = Pace { pause: OF_CLUSTER.pause.max(of_fleet), ..OF_CLUSTER };
@@ -210,7 +204,7 @@ impl Viewer {
         join_all(contexts.into_iter().map(|name| self.cluster(name, pace))).await
     }
 
-    async fn cluster(&self, name: &str, pace: Pace) -> ListedCluster {
+    async fn cluster(&self, name: &str, pace: Pace) -> Cluster {
         let read = |executor, _| {
             let filter = DeploymentFilter {
                 clusters: vec![name.to_owned()],
@@ -221,14 +215,7 @@ impl Viewer {
         };
 
         let listing = self.read(&[name], pace, read).await.map_err(|problem| cause(&problem));
-        ListedCluster { name: name.to_owned(), listing }
-    }
-}
-
-impl ListedCluster {
-    pub(super) fn as_cluster(&self) -> Cluster<'_> {
-        let listing = self.listing.as_ref().map(Arc::as_ref).map_err(String::as_str);
-        Cluster { name: &self.name, listing }
+        Cluster { name: name.to_owned(), listing }
     }
 }
 

@@ -4,6 +4,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
+    sync::Arc,
     time::Duration,
 };
 
@@ -51,11 +52,12 @@ pub(crate) struct Listing {
     pub(crate) warning: String,
 }
 
+/// What a cluster has answered, or why it has not.
 #[derive(Debug)]
-pub(crate) struct Cluster<'a> {
-    pub(crate) name: &'a str,
+pub(crate) struct Cluster {
+    pub(crate) name: String,
     /// The error says why nothing is known of the cluster.
-    pub(crate) listing: Result<&'a Listing, &'a str>,
+    pub(crate) listing: Result<Arc<Listing>, String>,
 }
 
 /// A deployment with its records, each by the position of its cluster and in their order.
@@ -126,7 +128,7 @@ impl From<v1::Deployment> for Record {
 
 /// Returns the rows of these clusters. Each project comes first as a group, in the order of its
 /// needs, and then the other deployments by their names.
-pub(crate) fn rows<'a>(clusters: &[Cluster<'a>]) -> Vec<Row<'a>> {
+pub(crate) fn rows(clusters: &[Cluster]) -> Vec<Row<'_>> {
     let mut by_deployment = HashMap::<_, Vec<_>>::new();
     for (position, cluster) in clusters.iter().enumerate() {
         for record in cluster.listing.iter().flat_map(|listing| &listing.records) {
@@ -150,7 +152,7 @@ pub(crate) fn columns(rows: &[Row], clusters: &[Cluster], most: usize) -> Vec<Co
     let mut by_content = BTreeMap::<_, Vec<_>>::new();
     let mut unknown = Vec::new();
     for (position, cluster) in clusters.iter().enumerate() {
-        let Ok(listing) = cluster.listing else {
+        let Ok(listing) = &cluster.listing else {
             unknown.push(position);
             continue;
         };
@@ -266,9 +268,12 @@ mod tests {
         })
     }
 
-    fn clusters(listings: &[Option<Listing>]) -> Vec<Cluster<'_>> {
-        let cluster = |listing| Cluster { name: "", listing: Option::ok_or(listing, "down") };
-        listings.iter().map(Option::as_ref).map(cluster).collect()
+    fn clusters(listings: impl IntoIterator<Item = Option<Listing>>) -> Vec<Cluster> {
+        let cluster = |listing: Option<Listing>| Cluster {
+            name: String::new(),
+            listing: listing.map(Arc::new).ok_or_else(|| "down".to_owned()),
+        };
+        listings.into_iter().map(cluster).collect()
     }
 
     /// Returns a cluster with these versions of the deployments `0`, `1` and so on.
@@ -289,7 +294,7 @@ mod tests {
             most in 1..8usize,
         ) {
             let listings: Vec<_> = fleet.iter().map(|has| has.as_deref().map(listing)).collect();
-            let clusters = clusters(&listings);
+            let clusters = clusters(listings);
             let rows = rows(&clusters);
 
             let columns = columns(&rows, &clusters, most);
@@ -333,7 +338,7 @@ mod tests {
             ([Some(1), Some(2), Some(3)], vec![]),
         ] {
             let listings = versions.map(|version| Some(listing(&[version])));
-            let clusters = clusters(&listings);
+            let clusters = clusters(listings);
             let rows = rows(&clusters);
 
             let columns = columns(&rows, &clusters, 5);
@@ -356,7 +361,8 @@ mod tests {
         ];
         let listings = [Some(Listing { records, ..Default::default() })];
 
-        let rows = rows(&clusters(&listings));
+        let clusters = clusters(listings);
+        let rows = rows(&clusters);
 
         let names: Vec<_> = rows.iter().map(|row| &row.first().name).collect();
         assert_eq!(names, ["operator", "db", "api", "alone"]);
@@ -366,7 +372,7 @@ mod tests {
     fn cluster_that_was_searched_in_part_is_not_equal_to_an_empty_one() {
         let limited = Listing { warning: "only namespace shop".into(), ..Default::default() };
         let listings = [Some(listing(&[Some(1)])), Some(Listing::default()), Some(limited)];
-        let clusters = clusters(&listings);
+        let clusters = clusters(listings);
 
         assert_eq!(columns(&rows(&clusters), &clusters, 5).len(), 3);
     }
