@@ -1,6 +1,6 @@
 //! What the page of a rollout offers to do, and what a person has to see before doing it.
 
-use std::{collections::HashSet, sync::Arc};
+use std::sync::Arc;
 
 use askama::Template;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
@@ -13,7 +13,12 @@ use tonic::Status;
 use super::{problem::Problem, run::RunSoFar, viewer::Viewer};
 use crate::{
     client::connect::Executor,
-    output::html::{address::Address, diff::DryRunDiff, page::Live, rollout::SharedDiff},
+    output::html::{
+        address::Address,
+        diff::DryRunDiff,
+        page::Live,
+        rollout::{RolloutReport, SharedDiff},
+    },
     view::{
         names::some_of,
         reversal::{self, Reversal},
@@ -29,15 +34,10 @@ const NAMED: usize = 20;
 /// Number of runs that are read at the same time.
 const AT_ONCE: usize = 16;
 
-pub(super) struct Controls {
-    pub(super) html: String,
-    /// The ids of the diffs that it shows.
-    pub(super) diff_ids: HashSet<String>,
-}
-
 /// The diffs of a stage with the digest that approves them, both from one call.
 #[derive(Default)]
 struct StageDiffs {
+    stage: String,
     digest: String,
     diffs: Vec<StageDiff>,
 }
@@ -61,29 +61,24 @@ struct Section<'a> {
     allows_actions: bool,
     /// What the user may not do; `None` if the console only reads, or that is not known yet.
     denied: Option<Vec<RolloutAction>>,
-    approval: Option<Approval<'a>>,
+    approval: Option<Arc<StageDiffs>>,
     /// Why the diffs of the stage that waits cannot be shown.
     no_approval: Option<String>,
     /// What an abort would do, once somebody has asked to abort.
     abort: Option<Result<Arc<Reversals>, String>>,
 }
 
-struct Approval<'a> {
-    stage: &'a str,
-    digest: &'a str,
-    diffs: Vec<SharedDiff<'a>>,
-    objects_per_diff: usize,
-}
-
-pub(super) async fn of(
+/// Adds the controls to a report, with the ids of the diffs that they show.
+pub(super) async fn add_to(
+    report: &mut RolloutReport,
     viewer: &Viewer,
-    view: &View,
     live: Live<'_>,
     allows_actions: bool,
-) -> Result<Controls, Problem> {
+) -> Result<(), Problem> {
+    let view = &report.view;
     let awaited = if view.has_ended() { None } else { view.awaited() };
     let diffs = match awaited {
-        Some(stage) => Some((stage_name(stage), stage_diffs(viewer, view, stage).await)),
+        Some(stage) => Some(stage_diffs(viewer, view, stage).await),
         None => None,
     };
 
@@ -96,21 +91,21 @@ pub(super) async fn of(
         no_approval: None,
         abort: None,
     };
-    let mut diff_ids = HashSet::new();
-    match &diffs {
+    match diffs {
         // Without a digest, the stage has ceased to wait since the rollout was read.
-        Some((stage, Ok(diffs))) if !diffs.digest.is_empty() => {
-            section.approval = Some(diffs.approval(stage));
-            diff_ids.extend(diffs.diffs.iter().map(|diff| diff.id.clone()));
+        Some(Ok(diffs)) if !diffs.digest.is_empty() => {
+            report.diffs_in_controls.extend(diffs.diffs.iter().map(|diff| diff.id.clone()));
+            section.approval = Some(diffs);
         }
-        Some((_, Err(problem))) => section.no_approval = Some(problem.text()),
-        Some((_, Ok(_))) | None => {}
+        Some(Err(problem)) => section.no_approval = Some(problem.text()),
+        Some(Ok(_)) | None => {}
     }
 
     if section.offers(RolloutAction::Abort) && live.address.get("confirm") == "abort" {
         section.abort = Some(reversals(viewer, view).await.map_err(|problem| problem.text()));
     }
-    Ok(Controls { html: section.render()?, diff_ids })
+    report.controls = section.render()?;
+    Ok(())
 }
 
 impl Section<'_> {
@@ -160,10 +155,11 @@ async fn stage_diffs(
 
 impl StageDiffs {
     async fn read(executor: Arc<Executor>, request: GetStageDiffRequest) -> Result<Self, Status> {
+        let stage = request.stage.clone();
         let responses = executor.rollouts.clone().get_stage_diff(request).await?;
         let mut responses: Vec<_> = responses.into_inner().try_collect().await?;
 
-        let mut all = Self::default();
+        let mut all = Self { stage, ..Self::default() };
         for parts in responses.chunk_by_mut(|one, next| one.diff_id == next.diff_id) {
             let events: Vec<ExecuteResponse> =
                 parts.iter_mut().filter_map(|part| part.event.take()).collect();
@@ -180,18 +176,17 @@ impl StageDiffs {
         Ok(all)
     }
 
-    fn approval<'a>(&'a self, stage: &'a str) -> Approval<'a> {
+    fn shared_diffs(&self) -> Vec<SharedDiff<'_>> {
         let diffs = self.diffs.iter().map(|diff| SharedDiff {
             clusters: diff.clusters.iter().map(String::as_str).collect(),
             link: Some(Address::of_run(&diff.run_id)),
             found: Ok(&diff.found),
         });
-        Approval {
-            stage,
-            digest: &self.digest,
-            diffs: diffs.collect(),
-            objects_per_diff: OBJECTS / self.diffs.len().max(1),
-        }
+        diffs.collect()
+    }
+
+    fn objects_per_diff(&self) -> usize {
+        OBJECTS / self.diffs.len().max(1)
     }
 }
 

@@ -46,9 +46,7 @@ pub(super) async fn page(
     let so_far = viewer.read(&[id], OF_STORE, read).await?;
     let mut report = so_far.report();
 
-    let controls = controls::of(viewer, &report.view, live, allows_actions).await?;
-    report.controls = controls.html;
-    report.diffs_in_controls = controls.diff_ids;
+    controls::add_to(&mut report, viewer, live, allows_actions).await?;
 
     let dry_runs = report.dry_runs_shown(Some(live));
     let diffs = join_all(dry_runs.iter().map(|run_id| diff_of(viewer, run_id))).await;
