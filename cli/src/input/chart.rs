@@ -39,7 +39,7 @@ use tokio::{process::Command, sync::OnceCell};
 
 pub(crate) use self::{
     dependence::Dependence, described::DescribedCluster, fetch::Indexes, helm::Helm,
-    proxy::ChartCluster,
+    proxy::ChartCluster, words::is_failure_of_a_template,
 };
 use self::{
     fetch::Fetched,
@@ -500,11 +500,6 @@ impl Chart {
             other => other,
         })
     }
-}
-
-/// Reports whether helm has stopped within a template, and not at its syntax or at a schema.
-pub(crate) fn is_failure_of_a_template(said: &str) -> bool {
-    words::read(said).is_within_a_template
 }
 
 /// Reports whether one of the arguments contains `word`.

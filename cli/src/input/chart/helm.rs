@@ -129,7 +129,7 @@ impl Helm {
             ProgramFailure::Missing => ReadError::NoHelm { program: self.named_program() },
             ProgramFailure::Said(said) => ReadError::Program {
                 what: format!("helm cannot {purpose}"),
-                said: switchyard_proto::with_presentable_urls(words::read(&said).cause),
+                said: switchyard_proto::with_presentable_urls(words::cause(&said)),
             },
         })
     }
