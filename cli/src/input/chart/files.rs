@@ -41,11 +41,12 @@ pub(crate) struct Contents {
     bytes_read: usize,
 }
 
+/// What is read of `Chart.yaml`, and of its copy in a release.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct ChartFileMetadata {
-    name: String,
-    version: String,
+pub(crate) struct ChartMetadata {
+    pub(crate) name: String,
+    pub(crate) version: String,
 }
 
 impl Contents {
@@ -115,7 +116,7 @@ impl Contents {
             self.has_lookup |= contains(&text, "lookup");
             self.has_helm_annotation |= contains(&text, "meta.helm.sh/release-");
         } else if depth == 0 && path.split_once('/').is_some_and(|(_, rest)| rest == FILE) {
-            let ChartFileMetadata { name, version } =
+            let ChartMetadata { name, version } =
                 switchyard_executor::embedded::read_as_helm(&text).unwrap_or_default();
             if name.len().max(version.len()) <= MAX_APP_VERSION {
                 self.name = name;

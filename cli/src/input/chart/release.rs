@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use switchyard_proto::v1::File;
 
-use super::output;
+use super::{files::ChartMetadata, output};
 use crate::{limits::MAX_BYTES, yaml};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -67,14 +67,7 @@ pub(crate) struct Info {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredChart {
-    pub(crate) metadata: ReleaseChartMetadata,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ReleaseChartMetadata {
-    pub(crate) name: String,
-    pub(crate) version: String,
+    pub(crate) metadata: ChartMetadata,
 }
 
 #[derive(Default, Deserialize)]
