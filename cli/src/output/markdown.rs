@@ -43,7 +43,6 @@ pub(super) fn digest_paragraph(digest: &str) -> String {
 pub(crate) fn markdown(run: &Run<'_>) -> String {
     let started = &run.started;
     let changes = MergedChanges::of(run);
-    let is_done = !run.changes_nothing();
 
     let verb = match started.operation() {
         _ if started.comparison => "Diff of",
@@ -56,55 +55,67 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     };
     let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
     let name = code(design_name(started.design.as_ref()));
-    let mut page =
-        MarkdownPage(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
+    let mut page = format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS)));
 
-    let (result, findings) = if is_done {
-        (summary::verdict(run), [summary::findings(run), components(run)].concat())
-    } else {
+    let (result, findings) = if run.changes_nothing() {
         (counts(&changes), summary::warnings(run))
+    } else {
+        (summary::verdict(run), [summary::findings(run), components(run)].concat())
     };
-    page.block(
+    add_block(
+        &mut page,
         "text",
         &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(),
         MOST / 4,
     );
 
     if let Some(digest) = run.digest() {
-        page.0 += &digest_paragraph(digest);
+        page += &digest_paragraph(digest);
     }
 
-    // Deletions and failures come first, so that they are never what is left out.
-    let mut objects = changes.shown();
-    objects
-        .retain(|shown| !is_done || !matches!(shown.common.action, Action::Fail | Action::Unknown));
-    objects.sort_by_key(|shown| Reverse(shown.common.action));
-    page.block(
+    let objects = listed_objects(run, &changes);
+    add_block(
+        &mut page,
         "diff",
         &objects.iter().flat_map(|shown| overview(&shown.common)).collect::<Vec<_>>(),
         MOST / 2,
     );
 
-    let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
-    let with_fields: Vec<_> = entries.filter(|entry| !entry.fields.is_empty()).collect();
+    let with_fields = entries_with_fields(&objects);
     for (ix, entry) in with_fields.iter().enumerate() {
-        if page.0.len() > MOST - 2_000 {
-            page.0 += &format!(
+        if page.len() > MOST - 2_000 {
+            page += &format!(
                 "\n**The diffs of {} more objects are not shown.** The text output has them.\n",
                 with_fields.len() - ix
             );
             break;
         }
-        page.0 += &format!(
+        page += &format!(
             "\n#### {} on {}\n",
             code(&entry.label),
             code(&some_of(&entry.clusters, CLUSTERS))
         );
-        page.block("diff", &fields(entry), MOST / 4);
+        add_block(&mut page, "diff", &fields(entry), MOST / 4);
     }
 
-    page.block("diff", &new_objects(&objects, ContentRoom::TEXT), MOST / 2);
-    page.0 + &data_paragraph(&DataLoss::of(run))
+    add_block(&mut page, "diff", &new_objects(&objects, ContentRoom::TEXT), MOST / 2);
+    page + &data_paragraph(&DataLoss::of(run))
+}
+
+/// Returns the objects that a page lists. Deletions and failures come first, so that they are never
+/// what is left out.
+fn listed_objects(run: &Run<'_>, changes: &MergedChanges) -> Vec<Shown> {
+    let mut objects = changes.shown();
+    if !run.changes_nothing() {
+        objects.retain(|shown| !matches!(shown.common.action, Action::Fail | Action::Unknown));
+    }
+    objects.sort_by_key(|shown| Reverse(shown.common.action));
+    objects
+}
+
+fn entries_with_fields(objects: &[Shown]) -> Vec<&ChangeEntry> {
+    let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
+    entries.filter(|entry| !entry.fields.is_empty()).collect()
 }
 
 /// Returns the last paragraph of a page. It is empty unless data is deleted.
@@ -116,12 +127,10 @@ fn data_paragraph(loss: &DataLoss) -> String {
 /// Returns what a command has done to the deployments of a project, or would do.
 pub(super) fn of_project(outcome: &Outcome) -> String {
     let verb = outcome.verb.heading();
-    let mut page = MarkdownPage(format!(
-        "### {verb} {} in {}\n",
-        code(&outcome.project),
-        code(&outcome.environment)
-    ));
-    page.block(
+    let mut page =
+        format!("### {verb} {} in {}\n", code(&outcome.project), code(&outcome.environment));
+    add_block(
+        &mut page,
         "text",
         &strip_lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))),
         MOST / 4,
@@ -137,7 +146,7 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
     let mut lengths: Vec<usize> =
         sections.iter().map(|(_, lines)| lines.iter().map(|line| line.len() + 1).sum()).collect();
     lengths.sort_unstable();
-    let mut room = MOST.saturating_sub(page.0.len() + sections.len() * FRAME_OF_SECTION);
+    let mut room = MOST.saturating_sub(page.len() + sections.len() * FRAME_OF_SECTION);
     let mut share = room;
     for (done, length) in lengths.iter().enumerate() {
         share = room / (lengths.len() - done);
@@ -148,8 +157,8 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
     }
 
     for (done, (row, lines)) in sections.iter().enumerate() {
-        if page.0.len() + FRAME_OF_SECTION > MOST {
-            page.0 += &format!(
+        if page.len() + FRAME_OF_SECTION > MOST {
+            page += &format!(
                 "\n**{} more deployments are not shown.** The text output has them.\n",
                 sections.len() - done
             );
@@ -161,24 +170,20 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
         let open = if needs_attention || sections.len() <= FEW_SECTIONS { " open" } else { "" };
         // The name is sanitised, since it comes from a cluster if the deployment has left the file.
         let name = row.name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "?");
-        page.0 += &format!(
+        page += &format!(
             "\n<details{open}><summary><code>{name}</code>: {}</summary>\n",
             row.ending.state().text
         );
-        page.block("diff", lines, share);
-        page.0 += "\n</details>\n";
+        add_block(&mut page, "diff", lines, share);
+        page += "\n</details>\n";
     }
-    page.0 + &data_paragraph(&outcome.data_loss())
+    page + &data_paragraph(&outcome.data_loss())
 }
 
 /// Returns the findings and the diffs of one deployment of a project.
 fn section(row: &DeploymentRow, room: ContentRoom) -> Vec<String> {
     let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
-    let mut objects = MergedChanges::of(&run).shown();
-    objects.retain(|shown| {
-        run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown)
-    });
-    objects.sort_by_key(|shown| Reverse(shown.common.action));
+    let objects = listed_objects(&run, &MergedChanges::of(&run));
 
     let findings = project::findings(row);
     let findings =
@@ -190,8 +195,7 @@ fn section(row: &DeploymentRow, room: ContentRoom) -> Vec<String> {
         findings.chain(overview).collect()
     };
 
-    let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
-    for entry in entries.filter(|entry| !entry.fields.is_empty()) {
+    for entry in entries_with_fields(&objects) {
         lines.push(escape(&format!(
             "@@ {} on {} @@",
             entry.label,
@@ -240,37 +244,33 @@ pub(super) fn of_rollout(view: &View, status: &str, diffs: &str) -> String {
 
 /// Returns a page with a status and diffs that are text already. `title` is Markdown.
 pub(super) fn of_texts(title: &str, status: &str, diffs: &str) -> String {
-    let mut page = MarkdownPage(format!("### {title}\n"));
+    let mut page = format!("### {title}\n");
     for (language, text, most) in [("text", status, MOST / 4), ("diff", diffs, MOST)] {
-        page.block(language, &strip_lines(text.trim_end()), most);
+        add_block(&mut page, language, &strip_lines(text.trim_end()), most);
     }
-    page.0
+    page
 }
 
-struct MarkdownPage(String);
+/// Adds as many of the lines as fit into `most` bytes and the page, in a code block.
+fn add_block(page: &mut String, language: &str, lines: &[String], most: usize) {
+    let mut room = most.min(MOST.saturating_sub(page.len()));
+    let mut fitting = 0;
+    for line in lines {
+        let Some(left) = room.checked_sub(line.len() + 1) else { break };
+        room = left;
+        fitting += 1;
+    }
 
-impl MarkdownPage {
-    /// Adds as many of the lines as fit into `most` bytes and the page, in a code block.
-    fn block(&mut self, language: &str, lines: &[String], most: usize) {
-        let mut room = most.min(MOST.saturating_sub(self.0.len()));
-        let mut fitting = 0;
-        for line in lines {
-            let Some(left) = room.checked_sub(line.len() + 1) else { break };
-            room = left;
-            fitting += 1;
-        }
-
-        let text = lines[..fitting].join("\n");
-        if fitting > 0 {
-            let fence = "`".repeat(longest_run(&text).max(2) + 1);
-            self.0 += &format!("\n{fence}{language}\n{text}\n{fence}\n");
-        }
-        if fitting < lines.len() {
-            self.0 += &format!(
-                "\n**{} more lines are not shown.** The text output has them.\n",
-                lines.len() - fitting
-            );
-        }
+    let text = lines[..fitting].join("\n");
+    if fitting > 0 {
+        let fence = "`".repeat(longest_run(&text).max(2) + 1);
+        *page += &format!("\n{fence}{language}\n{text}\n{fence}\n");
+    }
+    if fitting < lines.len() {
+        *page += &format!(
+            "\n**{} more lines are not shown.** The text output has them.\n",
+            lines.len() - fitting
+        );
     }
 }
 
