@@ -4,6 +4,7 @@
 pub(crate) mod changes;
 pub(crate) mod checks;
 pub(crate) mod contents;
+pub(crate) mod counts;
 pub(crate) mod data;
 pub(crate) mod deployment;
 pub(crate) mod drift;

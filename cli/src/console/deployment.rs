@@ -4,7 +4,7 @@ mod drift;
 mod health;
 mod history;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use askama::Template;
 use futures::{TryStreamExt as _, future::join_all};
@@ -24,6 +24,7 @@ use crate::{
         page::{Link, Live, Page, Paged, Words},
     },
     view::{
+        counts::counted,
         deployment,
         names::{some_of, time},
         overview::{Cluster, Record},
@@ -143,10 +144,7 @@ fn places<'a>(clusters: &'a [Cluster], address: &Address) -> Vec<(&'a str, &'a R
         places.extend(found.map(|record| (name.as_str(), record)));
     }
 
-    let mut counts = BTreeMap::<_, usize>::new();
-    for (_, record) in &places {
-        *counts.entry(&record.deployed).or_default() += 1;
-    }
+    let counts = counted(places.iter().map(|&(_, record)| &record.deployed));
     places.sort_by_key(|(_, record)| (record.deployed.state.tone, counts[&record.deployed]));
     places
 }

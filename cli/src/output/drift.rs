@@ -11,6 +11,7 @@ use super::{
 };
 use crate::view::{
     changes::MergedChanges,
+    counts::counted,
     drift::{DriftFinding, DriftResult, DriftVerdict},
     run::Run,
 };
@@ -111,8 +112,7 @@ impl<'a> DriftReport<'a> {
     }
 
     fn summary(&self) -> String {
-        let mut counts = BTreeMap::<_, usize>::new();
-        self.verdicts.values().for_each(|verdict| *counts.entry(*verdict).or_default() += 1);
+        let counts = counted(self.verdicts.values().copied());
         let counts = counts.into_iter().map(|(verdict, number)| describe_count(verdict, number));
         let counts = counts.collect::<Vec<_>>().join(", ");
 

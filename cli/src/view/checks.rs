@@ -1,12 +1,10 @@
 //! The checks of a rollout in words: their bounds, and what they have shown on the clusters of a
 //! stage.
 
-use std::collections::BTreeMap;
-
 use switchyard_proto::v1::{CheckResult, CheckState, OnNoData, PlannedCheck, RolloutCluster};
 use switchyard_service::checks::rounded;
 
-use super::states::Tone;
+use super::{counts::counted, states::Tone};
 
 /// One check of a stage.
 pub(crate) struct Summary {
@@ -70,10 +68,7 @@ fn values(results: &[&CheckResult]) -> String {
         });
     }
 
-    let mut counts = BTreeMap::<_, usize>::new();
-    for remark in results.iter().filter_map(|result| remark(result)) {
-        *counts.entry(remark).or_default() += 1;
-    }
+    let counts = counted(results.iter().filter_map(|result| remark(result)));
     for (remark, count) in counts {
         let all = results.len();
         parts.push(if all == 1 {

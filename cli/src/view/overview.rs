@@ -11,6 +11,7 @@ use std::{
 use switchyard_proto::{PROJECT_LABEL, v1};
 
 use super::{
+    counts::counted,
     deployment,
     names::{recorded_name, since_1970},
     states::{StateLabel, Tone},
@@ -196,10 +197,7 @@ impl<'a> Row<'a> {
 
     /// Returns what more clusters have of the deployment than anything else, if there is such.
     pub(crate) fn usual(&self) -> Option<&'a Deployed> {
-        let mut counts = BTreeMap::<_, usize>::new();
-        for (_, record) in &self.records {
-            *counts.entry(&record.deployed).or_default() += 1;
-        }
+        let mut counts = counted(self.records.iter().map(|&(_, record)| &record.deployed));
 
         let most = counts.values().copied().max()?;
         counts.retain(|_, count| *count == most);

@@ -6,6 +6,7 @@ use switchyard_proto::v1::{Change, ExecuteResponse, PlanStep};
 
 use super::{
     changes::MergedChanges,
+    counts::counted,
     data::DataLoss,
     rollout::View,
     run::Run,
@@ -273,11 +274,7 @@ impl Outcome {
 
     /// Returns the number of deployments in each state.
     pub(crate) fn counts(&self) -> BTreeMap<StateLabel, usize> {
-        let mut counts = BTreeMap::new();
-        for row in &self.rows {
-            *counts.entry(row.ending.state()).or_default() += 1;
-        }
-        counts
+        counted(self.rows.iter().map(|row| row.ending.state()))
     }
 
     pub(crate) fn verdict(&self) -> StateLabel {

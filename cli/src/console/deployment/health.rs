@@ -9,6 +9,7 @@ use crate::{
     console::problem::Problem,
     output::html::page::{Live, Paged},
     view::{
+        counts::counted,
         deployment::{foreign_change, object_state},
         names::{LOG, object_label},
         states::StateLabel,
@@ -36,10 +37,7 @@ pub(super) fn section(status: &GetStatusResponse, live: Live) -> Result<String, 
     let mut objects: Vec<_> = status.objects.iter().collect();
     objects.sort_by_key(|object| (Reverse(object_state(object).0), object.changed_by.is_empty()));
 
-    let mut counts = BTreeMap::new();
-    for object in &objects {
-        *counts.entry(object_state(object).1).or_default() += 1;
-    }
+    let counts = counted(objects.iter().map(|object| object_state(object).1));
 
     let objects = Paged::of(objects, Some(live), "objects", ROWS).map(|status| ObjectRow {
         label: object_label(status.object.as_ref()),

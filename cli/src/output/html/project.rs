@@ -1,5 +1,7 @@
 //! The report of a project: the graph of its deployments, and what has happened to each.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use switchyard_proto::v1::PlanStep;
 
@@ -26,7 +28,7 @@ const FEW: usize = 5;
 struct ProjectPage<'a> {
     title: String,
     verdict: StateLabel,
-    counts: Vec<(StateLabel, usize)>,
+    counts: BTreeMap<StateLabel, usize>,
     facts: Vec<(&'static str, String)>,
     graph: Result<graph::Graph, &'static str>,
     deployments: Vec<DeploymentSection<'a>>,
@@ -107,7 +109,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
     let page = ProjectPage {
         title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),
         verdict: outcome.verdict(),
-        counts: outcome.counts().into_iter().collect(),
+        counts: outcome.counts(),
         facts,
         graph: graph_of(outcome),
         deployments,

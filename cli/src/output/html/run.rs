@@ -3,6 +3,8 @@
 mod heading;
 mod selection;
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 
 use self::selection::Selection;
@@ -43,7 +45,7 @@ struct RunPage<'a> {
     facts: Vec<(&'static str, String)>,
     links: Vec<Link>,
     notices: Vec<String>,
-    counts: Vec<(StateLabel, usize)>,
+    counts: BTreeMap<StateLabel, usize>,
     failures: Paged<failures::Failed>,
     graph: Result<Graph, &'static str>,
     waits: Option<TableSection>,

@@ -1,6 +1,6 @@
 //! What the heading of a run's page says.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use switchyard_proto::v1::{
     CancelledBy, Change, OnFailure, Operation, Outcome, RolloutClusterState, Verdict,
@@ -14,6 +14,7 @@ use crate::{
         timeline,
     },
     view::{
+        counts::counted,
         names::{date_and_time, design_name, some_of},
         run::Run,
         states::{StateLabel, Tone, clusters_by_state, ending_of_rollback, state_name, state_of},
@@ -158,7 +159,7 @@ pub(super) fn notices(run: &Run) -> Vec<String> {
     notices
 }
 
-pub(super) fn counts(run: &Run) -> Vec<(StateLabel, usize)> {
+pub(super) fn counts(run: &Run) -> BTreeMap<StateLabel, usize> {
     // Without the plan, components that never started are known only by their number.
     let unseen = (run.started.step_count as usize).saturating_sub(run.components.len());
     let state_of_unseen =
@@ -169,11 +170,7 @@ pub(super) fn counts(run: &Run) -> Vec<(StateLabel, usize)> {
         .map(|component| component.state)
         .chain(std::iter::repeat_n(state_of_unseen, unseen));
 
-    let mut counts = std::collections::BTreeMap::new();
-    for state in states {
-        *counts.entry(state).or_default() += 1;
-    }
-    counts.into_iter().collect()
+    counted(states)
 }
 
 pub(super) fn links(run: &Run, live: Live) -> Vec<Link> {
