@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{
     Format, Screen, json, markdown,
-    style::{BAD, CLUSTERS, GOOD, STRONG, WARY, paint, paragraph, some_of},
+    style::{BAD, CLUSTERS, GOOD, STRONG, WARY, paint, paragraph, pluralize, some_of},
     text::{changes::changes_of, deployments, summary::warnings},
 };
 use crate::view::{
@@ -118,13 +118,11 @@ impl<'a> DriftReport<'a> {
 
         let deployments = match self.verdicts.len() {
             0 => "no deployments were found".to_owned(),
-            1 => format!("1 deployment: {counts}"),
-            number => format!("{number} deployments: {counts}"),
+            number => format!("{}: {counts}", pluralize(number, "deployment")),
         };
         match self.unread_clusters {
             0 => deployments,
-            1 => format!("{deployments}; 1 cluster cannot be read"),
-            number => format!("{deployments}; {number} clusters cannot be read"),
+            number => format!("{deployments}; {} cannot be read", pluralize(number, "cluster")),
         }
     }
 }

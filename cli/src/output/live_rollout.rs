@@ -76,7 +76,7 @@ impl<'a> LiveRollout<'a> {
             );
         });
 
-        let view = view.message().into();
+        let view = view.clone();
         let live =
             Self { screen, format, view, bar, began: Instant::now(), entered: HashMap::new() };
         live.redraw();

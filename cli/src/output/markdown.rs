@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use switchyard_proto::v1::{Operation, RolloutClusterState};
 
 use super::{
-    style::{CLUSTERS, escape, some_of},
+    style::{CLUSTERS, escape, plain, some_of},
     text::{
         changes::{counts, look, written_by},
         models::components,
@@ -313,10 +313,6 @@ fn code(text: &str) -> String {
 
 fn longest_run(text: &str) -> usize {
     text.split(|c| c != '`').map(str::len).max().unwrap_or_default()
-}
-
-fn plain(styled: &str) -> String {
-    anstream::adapter::strip_str(styled).to_string()
 }
 
 /// Splits a text into lines without styles.

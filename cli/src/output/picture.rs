@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use switchyard_proto::v1::PlanStep;
 
+use super::style::is_unsafe;
 use crate::view::names::Label;
 
 const LEGEND: &str = "An arrow leads to what comes later. Solid: it depends on the other. Dashed: \
@@ -67,11 +68,8 @@ pub(crate) fn edges(steps: &[PlanStep]) -> Vec<Edge> {
 pub(crate) fn visible(text: &str, kept: &[char]) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        let is_layout = matches!(
-            c,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}',
-        );
-        if (c.is_control() || is_layout) && !kept.contains(&c) {
+        let is_direction_mark = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}');
+        if (is_unsafe(c) || is_direction_mark) && !kept.contains(&c) {
             shown.extend(c.escape_default());
         } else {
             shown.push(c);

@@ -100,6 +100,11 @@ pub(super) fn paint(style: Style, text: &str) -> String {
     format!("{style}{}{style:#}", escape(text))
 }
 
+/// Removes the styles from a text.
+pub(super) fn plain(styled: &str) -> String {
+    anstream::adapter::strip_str(styled).to_string()
+}
+
 /// Turns the name of a protobuf enum value, such as `OUTCOME_ROLLED_BACK`, into words.
 pub(super) fn words(name: &str) -> String {
     name.split_once('_').map_or(name, |(_, rest)| rest).to_lowercase().replace('_', " ")

@@ -11,7 +11,7 @@ use super::{
     page::{Link, Page},
 };
 use crate::{
-    output::text,
+    output::{style::plain, text},
     view::{
         names::{Label, some_of},
         project::{DeploymentRow, Ending, Outcome},
@@ -77,8 +77,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
                 row.namespace,
                 some_of(&row.clusters, NAMED)
             ),
-            findings: anstream::adapter::strip_str(&text::project::findings(row).join("\n"))
-                .to_string(),
+            findings: plain(&text::project::findings(row).join("\n")),
             diff,
             links,
             is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),

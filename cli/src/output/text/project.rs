@@ -11,7 +11,7 @@ use crate::{
     error::Exit,
     output::style::{
         ALARM, BAD, CLUSTERS, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph,
-        pluralize, some_of,
+        plain, pluralize, some_of,
     },
     view::{
         changes::MergedChanges,
@@ -38,10 +38,6 @@ fn style(tone: Tone) -> Style {
 
 fn painted(state: StateLabel) -> String {
     paint(if state == Ending::Unchanged.state() { FAINT } else { style(state.tone) }, state.text)
-}
-
-fn plain(styled: &str) -> String {
-    anstream::adapter::strip_str(styled).to_string()
 }
 
 /// Returns a section for each deployment that has something to show, then a table of all, and the

@@ -43,8 +43,10 @@ pub(crate) fn painted(badge: &Badge) -> String {
     paint(style, &badge.text)
 }
 
-fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
-    clusters.iter().map(|cluster| cluster.name.clone()).collect()
+/// Names the first clusters, and counts the others.
+fn named(clusters: &[&RolloutCluster]) -> String {
+    let names: Vec<_> = clusters.iter().map(|cluster| &cluster.name).collect();
+    some_of(&names, NAMED)
 }
 
 /// Groups clusters by their state. The badge of soaking clusters also says how long the slowest
@@ -92,7 +94,7 @@ pub(crate) fn waits<'a>(
 }
 
 fn name_waiting(clusters: &[&RolloutCluster]) -> String {
-    paint(WARY, &some_of(&names(clusters), NAMED))
+    paint(WARY, &named(clusters))
 }
 
 /// Returns a line for each stage, and below it one for each state that its clusters are in.
@@ -114,11 +116,7 @@ pub(crate) fn stages(view: &View) -> String {
 
         for (Badge { tone, text }, clusters) in by_state(members) {
             let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
-            lines.push(format!(
-                "{} {}",
-                painted(&count),
-                escape(&some_of(&names(&clusters), NAMED))
-            ));
+            lines.push(format!("{} {}", painted(&count), escape(&named(&clusters))));
         }
 
         for Summary { name, query, bounds, values, tone } in view.checks(stage) {
@@ -166,7 +164,7 @@ pub(crate) fn overview(view: &View) -> String {
         if cause.is_empty() { None } else { Some(cause) }
     });
     for (cause, clusters) in causes.iter().take(CAUSES) {
-        let start = format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED)));
+        let start = format!("{}: ", paint(BAD, &named(clusters)));
         let last_run = clusters[0]
             .runs
             .last()

@@ -11,7 +11,7 @@ use super::{models::components, results::word};
 use crate::{
     output::style::{
         ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, is_code_shown, paint, paragraph,
-        some_of, words,
+        pluralize, some_of, words,
     },
     view::{
         changes::without_cluster,
@@ -343,10 +343,9 @@ pub(super) fn counts(run: &Run<'_>) -> String {
     }
 
     let mut parts: Vec<_> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
-    match run.results().filter(|result| is_hook_that_ran(result)).count() {
-        0 => {}
-        1 => parts.push("1 hook ran".into()),
-        hooks => parts.push(format!("{hooks} hooks ran")),
+    let hooks = run.results().filter(|result| is_hook_that_ran(result)).count();
+    if hooks > 0 {
+        parts.push(format!("{} ran", pluralize(hooks, "hook")));
     }
     let not_ready =
         run.targets.iter().chain(&run.readiness_losses).copied().filter_map(why_not_ready).count();
