@@ -59,22 +59,17 @@ pub(super) fn configure(
         }
         (Some(url), _) => url,
         (None, Need::History) => default_url(FILE).map_err(|why| no_history(&why.to_string()))?,
-        (None, Need::HistoryIfAny) => match default_url(FILE) {
+        (None, Need::Record | Need::HistoryIfAny) => match default_url(FILE) {
             Ok(url) => url,
             Err(why) => {
-                let warning =
-                    format!("runs and rollouts are not shown: {why}. Name a store with --store");
-                screen.note(&text::caution(&warning));
-                return Ok(());
-            }
-        },
-        (None, Need::Record) => match default_url(FILE) {
-            Ok(url) => url,
-            Err(why) => {
-                let warning = format!(
-                    "this run is not recorded: {why}. Name a store with --store, or use --store \
-                     none"
-                );
+                let warning = if need == Need::Record {
+                    format!(
+                        "this run is not recorded: {why}. Name a store with --store, or use \
+                         --store none"
+                    )
+                } else {
+                    format!("runs and rollouts are not shown: {why}. Name a store with --store")
+                };
                 screen.note(&text::caution(&warning));
                 return Ok(());
             }
