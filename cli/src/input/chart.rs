@@ -226,7 +226,7 @@ impl Chart {
         {
             return None;
         }
-        self.examined().await?.dependence(self.arguments(release))
+        self.examined().await?.uses.dependence(self.arguments(release))
     }
 
     /// Returns the digest of all that decides the rendering, except for the cluster.

@@ -30,6 +30,12 @@ fn kustomization_in(folder: &Path) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
+/// Returns the documents of a kustomization; none if it cannot be read.
+fn read_kustomization(folder: &Path) -> Vec<Value> {
+    let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
+    yaml::documents(&content)
+}
+
 pub(crate) async fn build(folder: &Path, sops: &mut Sops<'_>) -> Result<File, ReadError> {
     let name = presentable(&folder.to_string_lossy());
     let mut content = run(folder, &name).await?;
@@ -60,8 +66,7 @@ pub(crate) async fn build_or_nothing(
 /// Reports whether a kustomization says that it has nothing, which kustomize refuses. A file
 /// without any key may have been cut short, and is left for kustomize to refuse.
 fn declares_nothing(folder: &Path) -> bool {
-    let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
-    let [Value::Object(fields)] = &yaml::documents(&content)[..] else { return false };
+    let [Value::Object(fields)] = &read_kustomization(folder)[..] else { return false };
     !fields.is_empty()
         && fields.iter().all(|(key, value)| {
             matches!(key.as_str(), "apiVersion" | "kind")
@@ -99,8 +104,7 @@ async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, ReadError> {
 /// Adds the local files and folders that a kustomization names, and those of its bases. Any text
 /// counts that is the path of one, so that no field of kustomize is missed.
 fn add_used(folder: &Path, paths: &mut BTreeSet<PathBuf>) {
-    let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
-    let mut open = yaml::documents(&content);
+    let mut open = read_kustomization(folder);
     while let Some(value) = open.pop() {
         match value {
             Value::Object(fields) => open.extend(fields.into_values()),

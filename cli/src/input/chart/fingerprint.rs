@@ -8,7 +8,6 @@ use switchyard_proto::v1::GetClusterResponse;
 use super::{
     dependence::{ChartUses, Dependence},
     snapshot::{FileChoice, Snapshot},
-    values::Argument,
 };
 use crate::digest::{self, Digest};
 
@@ -16,7 +15,7 @@ use crate::digest::{self, Digest};
 pub(super) struct Examined {
     path: PathBuf,
     choice: FileChoice,
-    uses: ChartUses,
+    pub(super) uses: ChartUses,
     pub(super) digest: Digest,
 }
 
@@ -34,13 +33,6 @@ impl Examined {
         let snapshot = Snapshot::read(path, choice)?;
         let uses = ChartUses::of(&snapshot);
         Some(Self { path: path.to_owned(), choice, uses, digest: snapshot.digest() })
-    }
-
-    pub(super) fn dependence<'a>(
-        &self,
-        values: impl Iterator<Item = &'a Argument>,
-    ) -> Option<Dependence> {
-        self.uses.dependence(values)
     }
 
     /// Reads the files again, and reports whether they are still the same.
