@@ -384,14 +384,14 @@ pub(crate) struct Store {
     /// Where runs are kept: sqlite://PATH, postgres://… or none [env: SWITCHYARD_STORE] [default:
     /// switchyard/runs.db in $XDG_STATE_HOME or ~/.local/state]
     #[arg(long, value_name = "URL", conflicts_with = "url")]
-    pub(crate) store: Option<String>,
+    store: Option<String>,
     /// File with the keys that encrypt the store [default: for SQLite PATH.key, which is created]
     #[arg(long, env = "SWITCHYARD_STORE_KEY_FILE", value_name = "FILE")]
-    pub(crate) store_key_file: Option<PathBuf>,
+    store_key_file: Option<PathBuf>,
     /// How long the store keeps a run that has ended [default: 30d; no limit in a named store]
     #[arg(long, env = "SWITCHYARD_RETENTION", value_name = "DURATION")]
     #[arg(value_parser = parse_duration)]
-    pub(crate) retention: Option<Duration>,
+    retention: Option<Duration>,
 }
 
 /// Who has the runs: a server, or a store.
@@ -399,11 +399,11 @@ pub(crate) struct Store {
 pub(crate) struct History {
     /// Use the runs of this executor instead of those in the store
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL")]
-    pub(crate) url: Option<String>,
+    url: Option<String>,
     #[command(flatten)]
-    pub(crate) credentials: Credentials,
+    credentials: Credentials,
     #[command(flatten)]
-    pub(crate) store: Store,
+    store: Store,
 }
 
 /// Which runs are listed.
@@ -442,17 +442,17 @@ pub(crate) struct Credentials {
         value_name = "FILE",
         value_parser = PathBufValueParser::new().map(TokenFile::new)
     )]
-    pub(crate) token_file: Option<TokenFile>,
+    token_file: Option<TokenFile>,
     /// PEM file with the authorities that the services are verified with [default: those of the
     /// system]
     #[arg(long = "tls-ca", value_name = "PATH")]
-    pub(crate) ca: Option<PathBuf>,
+    ca: Option<PathBuf>,
     /// PEM file with a client certificate for the services
     #[arg(long = "tls-cert", value_name = "PATH", requires = "key")]
-    pub(crate) cert: Option<PathBuf>,
+    cert: Option<PathBuf>,
     /// PEM file with the key of --tls-cert
     #[arg(long = "tls-key", value_name = "PATH", requires = "cert")]
-    pub(crate) key: Option<PathBuf>,
+    key: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -19,72 +19,72 @@ pub(crate) struct ChartArgs {
     pub(crate) reference: Option<PathBuf>,
     /// Version of the chart, or a range such as ^16.2 [default: the latest]
     #[arg(long, value_name = "VERSION")]
-    pub(crate) version: Option<String>,
+    version: Option<String>,
     /// File or URL with values for the chart; - is standard input, and later files take precedence
     #[arg(long, value_name = "FILE")]
-    pub(crate) values: Vec<PathBuf>,
+    values: Vec<PathBuf>,
     /// Values as for helm, such as image.tag=v2; commas separate several; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    pub(crate) set: Vec<String>,
+    set: Vec<String>,
     /// The same, but every value is a string
     #[arg(long, value_name = "KEY=VALUE")]
-    pub(crate) set_string: Vec<String>,
+    set_string: Vec<String>,
     /// The same, but every value is read from a file
     #[arg(long, value_name = "KEY=FILE")]
-    pub(crate) set_file: Vec<String>,
+    set_file: Vec<String>,
     /// The same, but every value is JSON
     #[arg(long, value_name = "KEY=JSON")]
-    pub(crate) set_json: Vec<String>,
+    set_json: Vec<String>,
     /// One value, in which commas and backslashes mean nothing special
     #[arg(long, value_name = "KEY=VALUE")]
-    pub(crate) set_literal: Vec<String>,
+    set_literal: Vec<String>,
     /// Keep the values of the last deployment, beneath those that are given
     #[arg(long, alias = "reset-then-reuse-values")]
-    pub(crate) reuse_values: bool,
+    reuse_values: bool,
     /// Go back to the chart's defaults for all values that are not given [default: without any
     /// values, the last ones are kept]
     #[arg(long, conflicts_with = "reuse_values")]
     pub(crate) reset_values: bool,
     /// Leave out the `crds` folder of the chart
     #[arg(long)]
-    pub(crate) skip_crds: bool,
+    skip_crds: bool,
     /// Program that gets the rendered manifests on standard input, and prints those to deploy
     #[arg(long, value_name = "PROGRAM")]
-    pub(crate) post_renderer: Option<PathBuf>,
+    post_renderer: Option<PathBuf>,
     /// An argument for that program; can be repeated
     #[arg(long, value_name = "ARGUMENT", requires = "post_renderer", allow_hyphen_values = true)]
-    pub(crate) post_renderer_args: Vec<String>,
+    post_renderer_args: Vec<String>,
     /// Download the dependencies that the chart's folder lacks, without changing that folder
     #[arg(long)]
-    pub(crate) dependency_update: bool,
+    dependency_update: bool,
     /// Repository that has the chart
     #[arg(long, value_name = "URL")]
-    pub(crate) repo: Option<String>,
+    repo: Option<String>,
     /// Let the latest version be a prerelease
     #[arg(long)]
-    pub(crate) devel: bool,
+    devel: bool,
     /// Check the chart's signature
     #[arg(long)]
-    pub(crate) verify: bool,
+    verify: bool,
     /// Public keys for --verify [default: that of helm]
     #[arg(long, value_name = "FILE", requires = "verify")]
-    pub(crate) keyring: Option<PathBuf>,
+    keyring: Option<PathBuf>,
     /// User at the repository or registry; the password comes from --password-file or
     /// SWITCHYARD_REPO_PASSWORD
     #[arg(long, value_name = "NAME")]
-    pub(crate) username: Option<String>,
+    username: Option<String>,
     /// File with the password of --username, or - for standard input
     #[arg(long, value_name = "FILE", requires = "username")]
-    pub(crate) password_file: Option<PathBuf>,
+    password_file: Option<PathBuf>,
     /// The same as --password-file -
     #[arg(long, requires = "username", conflicts_with = "password_file")]
-    pub(crate) password_stdin: bool,
+    password_stdin: bool,
     /// Send the login of --repo also to another server that has its charts
     #[arg(long, requires = "repo")]
-    pub(crate) pass_credentials: bool,
+    pass_credentials: bool,
     /// Reach an oci:// registry without TLS
     #[arg(long)]
-    pub(crate) plain_http: bool,
+    plain_http: bool,
     #[command(flatten)]
     pub(crate) tls: Tls,
 }
@@ -95,16 +95,16 @@ pub(crate) struct Tls {
     /// PEM file with the authorities that the servers of charts and URLs are verified with
     /// [default: those of the system]
     #[arg(long, value_name = "FILE")]
-    pub(crate) ca_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
     /// PEM file with a client certificate for those servers
     #[arg(long, value_name = "FILE", requires = "key_file")]
-    pub(crate) cert_file: Option<PathBuf>,
+    cert_file: Option<PathBuf>,
     /// PEM file with the key of --cert-file
     #[arg(long, value_name = "FILE", requires = "cert_file")]
-    pub(crate) key_file: Option<PathBuf>,
+    key_file: Option<PathBuf>,
     /// Do not verify those servers; clusters still are
     #[arg(long)]
-    pub(crate) insecure_skip_tls_verify: bool,
+    insecure_skip_tls_verify: bool,
 }
 
 /// What a command needs to plan without a cluster.

@@ -1,7 +1,7 @@
 //! Decrypts the files that SOPS has encrypted, with the user's `sops`.
 
 mod format;
-pub(crate) mod in_output;
+mod in_output;
 
 use std::collections::{BTreeSet, HashMap};
 

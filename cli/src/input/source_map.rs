@@ -146,7 +146,7 @@ impl SourceMap {
     }
 
     /// Returns the line that has a position.
-    pub(crate) fn line_at(&self, at: At) -> String {
+    fn line_at(&self, at: At) -> String {
         let files = self.files();
         let Some((_, before, after)) = files.split(at) else { return String::new() };
         format!(

@@ -196,7 +196,7 @@ impl<'a> Row<'a> {
     }
 
     /// Returns what more clusters have of the deployment than anything else, if there is such.
-    pub(crate) fn usual(&self) -> Option<&'a Deployed> {
+    fn usual(&self) -> Option<&'a Deployed> {
         let mut counts = counted(self.records.iter().map(|&(_, record)| &record.deployed));
 
         let most = counts.values().copied().max()?;

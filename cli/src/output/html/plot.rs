@@ -33,7 +33,7 @@ pub(super) const DRY_RUNS: f64 = 84.0;
 /// The x at which the time axis starts, which is the moment when a cluster's deployment began.
 pub(super) const CHANGE: f64 = 108.0;
 /// The x at which the time axis ends, with the latest result of any soak.
-pub(super) const END_OF_SOAK: f64 = 500.0;
+const END_OF_SOAK: f64 = 500.0;
 /// The x of the column with the results of rechecks.
 pub(super) const RECHECKS: f64 = 532.0;
 /// The x of the right edge of the plot's area.
@@ -41,7 +41,7 @@ pub(super) const RIGHT: f64 = 556.0;
 /// The y of the upper edge of the plot's area.
 pub(super) const TOP: f64 = 18.0;
 /// The y of the lower edge of the plot's area.
-pub(super) const BOTTOM: f64 = 142.0;
+const BOTTOM: f64 = 142.0;
 /// The y of the row below the area, for results that have no value.
 pub(super) const NO_VALUE: f64 = 152.0;
 /// Room above the highest value and below the lowest, so that what lies beyond a bound can be seen.
