@@ -278,9 +278,23 @@ impl AttemptResult {
         Self::new(Ok(done), sent, Vec::new())
     }
 
+    /// Returns a success that names no object and sent nothing.
+    fn of_change(change: v1::Change) -> Self {
+        Self::done(UnitSuccess::new(change, None), 0)
+    }
+
     /// Returns an attempt to revert something that the run has not changed.
     pub(crate) fn nothing_to_revert() -> Self {
-        Self::done(UnitSuccess::new(v1::Change::Unspecified, None), 0)
+        Self::of_change(v1::Change::Unspecified)
+    }
+
+    fn with_observed(self, observed: Observed) -> Self {
+        Self { observed: Some(Box::new(observed)), ..self }
+    }
+
+    fn with_warning(mut self, warning: impl Into<UserMessage>) -> Self {
+        self.warnings.push(warning.into());
+        self
     }
 
     /// Reports whether the attempt may have changed something that a rollback reverts.

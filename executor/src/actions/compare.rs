@@ -439,25 +439,17 @@ fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) 
     let observed = Observed { token, standing: Standing::AsAsked, ..Observed::default() };
     let warning = "compared with what its adapter has last acknowledged, because the cluster does \
                    not serve its kind";
-    let attempt = AttemptResult::new(
-        Ok(UnitSuccess::new(v1::Change::Unchanged, None)),
-        0,
-        vec![warning.into()],
-    );
-    AttemptResult { observed: Some(Box::new(observed)), ..attempt }
+    AttemptResult::of_change(v1::Change::Unchanged).with_warning(warning).with_observed(observed)
 }
 
 fn not_as_planned(text: impl Into<UserMessage>, observed: Observed) -> AttemptResult {
     let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, text.into().map(capped)));
-    AttemptResult { observed: Some(Box::new(observed)), ..AttemptResult::ended(verdict) }
+    AttemptResult::ended(verdict).with_observed(observed)
 }
 
 fn unknown(failure: Failure) -> AttemptResult {
     let observed = Observed { standing: Standing::Unknown, ..Observed::default() };
-    AttemptResult {
-        observed: Some(Box::new(observed)),
-        ..AttemptResult::ended(Verdict::Unknown(failure))
-    }
+    AttemptResult::ended(Verdict::Unknown(failure)).with_observed(observed)
 }
 
 /// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote

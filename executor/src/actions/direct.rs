@@ -10,7 +10,7 @@ use tokio::{sync::OnceCell, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AttemptRequest, AttemptResult, Observed, UnitSuccess, Update,
+    AttemptRequest, AttemptResult, Observed, Update,
     apply::{crd, hold::Prepared, protected, scale},
     context::Context,
     expected::Expectations,
@@ -343,10 +343,10 @@ impl DirectActions {
 
 /// Returns the result of a Job that a repair must not start again.
 fn as_deployed(plan: &plan::Plan) -> AttemptResult {
-    let attempt = AttemptResult::done(UnitSuccess::new(v1::Change::Unchanged, None), 0);
+    let attempt = AttemptResult::of_change(v1::Change::Unchanged);
     if !plan.compares {
         return attempt;
     }
     let observed = Observed { standing: v1::Standing::AsAsked, ..Observed::default() };
-    AttemptResult { observed: Some(Box::new(observed)), ..attempt }
+    attempt.with_observed(observed)
 }

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub(crate) use self::recorded::{HookReport, Moment, RecordedHook};
 use self::run::HookRun;
 use super::{
-    AttemptRequest, AttemptResult, UnitSuccess,
+    AttemptRequest, AttemptResult,
     direct::DirectActions,
     hook_state::{ClusterHookState, EndOf},
 };
@@ -260,5 +260,5 @@ impl<'a> HookRunner<'a> {
 /// Returns the result of a hook that does not run.
 fn skipped(because: &str) -> AttemptResult {
     let hook = Some(Box::new(v1::HookResult { event: String::new(), because: because.into() }));
-    AttemptResult { hook, ..AttemptResult::done(UnitSuccess::new(v1::Change::Unchanged, None), 0) }
+    AttemptResult { hook, ..AttemptResult::of_change(v1::Change::Unchanged) }
 }

@@ -108,11 +108,7 @@ async fn make_room(
     };
     let warning =
         format!("Service {names} would be pruned first, because it has the node port or address");
-    Ok(AttemptResult::new(
-        Ok(done(&task.subject, applied, Evidence::Read)),
-        0,
-        vec![warning.into()],
-    ))
+    Ok(AttemptResult::done(done(&task.subject, applied, Evidence::Read), 0).with_warning(warning))
 }
 
 /// Returns the left-over Services that have what the task's Service asks for.

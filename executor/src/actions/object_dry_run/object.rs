@@ -185,8 +185,8 @@ pub(super) async fn deploy(
         }
     });
     let adopts_if_approved = adoption == Some(Permission::Proposed);
-    let observed = Some(Box::new(Observed { token, adopts_if_approved, ..Observed::default() }));
-    Ok(AttemptResult { observed, ..AttemptResult::new(result, writes.sent, warnings) })
+    let observed = Observed { token, adopts_if_approved, ..Observed::default() };
+    Ok(AttemptResult::new(result, writes.sent, warnings).with_observed(observed))
 }
 
 /// Reports whether the run itself, or a deployment before it, would create the object's namespace.

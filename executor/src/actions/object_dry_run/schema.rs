@@ -191,10 +191,7 @@ impl CrdSchemas {
              run; {NOT_CHECKED}",
             subject.kind
         );
-        AttemptResult {
-            warnings: vec![note.into()],
-            ..AttemptResult::done(done(&subject, applied, Evidence::Written), 0)
-        }
+        AttemptResult::done(done(&subject, applied, Evidence::Written), 0).with_warning(note)
     }
 
     async fn schema(&self, crd: &Crd<'_>, version: &str) -> SchemaResult {
