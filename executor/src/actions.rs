@@ -76,13 +76,13 @@ use crate::{
     },
     mask::{Secrets, Unmasked},
     plan::{
-        Plan,
+        ManifestHead, Plan,
         outcome::{PredecessorState, UnitOutcome},
         removal::OwnRights,
         target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
-        deletion::KeepDecision,
+        deletion::{KeepDecision, Live},
         diff::{changes::FieldDiff, content::ObjectContent},
         responses::{
             classify::Verdict,
@@ -389,6 +389,27 @@ impl From<ObjectId> for v1::ObjectRef {
         ObjectId { api_version, kind, namespace, name, uid, resource_version }: ObjectId,
     ) -> Self {
         Self { api_version, kind, namespace, name, uid, resource_version }
+    }
+}
+
+impl From<Live<'_>> for ObjectId {
+    fn from(live: Live<'_>) -> Self {
+        Self {
+            resource_version: live.metadata.resource_version.clone(),
+            ..Self::from(live.reference())
+        }
+    }
+}
+
+impl From<&ManifestHead> for ObjectId {
+    fn from(head: &ManifestHead) -> Self {
+        Self {
+            api_version: head.api_version.clone(),
+            kind: head.kind.clone(),
+            namespace: head.metadata.namespace.clone().unwrap_or_default(),
+            name: head.metadata.name.clone(),
+            ..Self::default()
+        }
     }
 }
 

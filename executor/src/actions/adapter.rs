@@ -342,12 +342,6 @@ fn checkpoint_call(order: &AttemptRequest, called: &[&(ClusterIx, StateBeforeCal
 }
 
 fn done(work: &plan::AdapterWork, change: v1::Change) -> UnitSuccess {
-    let object = work.object.as_ref().map(|object| ObjectId {
-        api_version: object.head.api_version.clone(),
-        kind: object.head.kind.clone(),
-        namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
-        name: object.head.metadata.name.clone(),
-        ..Default::default()
-    });
+    let object = work.object.as_ref().map(|object| ObjectId::from(&object.head));
     UnitSuccess::new(change, object)
 }

@@ -437,7 +437,7 @@ impl<'a> Pruner<'a> {
             for (found, LeftOverFate { result: fate, kept, warnings }) in
                 wave.into_iter().zip(fates)
             {
-                let Live { api_version, kind, metadata, .. } = found.live();
+                let Live { kind, metadata, .. } = found.live();
                 if matches!(fate, LeftOverResult::Failed(..))
                     && kept.as_ref().is_none_or(|kept| {
                         kept.reason != KeepReason::ImplausiblePlan
@@ -451,15 +451,7 @@ impl<'a> Pruner<'a> {
                         .state
                         .hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
                 }
-                let Metadata { namespace, name, uid, resource_version, .. } = metadata.clone();
-                let object = ObjectId {
-                    api_version: api_version.into(),
-                    kind: kind.into(),
-                    namespace,
-                    name,
-                    uid,
-                    resource_version,
-                };
+                let object = ObjectId::from(found.live());
                 all.push(LeftOver {
                     cluster: at,
                     object,
@@ -490,23 +482,11 @@ impl<'a> Pruner<'a> {
     async fn announce(&self, at: ClusterIx, wave: &[&Labelled]) {
         let goes =
             |object: &Live<'_>| self.cx.judge(at, None).decide(*object) == DeletionDecision::Delete;
-        let left_over = |live: Live<'_>| {
-            let Metadata { namespace, name, uid, resource_version, .. } = live.metadata.clone();
-            let api_version = live.api_version.into();
-            let kind = live.kind.into();
-            v1::LeftOver {
-                object: Some(v1::ObjectRef {
-                    api_version,
-                    kind,
-                    namespace,
-                    name,
-                    uid,
-                    resource_version,
-                }),
-                component_id: live.component(&self.cx.plan.design.id).0,
-                cluster: self.cx.plan.clusters[at].clone(),
-                ..Default::default()
-            }
+        let left_over = |live: Live<'_>| v1::LeftOver {
+            object: Some(ObjectId::from(live).into()),
+            component_id: live.component(&self.cx.plan.design.id).0,
+            cluster: self.cx.plan.clusters[at].clone(),
+            ..Default::default()
         };
         let objects: Vec<_> =
             wave.iter().map(|object| object.live()).filter(goes).map(left_over).collect();
@@ -624,15 +604,7 @@ impl<'a> Pruner<'a> {
         let Metadata { namespace, name, uid, .. } = metadata;
         let deadline = Instant::now() + self.cx.plan.time_on_cluster();
         let mut removal = Removal {
-            subject: Subject {
-                cluster: &cluster.name,
-                api_version,
-                kind,
-                namespace,
-                name,
-                kind_in_design: false,
-                namespace_in_design: false,
-            },
+            subject: Subject::new(&cluster.name, api_version, kind, namespace, name),
             resource: &found.kind.resource,
             judge: self.cx.judge(at, None),
             purpose: Purpose::Remove,

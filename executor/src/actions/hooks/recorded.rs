@@ -252,19 +252,11 @@ impl HookRunner<'_> {
         stop: &CancellationToken,
         reports: &UnboundedSender<HookReport>,
     ) -> Option<Failure> {
-        let head = &hook.object.head;
-        let object = ObjectId {
-            api_version: head.api_version.clone(),
-            kind: head.kind.clone(),
-            namespace: head.metadata.namespace.clone().unwrap_or_default(),
-            name: head.metadata.name.clone(),
-            ..ObjectId::default()
-        };
         let report = |end| {
             let state = RecordedHook {
                 cluster: self.at,
                 id: id.into(),
-                object: object.clone(),
+                object: ObjectId::from(&hook.object.head),
                 event,
                 end,
             };
