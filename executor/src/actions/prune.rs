@@ -67,13 +67,6 @@ pub(super) struct Pruner<'a> {
     stop: &'a CancellationToken,
 }
 
-/// What has become of one left-over.
-struct LeftOverFate {
-    result: LeftOverResult,
-    kept: Option<KeepDecision>,
-    warnings: Vec<UserMessage>,
-}
-
 impl<'a> Pruner<'a> {
     pub(super) fn new(direct: &'a DirectActions, stop: &'a CancellationToken) -> Self {
         Self { direct, cx: &direct.cx, stop }
@@ -426,7 +419,7 @@ impl<'a> Pruner<'a> {
         objects.retain(|object| {
             self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live())
         });
-        let mut all = Vec::new();
+        let mut all: Vec<LeftOver> = Vec::new();
         let own = rights::of_left_overs(self.cx, at, &objects).await;
         for Wave { objects: wave, .. } in waves(&self.cx.plan.design.id, objects.into_iter(), &own)
         {
@@ -434,9 +427,7 @@ impl<'a> Pruner<'a> {
                 self.announce(at, &wave).boxed().await;
             }
             let fates = self.fates(at, &wave).boxed().await;
-            for (found, LeftOverFate { result: fate, kept, warnings }) in
-                wave.into_iter().zip(fates)
-            {
+            for (found, LeftOver { fate, kept, .. }) in wave.into_iter().zip(&fates) {
                 let Live { kind, metadata, .. } = found.live();
                 if matches!(fate, LeftOverResult::Failed(..))
                     && kept.as_ref().is_none_or(|kept| {
@@ -451,16 +442,8 @@ impl<'a> Pruner<'a> {
                         .state
                         .hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
                 }
-                let object = ObjectId::from(found.live());
-                all.push(LeftOver {
-                    cluster: at,
-                    object,
-                    component: found.live().component(&self.cx.plan.design.id).0,
-                    fate,
-                    kept,
-                    warnings,
-                });
             }
+            all.extend(fates);
         }
         // Without any removal, the order of removal means nothing.
         if all.iter().all(|left_over| {
@@ -505,24 +488,32 @@ impl<'a> Pruner<'a> {
 
     /// Handles objects that may go at the same time, and waits for what has to be gone before the
     /// next ones. All are deleted before that wait, so that their pods shut down together.
-    async fn fates(&self, at: ClusterIx, wave: &[&Labelled]) -> Vec<LeftOverFate> {
+    async fn fates(&self, at: ClusterIx, wave: &[&Labelled]) -> Vec<LeftOver> {
         let mut handled = Vec::new();
         for &found in wave {
             let handle = async move {
-                let (result, kept) = self.fate(at, found).await;
-                LeftOverFate { result, kept, warnings: Vec::new() }
+                let (fate, kept) = self.fate(at, found).await;
+                LeftOver {
+                    cluster: at,
+                    object: found.live().into(),
+                    component: found.live().component(&self.cx.plan.design.id).0,
+                    fate,
+                    kept,
+                    warnings: Vec::new(),
+                }
             };
             handled.push(handle.boxed());
         }
-        let mut fates: Vec<LeftOverFate> = stream::iter(handled).buffered(AT_ONCE).collect().await;
+        let mut fates: Vec<LeftOver> = stream::iter(handled).buffered(AT_ONCE).collect().await;
 
         let mut waits = Vec::new();
-        for (&found, fate) in wave.iter().zip(&mut fates) {
-            if matches!(fate.result, LeftOverResult::Gone(v1::Change::Removed)) {
+        for (&found, left_over) in wave.iter().zip(&mut fates) {
+            if matches!(left_over.fate, LeftOverResult::Gone(v1::Change::Removed)) {
                 let wait = async move {
                     let needs = WorkloadNeeds::OfLeftOver(found);
                     let wait = self.removal_wait(at, found);
-                    fate.warnings
+                    left_over
+                        .warnings
                         .extend(wait.for_owned(&found.metadata.uid, needs).await.map(Into::into));
                 };
                 waits.push(wait.boxed());
