@@ -15,12 +15,12 @@ use std::borrow::Cow;
 use futures::future::join_all;
 use switchyard_proto::v1::{self, Operation};
 use tokio::time::{Duration, Instant};
-use tokio_util::sync::CancellationToken;
 
+pub(super) use self::variants::carry_out;
 use self::{before::StateBeforeCall, judge::Judged};
 use super::{
     AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, UnitSuccess,
-    context::Context, ready_observations::ReadyObservation,
+    context::Context, direct::DirectActions, ready_observations::ReadyObservation,
 };
 use crate::{
     clients::adapter::{AdapterCall, Adapters, Error, oam},
@@ -45,16 +45,9 @@ use crate::{
 const LOOK_SHARE: u32 = 10;
 const LONGEST_LOOK: Duration = Duration::from_secs(10);
 
-/// Carries out the adapter steps of one plan.
-pub(super) struct ByAdapter<'a> {
-    pub(super) cx: &'a Context,
-    pub(super) adapters: &'a Adapters,
-    pub(super) run_id: &'a str,
-}
-
 /// One attempt at a variant of a component.
-#[derive(Clone, Copy)]
 struct AdapterTask<'a> {
+    cx: &'a Context,
     work: &'a plan::AdapterWork,
     order: &'a AttemptRequest,
     /// `host:port` of the adapter.
@@ -62,75 +55,79 @@ struct AdapterTask<'a> {
     removes: bool,
 }
 
-impl ByAdapter<'_> {
-    /// Has the adapter write or remove one variant of a step.
-    async fn call(&self, work: &plan::AdapterWork, order: &AttemptRequest) -> AttemptResult {
-        let adapter = self.adapters.at(&work.host, work.port);
-        let removes = self.cx.plan.operation == Operation::Undeploy;
-        let task = AdapterTask { work, order, address: adapter.address(), removes };
+/// Has the adapter write or remove one variant of a step.
+async fn call(
+    direct: &DirectActions,
+    adapters: &Adapters,
+    work: &plan::AdapterWork,
+    order: &AttemptRequest,
+) -> AttemptResult {
+    let cx = &direct.cx;
+    let adapter = adapters.at(&work.host, work.port);
+    let removes = cx.plan.operation == Operation::Undeploy;
+    let task = &AdapterTask { cx, work, order, address: adapter.address(), removes };
 
-        if let Some(recorded) = self.earlier_call(task) {
-            return self.check_earlier_call(task, recorded).await;
-        }
-
-        let left = order.deadline.saturating_duration_since(Instant::now());
-        let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
-        let mut turn = match adapter.turn(deadline, &order.stop).await {
-            Ok(turn) => turn,
-            Err(error) => return self.attempt(task, judge::not_called(&error), 0, Vec::new()),
-        };
-        let note = turn.note.take();
-
-        // While the turn is held, no other call of this executor comes between the check and the
-        // call.
-        let before = self
-            .look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK))
-            .await;
-        if let Some(judged) = judge::without_call(task, &before) {
-            let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
-            let mut attempt = self.attempt(task, judged, 0, checked);
-            if let Ok(done) = &mut attempt.result {
-                done.shared_with =
-                    before.iter().find_map(|(_, before)| before.shared_with()).map(Into::into);
-            }
-            return attempt;
-        }
-
-        let (idle, called): (Vec<_>, Vec<_>) =
-            before.iter().partition(|(_, before)| before.is_idle(removes));
-        let kubeconfigs =
-            join_all(called.iter().map(|(at, _)| self.cx.sites[*at].for_adapter_call())).await;
-        let declaration = self.declaration(work, deadline).await;
-        let call = AdapterCall {
-            protocol: work.protocol,
-            removes,
-            declaration: &declaration,
-            kubeconfigs: &kubeconfigs,
-            run_id: self.run_id,
-            step_id: &self.cx.plan.steps[order.step].id,
-            deadline,
-            hindrance: &|| self.hindrance(work, &order.stop),
-        };
-
-        let committed = self.cx.recorder.commit(|| checkpoint_call(order, &called)).await;
-        if let Err(failure) = committed {
-            return AttemptResult::ended(Verdict::Refused(failure));
-        }
-
-        let response = turn.call(&call).await;
-        if let Err(error) = &response
-            && !error.may_have_acted()
-        {
-            self.cx.recorder.note(|| Checkpoint::NotCalled(order.step.0));
-            return self.attempt(task, judge::not_called(error), 0, Vec::new());
-        }
-        self.conclude(task, &response, &called, &idle, note).await
+    if let Some(recorded) = task.earlier_call() {
+        return task.check_earlier_call(recorded).await;
     }
 
+    let left = order.deadline.saturating_duration_since(Instant::now());
+    let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
+    let mut turn = match adapter.turn(deadline, &order.stop).await {
+        Ok(turn) => turn,
+        Err(error) => return task.attempt(judge::not_called(&error), 0, Vec::new()),
+    };
+    let note = turn.note.take();
+
+    // While the turn is held, no other call of this executor comes between the check and the
+    // call.
+    let before =
+        task.look_before(&work.clusters, deadline.min(Instant::now() + LONGEST_LOOK)).await;
+    if let Some(judged) = judge::without_call(task, &before) {
+        let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
+        let mut attempt = task.attempt(judged, 0, checked);
+        if let Ok(done) = &mut attempt.result {
+            done.shared_with =
+                before.iter().find_map(|(_, before)| before.shared_with()).map(Into::into);
+        }
+        return attempt;
+    }
+
+    let (idle, called): (Vec<_>, Vec<_>) =
+        before.into_iter().partition(|(_, before)| before.is_idle(removes));
+    let kubeconfigs = join_all(called.iter().map(|(at, _)| cx.sites[*at].for_adapter_call())).await;
+    let declaration = task.declaration(deadline).await;
+    let call = AdapterCall {
+        protocol: work.protocol,
+        removes,
+        declaration: &declaration,
+        kubeconfigs: &kubeconfigs,
+        run_id: &direct.run_id,
+        step_id: &cx.plan.steps[order.step].id,
+        deadline,
+        hindrance: &|| task.hindrance(),
+    };
+
+    let committed = cx.recorder.commit(|| checkpoint_call(order, &called)).await;
+    if let Err(failure) = committed {
+        return AttemptResult::ended(Verdict::Refused(failure));
+    }
+
+    let response = turn.call(&call).await;
+    if let Err(error) = &response
+        && !error.may_have_acted()
+    {
+        cx.recorder.note(|| Checkpoint::NotCalled(order.step.0));
+        return task.attempt(judge::not_called(error), 0, Vec::new());
+    }
+    task.conclude(&response, &called, &idle, note).await
+}
+
+impl AdapterTask<'_> {
     /// Returns the state of the clusters before the last call for this variant, if an earlier owner
     /// of the run has recorded such a call.
-    fn earlier_call(&self, task: AdapterTask<'_>) -> Option<&Vec<checkpoint::BeforeCall>> {
-        let AdapterTask { work, order, .. } = task;
+    fn earlier_call(&self) -> Option<&Vec<checkpoint::BeforeCall>> {
+        let Self { work, order, .. } = self;
         self.cx.earlier.calls.get(&order.step)?.iter().rfind(|call| {
             call.iter()
                 .any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
@@ -139,40 +136,34 @@ impl ByAdapter<'_> {
 
     /// Finds out from the clusters what became of a call that an earlier owner of the run has made.
     /// The adapter may still be at work, so it is not called again.
-    async fn check_earlier_call(
-        &self,
-        task: AdapterTask<'_>,
-        recorded: &[checkpoint::BeforeCall],
-    ) -> AttemptResult {
+    async fn check_earlier_call(&self, recorded: &[checkpoint::BeforeCall]) -> AttemptResult {
         let mut called = Vec::new();
         let mut others = Vec::new();
-        for &at in &task.work.clusters {
+        for &at in &self.work.clusters {
             match recorded.iter().find(|before| before.cluster == u32::from(at.0)) {
                 Some(before) => called.push((at, StateBeforeCall::restored(before))),
                 None => others.push(at),
             }
         }
 
-        let idle = self
-            .look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK))
-            .await;
+        let idle =
+            self.look_before(&others, self.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
         let why = "the executor that called it recorded no answer".into();
-        let response = Err(Error::Lost { address: task.address.into(), why });
-        self.conclude(task, &response, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
+        let response = Err(Error::Lost { address: self.address.into(), why });
+        self.conclude(&response, &called, &idle, None).await
     }
 
     /// Checks the clusters after a call, and returns its result.
     async fn conclude(
         &self,
-        task: AdapterTask<'_>,
         response: &Result<Unmasked, Error>,
-        called: &[&(ClusterIx, StateBeforeCall)],
-        idle: &[&(ClusterIx, StateBeforeCall)],
+        called: &[(ClusterIx, StateBeforeCall)],
+        idle: &[(ClusterIx, StateBeforeCall)],
         note: Option<String>,
     ) -> AttemptResult {
-        let AdapterTask { work, order, removes, .. } = task;
-        let looks = self.look_after(task, response, called).await;
-        let mut judged = judge::judge(task, response, &looks);
+        let Self { work, order, removes, .. } = *self;
+        let looks = self.look_after(response, called).await;
+        let mut judged = judge::judge(self, response, &looks);
         judged.warnings.extend(note.map(Into::into));
 
         let otherwise = if matches!(response, Err(Error::Failed { .. })) {
@@ -183,7 +174,7 @@ impl ByAdapter<'_> {
         let mut checked: Vec<_> =
             looks.iter().map(|look| look.account(removes, otherwise)).collect();
         checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
-        let mut attempt = self.attempt(task, judged, 1, checked);
+        let mut attempt = self.attempt(judged, 1, checked);
 
         if removes
             && attempt.result.is_ok()
@@ -213,7 +204,6 @@ impl ByAdapter<'_> {
 
     fn attempt(
         &self,
-        task: AdapterTask<'_>,
         judged: Judged,
         sent: u32,
         checked: Vec<ClusterCheckResult>,
@@ -221,18 +211,18 @@ impl ByAdapter<'_> {
         let Judged { result, warnings } = judged;
         AttemptResult {
             checked,
-            ..AttemptResult::new(result.map(|change| done(task.work, change)), sent, warnings)
+            ..AttemptResult::new(result.map(|change| done(self.work, change)), sent, warnings)
         }
     }
 
     /// Returns the reason why the adapter must not be called any more: the run was stopped, or
     /// another run may hold one of the clusters by now.
-    fn hindrance(&self, work: &plan::AdapterWork, stop: &CancellationToken) -> Option<String> {
-        if stop.is_cancelled() {
+    fn hindrance(&self) -> Option<String> {
+        if self.order.stop.is_cancelled() {
             return Some("the run was stopped".into());
         }
 
-        let mut clusters = work.clusters.iter().map(|at| self.cx.cluster(*at));
+        let mut clusters = self.work.clusters.iter().map(|at| self.cx.cluster(*at));
         clusters
             .find(|cluster| !cluster.may_be_written())
             .map(|cluster| classify::lock_lost(&cluster.name))
@@ -241,11 +231,8 @@ impl ByAdapter<'_> {
     /// Returns the component as it is sent to the adapter: without a namespace if its kind is
     /// cluster-scoped, as on the direct path. The check before the call has already
     /// discovered the kind.
-    async fn declaration<'a>(
-        &self,
-        work: &'a plan::AdapterWork,
-        deadline: Instant,
-    ) -> Cow<'a, str> {
+    async fn declaration(&self, deadline: Instant) -> Cow<'_, str> {
+        let work = self.work;
         let declaration = Cow::Borrowed(work.declaration.as_str());
         let Some(object) =
             work.object.as_ref().filter(|object| object.head.metadata.namespace.is_some())
@@ -265,78 +252,69 @@ impl ByAdapter<'_> {
 
     /// If the object is a CRD, waits until it is served, because objects of its kind cannot be
     /// written earlier. The check after the call finds out whether the wait has succeeded.
-    async fn await_crd(
-        &self,
-        work: &plan::AdapterWork,
-        stop: &CancellationToken,
-        deadline: Instant,
-    ) {
+    async fn await_crd(&self) {
+        let Self { work, order, .. } = *self;
         let Some(plan::DirectObject { head, manifest, .. }) =
             work.object.as_ref().filter(|object| object.head.is_crd())
         else {
             return;
         };
 
-        let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
+        let stop = &order.stop;
+        let deadline = order.deadline.min(Instant::now() + LONGEST_LOOK);
         let waits = work.clusters.iter().map(|&at| {
             let cluster = self.cx.cluster(at);
             crd::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
         });
         join_all(waits).await;
     }
+}
 
-    /// Waits until the object is ready on a cluster where it was found, as the direct path does.
-    async fn until_ready(&self, checked: &mut ClusterCheckResult, order: &AttemptRequest) {
-        let cluster = self.cx.cluster(checked.cluster);
-        let planned = self.cx.plan.steps[order.step].object_on(checked.cluster);
-        let (Some(object), UnitOutcome::Succeeded) = (planned, checked.outcome) else { return };
-        let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await
-        else {
-            return;
+/// Waits until the object is ready on a cluster where it was found, as the direct path does.
+async fn until_ready(cx: &Context, checked: &mut ClusterCheckResult, order: &AttemptRequest) {
+    let cluster = cx.cluster(checked.cluster);
+    let planned = cx.plan.steps[order.step].object_on(checked.cluster);
+    let (Some(object), UnitOutcome::Succeeded) = (planned, checked.outcome) else { return };
+    let Ok(place) = cluster.locate(&cx.subject(object, cluster), order.deadline).await else {
+        return;
+    };
+
+    let ObjectLocation { subject, resource } = &place;
+    let design_id = &cx.plan.design.id;
+    let changed = (checked.change != Some(v1::Change::Unchanged)).then(Instant::now);
+    let written = AwaitedWrite { is_unchanged: changed.is_none(), ..AwaitedWrite::default() };
+    let is_required = cx.plan.options.require_ready;
+    let secrets = || Secrets::around(&object.manifest, &cx.secrets);
+    let awaited = ReadinessTarget {
+        is_hook: false,
+        is_stop_intended: None,
+        subject: subject.clone(),
+        resource,
+        design_id,
+        written,
+        is_required,
+        extension: None,
+        last_repair: &|| None,
+        report: &|report| order.progress.waiting(Ready::masked(report, &secrets())),
+    };
+
+    let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
+    if report.readiness == v1::Readiness::Ready {
+        let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
+        let observation = ReadyObservation {
+            ready: Instant::now(),
+            settings_changed: None,
+            changed,
+            lacks_probe: restarts::lacks_probe(&declared),
+            is_reported: false,
         };
-
-        let ObjectLocation { subject, resource } = &place;
-        let design_id = &self.cx.plan.design.id;
-        let changed = (checked.change != Some(v1::Change::Unchanged)).then(Instant::now);
-        let written = AwaitedWrite { is_unchanged: changed.is_none(), ..AwaitedWrite::default() };
-        let is_required = self.cx.plan.options.require_ready;
-        let awaited = ReadinessTarget {
-            is_hook: false,
-            is_stop_intended: None,
-            subject: subject.clone(),
-            resource,
-            design_id,
-            written,
-            is_required,
-            extension: None,
-            last_repair: &|| None,
-            report: &|report| order.progress.waiting(Ready::masked(report, &self.secrets(object))),
-        };
-
-        let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
-        if report.readiness == v1::Readiness::Ready {
-            let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
-            let observation = ReadyObservation {
-                ready: Instant::now(),
-                settings_changed: None,
-                changed,
-                lacks_probe: restarts::lacks_probe(&declared),
-                is_reported: false,
-            };
-            self.cx.ready_observations.note((order.step, checked.cluster), observation);
-        }
-        checked.readiness =
-            Some(Ready::with_log(cluster, report, || self.secrets(object), &order.stop).await);
+        cx.ready_observations.note((order.step, checked.cluster), observation);
     }
-
-    /// Returns the values that are masked in messages about the object.
-    fn secrets(&self, object: &plan::DirectObject) -> Secrets {
-        Secrets::around(&object.manifest, &self.cx.secrets)
-    }
+    checked.readiness = Some(Ready::with_log(cluster, report, secrets, &order.stop).await);
 }
 
 /// Returns the checkpoint from which a successor learns that the adapter may have been called.
-fn checkpoint_call(order: &AttemptRequest, called: &[&(ClusterIx, StateBeforeCall)]) -> Checkpoint {
+fn checkpoint_call(order: &AttemptRequest, called: &[(ClusterIx, StateBeforeCall)]) -> Checkpoint {
     let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
     Checkpoint::Call(checkpoint::AdapterCallCheckpoint { step: order.step.0, clusters })
 }

@@ -13,9 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
-    ProgressReporter, Reversal, Update, adapter::ByAdapter, chart::ChartInstaller,
-    delete::UndeployDeletions, deploy::Deploy, direct::DirectActions, ports, prune::Pruner,
-    resumed, rights, task::ObjectTask,
+    ProgressReporter, Reversal, Update, adapter, chart::ChartInstaller, delete::UndeployDeletions,
+    deploy::Deploy, direct::DirectActions, ports, prune::Pruner, resumed, rights, task::ObjectTask,
 };
 use crate::{
     clients::adapter::Adapters,
@@ -120,7 +119,7 @@ impl Execute {
             let clusters = direct.cx.plan.steps[order.step].clusters();
             join_all(clusters.iter().map(|&at| direct.search_before(at, order))).await;
         }
-        ByAdapter { cx: &direct.cx, adapters, run_id: &direct.run_id }.carry_out(order).await
+        adapter::carry_out(direct, adapters, order).await
     }
 }
 

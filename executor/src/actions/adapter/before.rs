@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{AdapterTask, ByAdapter};
+use super::AdapterTask;
 use crate::{
     actions::{ClusterCheckResult, share::record_use},
     kubernetes::{
@@ -147,21 +147,18 @@ impl StateBeforeCall {
     }
 }
 
-impl ByAdapter<'_> {
+impl AdapterTask<'_> {
     /// Checks the state of these clusters before the adapter is called.
     pub(super) async fn look_before(
         &self,
-        task: AdapterTask<'_>,
         clusters: &[ClusterIx],
         deadline: Instant,
     ) -> Vec<(ClusterIx, StateBeforeCall)> {
         let looks = clusters.iter().map(|&at| async move {
-            let before = match &task.work.object {
+            let before = match &self.work.object {
                 None => StateBeforeCall::NoObject,
-                Some(object) if task.removes => {
-                    self.before_removal(at, object, task, deadline).await
-                }
-                Some(object) => self.before_write(at, object, task, deadline).await,
+                Some(object) if self.removes => self.before_removal(at, object, deadline).await,
+                Some(object) => self.before_write(at, object, deadline).await,
             };
             (at, before)
         });
@@ -172,7 +169,6 @@ impl ByAdapter<'_> {
         &self,
         at: ClusterIx,
         object: &plan::DirectObject,
-        task: AdapterTask<'_>,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
@@ -198,7 +194,7 @@ impl ByAdapter<'_> {
             WriteTreatment::Adopt => Some(PreviousOwner::Unowned),
             WriteTreatment::TakeOver(other) => Some(PreviousOwner::From(other.to_owned())),
             WriteTreatment::Share(other) => {
-                return self.shared(at, object, other, task, deadline).await;
+                return self.shared(at, object, other, deadline).await;
             }
             WriteTreatment::RefuseUnlabelled => {
                 return StateBeforeCall::Barred(classify::unowned(&subject));
@@ -214,7 +210,6 @@ impl ByAdapter<'_> {
         at: ClusterIx,
         object: &plan::DirectObject,
         other: &str,
-        task: AdapterTask<'_>,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
@@ -245,7 +240,7 @@ impl ByAdapter<'_> {
                     deadline,
                 };
                 let recorded =
-                    record_use(&records, &metadata, (&self.cx.plan, task.order.step, object), "")
+                    record_use(&records, &metadata, (&self.cx.plan, self.order.step, object), "")
                         .await;
                 recorded.map_or_else(StateBeforeCall::Barred, |_| {
                     StateBeforeCall::Shared(other.to_owned())
@@ -261,13 +256,12 @@ impl ByAdapter<'_> {
         &self,
         at: ClusterIx,
         object: &plan::DirectObject,
-        task: AdapterTask<'_>,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         match cluster.locate(&subject, deadline).await {
-            Ok(place) => self.examine(at, place, object, task, deadline).await,
+            Ok(place) => self.examine(at, place, object, deadline).await,
             Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
             Err(Unseen::NotServed) => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
@@ -280,7 +274,6 @@ impl ByAdapter<'_> {
                             at,
                             ObjectLocation::new(&subject, &api_version, resource),
                             object,
-                            task,
                             deadline,
                         )
                         .await
@@ -299,7 +292,6 @@ impl ByAdapter<'_> {
         at: ClusterIx,
         place: ObjectLocation<'_>,
         object: &plan::DirectObject,
-        task: AdapterTask<'_>,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
@@ -307,14 +299,14 @@ impl ByAdapter<'_> {
         let removal = Removal {
             subject: place.subject,
             resource: &place.resource,
-            judge: self.cx.judge(at, Some(task.order.step)),
+            judge: self.cx.judge(at, Some(self.order.step)),
             purpose: Purpose::Remove,
             manifest: &object.manifest,
             default_objects: &self.cx.default_objects,
-            attempt: task.order.attempt,
+            attempt: self.order.attempt,
             lost_before: false,
             first_seen: &first_seen,
-            stop: &task.order.stop,
+            stop: &self.order.stop,
         };
 
         match remove::examine(cluster, &removal, deadline).await {

@@ -46,7 +46,7 @@ impl Judged {
 
 /// Returns the result of the step if the adapter is not called at all.
 pub(super) fn without_call(
-    task: AdapterTask<'_>,
+    task: &AdapterTask<'_>,
     before: &[(ClusterIx, StateBeforeCall)],
 ) -> Option<Judged> {
     let barred = before.iter().filter_map(|(_, before)| match before {
@@ -80,7 +80,7 @@ pub(super) fn not_called(error: &Error) -> Judged {
 
 /// Returns the verdict on a call that was made.
 pub(super) fn judge(
-    task: AdapterTask<'_>,
+    task: &AdapterTask<'_>,
     response: &Result<Unmasked, Error>,
     looks: &[StateAfterCall],
 ) -> Judged {

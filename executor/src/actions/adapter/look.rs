@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::{
-    AdapterTask, ByAdapter,
+    AdapterTask,
     before::{PreviousOwner, StateBeforeCall},
 };
 use crate::{
@@ -169,7 +169,7 @@ impl StateAfterCall {
     pub(super) async fn taken(
         &self,
         on: &Cluster,
-        before: &[&(ClusterIx, StateBeforeCall)],
+        before: &[(ClusterIx, StateBeforeCall)],
     ) -> Option<String> {
         self.as_declared()?;
         let ObjectPresence::There(there) = &self.seen else { return None };
@@ -204,26 +204,25 @@ fn fields(differs: &[FieldDiff]) -> String {
     text
 }
 
-impl ByAdapter<'_> {
+impl AdapterTask<'_> {
     /// Checks the state of each cluster that the adapter was called for.
     pub(super) async fn look_after(
         &self,
-        task: AdapterTask<'_>,
         response: &Result<Unmasked, Error>,
-        called: &[&(ClusterIx, StateBeforeCall)],
+        called: &[(ClusterIx, StateBeforeCall)],
     ) -> Vec<StateAfterCall> {
-        if !task.removes && response.is_ok() {
-            self.await_crd(task.work, &task.order.stop, task.order.deadline).await;
+        if !self.removes && response.is_ok() {
+            self.await_crd().await;
         }
 
         let looks = called.iter().map(|(at, before)| async move {
             let cluster = self.cx.cluster(*at);
-            let seen = match &task.work.object {
+            let seen = match &self.work.object {
                 None => ObjectPresence::Unknown("the component is not a Kubernetes object".into()),
-                Some(object) if task.removes => {
-                    self.going(cluster, object, task, before, response.is_ok()).await
+                Some(object) if self.removes => {
+                    self.going(cluster, object, before, response.is_ok()).await
                 }
-                Some(object) => self.written(cluster, object, before, task.order.deadline).await,
+                Some(object) => self.written(cluster, object, before).await,
             };
             StateAfterCall { at: *at, cluster: cluster.name.clone(), seen }
         });
@@ -236,13 +235,12 @@ impl ByAdapter<'_> {
         &self,
         cluster: &Cluster,
         object: &plan::DirectObject,
-        task: AdapterTask<'_>,
         before: &StateBeforeCall,
         is_ok: bool,
     ) -> ObjectPresence {
         let subject = self.cx.subject(object, cluster);
         let began = Instant::now();
-        let deadline = task.order.deadline;
+        let deadline = self.order.deadline;
         loop {
             let look = cluster
                 .look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline)
@@ -272,7 +270,7 @@ impl ByAdapter<'_> {
                 Duration::ZERO
             };
             let next = Instant::now() + PAUSE;
-            if next > (began + limit).min(deadline) || task.order.stop.is_cancelled() {
+            if next > (began + limit).min(deadline) || self.order.stop.is_cancelled() {
                 let lingers = is_deleted.then(|| remove::lingering(cluster, &object));
                 return self
                     .there(cluster, &subject, object.metadata, before, Vec::new(), lingers)
@@ -280,7 +278,7 @@ impl ByAdapter<'_> {
             }
 
             if is_deleted {
-                task.order.progress.written();
+                self.order.progress.written();
             }
             sleep_until(next).await;
         }
@@ -292,8 +290,8 @@ impl ByAdapter<'_> {
         cluster: &Cluster,
         object: &plan::DirectObject,
         before: &StateBeforeCall,
-        deadline: Instant,
     ) -> ObjectPresence {
+        let deadline = self.order.deadline;
         let subject = self.cx.subject(object, cluster);
         let live: Value = match cluster.look(&subject, "application/json", deadline).await {
             Ok(ReadResult::There(live)) => live,

@@ -5,86 +5,89 @@ use futures::future::join_all;
 use switchyard_proto::v1::Change;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{ByAdapter, before::StateBeforeCall};
+use super::{before::StateBeforeCall, call, until_ready};
 use crate::{
-    actions::{AttemptRequest, AttemptResult},
-    plan::{self, Work},
+    actions::{AttemptRequest, AttemptResult, direct::DirectActions},
+    clients::adapter::Adapters,
+    plan::{self, Plan, Work},
     policy::responses::classify::Verdict,
 };
 
 /// Pause before a variant is tried again.
 const PAUSE: Duration = Duration::from_millis(500);
 
-impl ByAdapter<'_> {
-    /// Carries a step out on all of its clusters. After a failure, the adapter is not called for
-    /// the clusters of the remaining variants, just as one cluster prevents the call for the other
-    /// clusters of its variant.
-    pub(in crate::actions) async fn carry_out(&self, order: &AttemptRequest) -> AttemptResult {
-        let plan = &self.cx.plan;
-        let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
-        let first = variants.next().expect("the step is that of an adapter");
+/// Carries a step out on all of its clusters. After a failure, the adapter is not called for
+/// the clusters of the remaining variants, just as one cluster prevents the call for the other
+/// clusters of its variant.
+pub(in crate::actions) async fn carry_out(
+    direct: &DirectActions,
+    adapters: &Adapters,
+    order: &AttemptRequest,
+) -> AttemptResult {
+    let cx = &direct.cx;
+    let plan = &cx.plan;
+    let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
+    let first = variants.next().expect("the step is that of an adapter");
 
-        let mut call_order = self.for_one_call(order);
-        let mut attempt = self.call(first, &call_order).await;
-        for work in variants {
-            if attempt.result.is_err() {
-                attempt.checked.extend(
-                    work.clusters.iter().map(|&at| StateBeforeCall::NoObject.account(at, false)),
-                );
-                continue;
-            }
-            call_order = self.for_one_call(order);
-            attempt = followed_by(attempt, self.call_until_final(work, &call_order).await);
+    let mut call_order = for_one_call(plan, order);
+    let mut attempt = call(direct, adapters, first, &call_order).await;
+    for work in variants {
+        if attempt.result.is_err() {
+            attempt.checked.extend(
+                work.clusters.iter().map(|&at| StateBeforeCall::NoObject.account(at, false)),
+            );
+            continue;
         }
+        call_order = for_one_call(plan, order);
+        attempt = followed_by(attempt, call_until_final(direct, adapters, work, &call_order).await);
+    }
 
-        if plan.options.wait_until_ready
-            && !plan.undeploys()
-            && attempt.result.is_ok()
-            && attempt.sent > 0
-        {
-            order.progress.written();
-            join_all(
-                attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &call_order)),
-            )
+    if plan.options.wait_until_ready
+        && !plan.undeploys()
+        && attempt.result.is_ok()
+        && attempt.sent > 0
+    {
+        order.progress.written();
+        join_all(attempt.checked.iter_mut().map(|checked| until_ready(cx, checked, &call_order)))
             .await;
-        }
-        attempt
     }
+    attempt
+}
 
-    /// Returns a copy of the order whose deadline is limited to the time of one call.
-    fn for_one_call(&self, order: &AttemptRequest) -> AttemptRequest {
-        AttemptRequest {
-            deadline: order.deadline.min(Instant::now() + self.cx.plan.time_of_call()),
-            without: order.without.clone(),
-            progress: order.progress.clone(),
-            stop: order.stop.clone(),
-            ..*order
-        }
+/// Returns a copy of the order whose deadline is limited to the time of one call.
+fn for_one_call(plan: &Plan, order: &AttemptRequest) -> AttemptRequest {
+    AttemptRequest {
+        deadline: order.deadline.min(Instant::now() + plan.time_of_call()),
+        without: order.without.clone(),
+        progress: order.progress.clone(),
+        stop: order.stop.clone(),
+        ..*order
     }
+}
 
-    /// Repeats a call that may succeed later. A retry by the schedule would repeat the whole step,
-    /// including the calls that have been made already.
-    async fn call_until_final(
-        &self,
-        work: &plan::AdapterWork,
-        order: &AttemptRequest,
-    ) -> AttemptResult {
-        let began = Instant::now();
-        let mut tries = 0;
-        loop {
-            let attempt = self.call(work, order).await;
-            let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else {
-                return attempt;
-            };
+/// Repeats a call that may succeed later. A retry by the schedule would repeat the whole step,
+/// including the calls that have been made already.
+async fn call_until_final(
+    direct: &DirectActions,
+    adapters: &Adapters,
+    work: &plan::AdapterWork,
+    order: &AttemptRequest,
+) -> AttemptResult {
+    let began = Instant::now();
+    let mut tries = 0;
+    loop {
+        let attempt = call(direct, adapters, work, order).await;
+        let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else {
+            return attempt;
+        };
 
-            tries += 1;
-            let has_time = Instant::now() + PAUSE < order.deadline.min(began + retry_policy.budget);
-            if !has_time
-                || tries >= retry_policy.tries
-                || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none()
-            {
-                return AttemptResult { result: Err(Verdict::Refused(failure.clone())), ..attempt };
-            }
+        tries += 1;
+        let has_time = Instant::now() + PAUSE < order.deadline.min(began + retry_policy.budget);
+        if !has_time
+            || tries >= retry_policy.tries
+            || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none()
+        {
+            return AttemptResult { result: Err(Verdict::Refused(failure.clone())), ..attempt };
         }
     }
 }
