@@ -16,11 +16,11 @@ use futures::future::join_all;
 use switchyard_proto::v1::{self, Operation};
 use tokio::time::{Duration, Instant};
 
+use self::before::StateBeforeCall;
 pub(super) use self::variants::carry_out;
-use self::{before::StateBeforeCall, judge::Judged};
 use super::{
-    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, UnitSuccess,
-    context::Context, direct::DirectActions, ready_observations::ReadyObservation,
+    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, context::Context,
+    direct::DirectActions, ready_observations::ReadyObservation,
 };
 use crate::{
     clients::adapter::{AdapterCall, Adapters, Error, oam},
@@ -75,7 +75,7 @@ async fn call(
     let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
     let mut turn = match adapter.turn(deadline, &order.stop).await {
         Ok(turn) => turn,
-        Err(error) => return task.attempt(judge::not_called(&error), 0, Vec::new()),
+        Err(error) => return judge::not_called(&error),
     };
     let note = turn.note.take();
 
@@ -118,7 +118,7 @@ async fn call(
         && !error.may_have_acted()
     {
         cx.recorder.note(|| Checkpoint::NotCalled(order.step.0));
-        return task.attempt(judge::not_called(error), 0, Vec::new());
+        return judge::not_called(error);
     }
     task.conclude(&response, &called, &idle, note).await
 }
@@ -202,17 +202,17 @@ impl AdapterTask<'_> {
         attempt
     }
 
+    /// Adds the object, the number of calls and the clusters' own results to a verdict.
     fn attempt(
         &self,
-        judged: Judged,
+        mut judged: AttemptResult,
         sent: u32,
         checked: Vec<ClusterCheckResult>,
     ) -> AttemptResult {
-        let Judged { result, warnings } = judged;
-        AttemptResult {
-            checked,
-            ..AttemptResult::new(result.map(|change| done(self.work, change)), sent, warnings)
+        if let Ok(done) = &mut judged.result {
+            done.object = self.work.object.as_ref().map(|object| ObjectId::from(&object.head));
         }
+        AttemptResult { sent, checked, ..judged }
     }
 
     /// Returns the reason why the adapter must not be called any more: the run was stopped, or
@@ -317,9 +317,4 @@ async fn until_ready(cx: &Context, checked: &mut ClusterCheckResult, order: &Att
 fn checkpoint_call(order: &AttemptRequest, called: &[(ClusterIx, StateBeforeCall)]) -> Checkpoint {
     let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
     Checkpoint::Call(checkpoint::AdapterCallCheckpoint { step: order.step.0, clusters })
-}
-
-fn done(work: &plan::AdapterWork, change: v1::Change) -> UnitSuccess {
-    let object = work.object.as_ref().map(|object| ObjectId::from(&object.head));
-    UnitSuccess::new(change, object)
 }

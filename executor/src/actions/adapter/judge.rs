@@ -1,10 +1,11 @@
 //! Derives the verdict on an adapter's work from its response and the state of the clusters. Pure.
 
 use switchyard_proto::v1;
-use switchyard_service::{message, message::UserMessage};
+use switchyard_service::message;
 
 use super::{AdapterTask, before::StateBeforeCall, look::StateAfterCall};
 use crate::{
+    actions::AttemptResult,
     clients::adapter::Error,
     kubernetes::objects::Change,
     mask::Unmasked,
@@ -15,40 +16,11 @@ use crate::{
     },
 };
 
-/// Result of an attempt.
-#[derive(Debug, PartialEq)]
-pub(super) struct Judged {
-    pub(super) result: Result<v1::Change, Verdict>,
-    pub(super) warnings: Vec<UserMessage>,
-}
-
-impl Judged {
-    pub(super) fn done(change: v1::Change) -> Self {
-        Self { result: Ok(change), warnings: Vec::new() }
-    }
-
-    pub(super) fn not(verdict: Verdict) -> Self {
-        Self { result: Err(verdict), warnings: Vec::new() }
-    }
-
-    fn refused(reason: Reason, message: String) -> Self {
-        Self::not(Verdict::Refused(Failure::new(reason, message)))
-    }
-
-    fn unknown(reason: Reason, message: String) -> Self {
-        Self::not(Verdict::Unknown(Failure::new(reason, message)))
-    }
-
-    fn with_warning(self, warning: String) -> Self {
-        Self { warnings: vec![warning.into()], ..self }
-    }
-}
-
 /// Returns the result of the step if the adapter is not called at all.
 pub(super) fn without_call(
     task: &AdapterTask<'_>,
     before: &[(ClusterIx, StateBeforeCall)],
-) -> Option<Judged> {
+) -> Option<AttemptResult> {
     let barred = before.iter().filter_map(|(_, before)| match before {
         StateBeforeCall::Barred(verdict) => Some(verdict),
         StateBeforeCall::Kept(_, verdict) => verdict.as_ref(),
@@ -64,18 +36,18 @@ pub(super) fn without_call(
         let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
         let stays = before.iter().any(|(_, before)| before.is_idle(false));
         let change = if stays { Change::Unchanged } else { Change::Absent };
-        return nothing_to_do.then(|| Judged::done(change.into()));
+        return nothing_to_do.then(|| AttemptResult::of_change(change.into()));
     };
 
     let causes = barred.map(|verdict| verdict.failure().message.clone());
     let why = causes.reduce(|all, cause| message!("{}; {}", all, cause)).unwrap_or_default();
     let message = message!("the adapter at {} was not called: {}", task.address, why);
-    Some(Judged::not(lead.clone().with_message(message)))
+    Some(AttemptResult::ended(lead.clone().with_message(message)))
 }
 
 /// Returns the verdict on a call that was not made, or that the adapter did not act on.
-pub(super) fn not_called(error: &Error) -> Judged {
-    Judged::not(classify::adapter_did_nothing(error))
+pub(super) fn not_called(error: &Error) -> AttemptResult {
+    AttemptResult::ended(classify::adapter_did_nothing(error))
 }
 
 /// Returns the verdict on a call that was made.
@@ -83,7 +55,7 @@ pub(super) fn judge(
     task: &AdapterTask<'_>,
     response: &Result<Unmasked, Error>,
     looks: &[StateAfterCall],
-) -> Judged {
+) -> AttemptResult {
     if task.removes {
         removed(task.address, response, looks)
     } else {
@@ -91,10 +63,14 @@ pub(super) fn judge(
     }
 }
 
-fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
+fn removed(
+    address: &str,
+    response: &Result<Unmasked, Error>,
+    looks: &[StateAfterCall],
+) -> AttemptResult {
     match response {
         Ok(_) if looks.iter().all(StateAfterCall::is_absent) => {
-            Judged::done(Change::Removed.into())
+            AttemptResult::of_change(Change::Removed.into())
         }
         Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => {
             acknowledged(address, looks)
@@ -104,52 +80,57 @@ fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
                 "the adapter at {address} reported that it removed the component, but {}",
                 state(looks)
             );
-            Judged::refused(Reason::AdapterFailed, text)
+            AttemptResult::ended(Verdict::Refused(Failure::new(Reason::AdapterFailed, text)))
         }
         // The object is gone, whatever the adapter answered.
         Err(error) if looks.iter().all(StateAfterCall::is_absent) => {
-            Judged::done(Change::Removed.into()).with_warning(with_state(error, looks))
+            AttemptResult::of_change(Change::Removed.into()).with_warning(with_state(error, looks))
         }
         Err(error) => not_done(error, looks),
     }
 }
 
 /// Returns the verdict on a call without an OK, if the state of the clusters does not decide.
-fn not_done(error: &Error, looks: &[StateAfterCall]) -> Judged {
-    Judged::not(classify::adapter_did_not_finish(error, with_state(error, looks)))
+fn not_done(error: &Error, looks: &[StateAfterCall]) -> AttemptResult {
+    AttemptResult::ended(classify::adapter_did_not_finish(error, with_state(error, looks)))
 }
 
-fn written(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
+fn written(
+    address: &str,
+    response: &Result<Unmasked, Error>,
+    looks: &[StateAfterCall],
+) -> AttemptResult {
     let changes: Option<Vec<_>> = looks.iter().map(StateAfterCall::as_declared).collect();
     match (response, changes) {
-        (Ok(_), Some(changes)) => Judged::done(overall(&changes).into()),
+        (Ok(_), Some(changes)) => AttemptResult::of_change(overall(&changes).into()),
         (Ok(_), None)
             if looks.iter().all(|look| look.is_unknown() || look.as_declared().is_some()) =>
         {
             acknowledged(address, looks)
         }
-        (Ok(_), None) => Judged::unknown(
-            Reason::AdapterFailed,
-            format!("the adapter at {address} answered OK, but {}", state(looks)),
-        ),
+        (Ok(_), None) => {
+            let text = format!("the adapter at {address} answered OK, but {}", state(looks));
+            AttemptResult::ended(Verdict::Unknown(Failure::new(Reason::AdapterFailed, text)))
+        }
         // Without a response, only an object that has changed since the check before the call shows
         // that the adapter has done its work.
         (Err(error @ (Error::Lost { .. } | Error::Late { .. })), Some(changes))
             if !changes.contains(&Change::Unchanged) =>
         {
-            Judged::done(overall(&changes).into()).with_warning(with_state(error, looks))
+            AttemptResult::of_change(overall(&changes).into())
+                .with_warning(with_state(error, looks))
         }
         (Err(error), _) => not_done(error, looks),
     }
 }
 
 /// Returns the result for an OK that could not be checked on every cluster.
-fn acknowledged(address: &str, looks: &[StateAfterCall]) -> Judged {
+fn acknowledged(address: &str, looks: &[StateAfterCall]) -> AttemptResult {
     let warning = format!(
         "the adapter at {address} answered OK, which could not be checked on every cluster: {}",
         state(looks)
     );
-    Judged::done(v1::Change::Acknowledged).with_warning(warning)
+    AttemptResult::of_change(v1::Change::Acknowledged).with_warning(warning)
 }
 
 /// Combines the changes on all clusters.

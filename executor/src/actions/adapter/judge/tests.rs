@@ -50,14 +50,14 @@ fn on_write(
     response: Result<Unmasked, Error>,
     seen: Vec<ObjectPresence>,
 ) -> Result<v1::Change, Verdict> {
-    written("mesh:1", &response, &looks(seen)).result
+    written("mesh:1", &response, &looks(seen)).result.map(|done| done.change)
 }
 
 fn on_removal(
     response: Result<Unmasked, Error>,
     seen: Vec<ObjectPresence>,
 ) -> Result<v1::Change, Verdict> {
-    removed("mesh:1", &response, &looks(seen)).result
+    removed("mesh:1", &response, &looks(seen)).result.map(|done| done.change)
 }
 
 fn failed() -> Result<Unmasked, Error> {
@@ -159,6 +159,6 @@ fn removal_that_left_something_failed_whatever_was_said() {
 fn failed_removal_of_what_is_proven_gone_is_removed_with_the_adapters_words() {
     let judged =
         removed("mesh:1", &failed(), &looks(vec![ObjectPresence::Absent, ObjectPresence::Absent]));
-    assert_eq!(judged.result, Ok(v1::Change::Removed));
+    assert_eq!(judged.result.map(|done| done.change), Ok(v1::Change::Removed));
     assert!(judged.warnings[0].contains("no reason"), "{:?}", judged.warnings);
 }
