@@ -13,9 +13,11 @@ use super::{context::Context, diff::describe_owner, inventory::Inventory};
 use crate::{
     kubernetes::client::read_error::ReadError,
     kubernetes::{
-        client::discovery::{self, Absence, Resource},
+        client::discovery::{Absence, Resource},
         objects::{
+            Cluster,
             listing::{self, Kind},
+            look::{ObjectLocation, Unseen},
             object::{self, ReadResult},
         },
     },
@@ -179,11 +181,11 @@ impl<'a> LiveStateReader<'a> {
     ) -> Result<Option<Value>, Verdict> {
         let cluster = self.cx.cluster(unit.1);
         let subject = self.cx.subject(self.planned(unit), cluster);
-        let Some((api_version, resource)) = self.served(&subject, unit.1).await? else {
+        let Some((api_version, resource)) = served(cluster, &subject, self.deadline).await? else {
             return Ok(None);
         };
-        let namespace = if resource.namespaced { subject.namespace } else { "" };
-        let subject = Subject { api_version: &api_version, namespace, ..subject };
+        let ObjectLocation { subject, resource } =
+            ObjectLocation::new(&subject, &api_version, resource);
 
         if let Some(others) = others.filter(|others| others.count > 1) {
             let kind = Kind {
@@ -191,7 +193,7 @@ impl<'a> LiveStateReader<'a> {
                 kind: subject.kind.into(),
                 resource: resource.clone(),
             };
-            let list = || listing::names(cluster, &kind, namespace, self.deadline);
+            let list = || listing::names(cluster, &kind, subject.namespace, self.deadline);
             let existing = others.existing.get_or_init(list).await;
             if existing.as_ref().is_some_and(|names| !names.contains(subject.name)) {
                 return Ok(None);
@@ -204,29 +206,24 @@ impl<'a> LiveStateReader<'a> {
             ReadResult::NotThere => Ok(None),
         }
     }
+}
 
-    /// Returns the version in which a cluster serves the kind of an object; `None` if it serves
-    /// none, so that no such object exists. The plan may bring the version that it names.
-    async fn served(
-        self,
-        subject: &Subject<'_>,
-        at: ClusterIx,
-    ) -> Result<Option<(String, Resource)>, Verdict> {
-        let cluster = self.cx.cluster(at);
-        let Subject { api_version, kind, .. } = *subject;
-        match cluster.find(api_version, kind, Instant::now(), self.deadline).await {
-            Ok(resource) => Ok(Some((api_version.to_owned(), resource))),
-            Err(discovery::Error::Unknown { .. }) => {
-                match cluster.absence(api_version, kind, self.deadline).await {
-                    Ok(Absence::Proven) => Ok(None),
-                    Ok(Absence::Elsewhere(version, resource)) => Ok(Some((version, resource))),
-                    Err(why) => Err(classify::discovery_failed(subject, &why.to_string())),
-                }
-            }
-            Err(discovery::Error::NoVersion) => Err(classify::no_version(subject)),
-            Err(discovery::Error::Failed(why)) => {
-                Err(classify::discovery_failed(subject, &why.to_string()))
-            }
-        }
+/// Returns the version in which a cluster serves the kind of an object; `None` if it serves none,
+/// so that no such object exists. The plan may bring the version that it names.
+pub(super) async fn served(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    deadline: Instant,
+) -> Result<Option<(String, Resource)>, Verdict> {
+    match cluster.locate(subject, deadline).await {
+        Ok(place) => return Ok(Some((subject.api_version.to_owned(), place.resource))),
+        Err(Unseen::Unreadable(verdict)) => return Err(verdict),
+        Err(Unseen::NotServed) => {}
+    }
+
+    match cluster.absence(subject.api_version, subject.kind, deadline).await {
+        Ok(Absence::Proven) => Ok(None),
+        Ok(Absence::Elsewhere(version, resource)) => Ok(Some((version, resource))),
+        Err(why) => Err(classify::discovery_failed(subject, &why.to_string())),
     }
 }

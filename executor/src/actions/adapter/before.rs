@@ -9,16 +9,13 @@ use tokio::time::Instant;
 
 use super::AdapterTask;
 use crate::{
-    actions::{ClusterCheckResult, share::record_use},
-    kubernetes::{
-        client::discovery::Absence,
-        objects::{
-            Change, Cluster,
-            look::{ObjectLocation, Unseen},
-            metadata::MetadataPatcher,
-            object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
-            remove::{self, Removable, Removal, Removed},
-        },
+    actions::{ClusterCheckResult, live_state::served, share::record_use},
+    kubernetes::objects::{
+        Change, Cluster,
+        look::{ObjectLocation, Unseen},
+        metadata::MetadataPatcher,
+        object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
+        remove::{self, Removable, Removal, Removed},
     },
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
@@ -260,41 +257,16 @@ impl AdapterTask<'_> {
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
-        match cluster.locate(&subject, deadline).await {
-            Ok(place) => self.examine(at, place, object, deadline).await,
-            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
-            Err(Unseen::NotServed) => {
-                match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                    // If the design contains the CRD of the kind and the kind is not served, there
-                    // is no object. Any other kind may be known to the adapter alone.
-                    Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
-                    Ok(Absence::Proven) => StateBeforeCall::NoObject,
-                    Ok(Absence::Elsewhere(api_version, resource)) => {
-                        self.examine(
-                            at,
-                            ObjectLocation::new(&subject, &api_version, resource),
-                            object,
-                            deadline,
-                        )
-                        .await
-                    }
-                    Err(why) => StateBeforeCall::Barred(classify::discovery_failed(
-                        &subject,
-                        &why.to_string(),
-                    )),
-                }
-            }
-        }
-    }
+        let (api_version, resource) = match served(cluster, &subject, deadline).await {
+            Ok(Some(found)) => found,
+            // If the design contains the CRD of the kind and the kind is not served, there is no
+            // object. Any other kind may be known to the adapter alone.
+            Ok(None) if object.kind_by.is_some() => return StateBeforeCall::Absent,
+            Ok(None) => return StateBeforeCall::NoObject,
+            Err(verdict) => return StateBeforeCall::Barred(verdict),
+        };
 
-    async fn examine(
-        &self,
-        at: ClusterIx,
-        place: ObjectLocation<'_>,
-        object: &plan::DirectObject,
-        deadline: Instant,
-    ) -> StateBeforeCall {
-        let cluster = self.cx.cluster(at);
+        let place = ObjectLocation::new(&subject, &api_version, resource);
         let first_seen = OnceLock::new();
         let removal = Removal {
             subject: place.subject,
