@@ -30,7 +30,7 @@ use crate::{
     kubernetes::{
         client::discovery::{self, Absence, Resource},
         locks::DesignHistory,
-        objects::readiness,
+        objects::{look::ObjectLocation, readiness},
     },
     plan::{
         self, ManifestHead, Work,
@@ -39,7 +39,7 @@ use crate::{
     },
     policy::{
         fields::Policy,
-        responses::classify::{self, Subject, Verdict},
+        responses::classify::{self, Verdict},
         resume::{Recorder, ResumeState},
     },
 };
@@ -156,26 +156,19 @@ impl DirectActions {
             return as_deployed(&cx.plan);
         }
         let cluster = self.cx.cluster(at);
-        let mut subject = cx.subject(object, cluster);
-        let other_version = OnceCell::new();
+        let subject = cx.subject(object, cluster);
         // Cached discovery is enough if it has the kind. Otherwise the cluster is asked again.
         let found = match cluster
             .find(subject.api_version, subject.kind, Instant::now(), order.response_deadline)
             .await
         {
-            Ok(resource) => Ok(Some(resource)),
-            Err(error) => {
-                Box::pin(self.without_resource(error, (object, at), order)).await.map(|served| {
-                    let (version, resource) = served?;
-                    other_version.set(version).ok();
-                    Some(resource)
-                })
-            }
+            Ok(resource) => Ok(Some((subject.api_version.to_owned(), resource))),
+            Err(error) => Box::pin(self.without_resource(error, (object, at), order)).await,
         };
-        subject.api_version = other_version.get().map_or(subject.api_version, String::as_str);
         let mut attempt = match found {
-            Ok(Some(resource)) => {
-                self.act(self.task((object, at), order, subject, resource), act).await
+            Ok(Some((api_version, resource))) => {
+                let place = ObjectLocation::new(&subject, &api_version, resource);
+                self.act(self.task((object, at), order, place), act).await
             }
             Ok(None) => AttemptResult::done(absent(&subject), 0),
             Err(verdict) => AttemptResult::ended(verdict),
@@ -202,8 +195,7 @@ impl DirectActions {
         &'a self,
         (object, at): (&'a plan::DirectObject, ClusterIx),
         order: &'a AttemptRequest,
-        subject: Subject<'a>,
-        resource: Resource,
+        ObjectLocation { subject, resource }: ObjectLocation<'a>,
     ) -> ObjectTask<'a> {
         let cx = &self.cx;
         ObjectTask {
@@ -214,10 +206,7 @@ impl DirectActions {
             at,
             object,
             order,
-            subject: Subject {
-                namespace: if resource.namespaced { subject.namespace } else { "" },
-                ..subject
-            },
+            subject,
             resource,
             policy: if cx.is_of_an_adapter(order) {
                 Policy::default()
