@@ -107,6 +107,7 @@ pub(crate) struct ChartInstaller {
 /// Work on one chart on one cluster.
 #[derive(Clone, Copy)]
 struct ChartTask<'a> {
+    installer: &'a ChartInstaller,
     key: &'a ChartKey,
     cluster: &'a Cluster,
     kubeconfig: &'a str,
@@ -288,11 +289,9 @@ impl ChartInstaller {
         join_all(keys.iter().map(|key| async {
             let cell = once(&self.results, key);
             let work = self.manner.work;
-            cell.get_or_init(|| {
-                self.work_on(key, stop, work, async |task| self.install(task).await)
-            })
-            .await
-            .clone()
+            cell.get_or_init(|| self.work_on(key, stop, work, async |task| task.install().await))
+                .await
+                .clone()
         }))
         .await
     }
@@ -313,11 +312,8 @@ impl ChartInstaller {
             let others = self.without(key, progress.step);
             let removes = self.plan.options.remove_dependencies && others.is_empty();
             let work = if removes { self.manner.work } else { ChartWorkMode::Look };
-            let leave_or_remove = || {
-                self.work_on(key, &stop, work, async |task| {
-                    self.leave_or_remove(task, &others).await
-                })
-            };
+            let leave_or_remove =
+                || self.work_on(key, &stop, work, async |task| task.leave_or_remove(&others).await);
             match self.plan.options.remove_dependencies {
                 true => leave_or_remove().await,
                 // The result is the same for all units.
@@ -424,6 +420,7 @@ impl ChartInstaller {
         let waited = asked.elapsed();
         let bounds = Bounds { deadline: Instant::now() + budget, stop };
         let task = ChartTask {
+            installer: self,
             key,
             cluster,
             kubeconfig: &kubeconfig,

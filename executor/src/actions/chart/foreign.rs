@@ -13,10 +13,7 @@ use switchyard_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    ChartInstaller, ChartTask, Failed, fetch::Fetched, manifest::ReleaseObject,
-    release::ListedRelease,
-};
+use super::{ChartTask, Failed, fetch::Fetched, manifest::ReleaseObject, release::ListedRelease};
 use crate::{
     kubernetes::objects::{
         contents::{self, ContentDeletionRules},
@@ -34,41 +31,37 @@ use crate::{
     wire::Metadata,
 };
 
-impl ChartInstaller {
+impl ChartTask<'_> {
     /// Does the `work` of helm, and records the loss of the `data` that it deletes.
     pub(super) async fn deleting_data<T>(
         &self,
-        task: &ChartTask<'_>,
         data: &[ObjectRef],
         work: impl Future<Output = Result<T, Failed>>,
     ) -> Result<T, Failed> {
-        self.state.may_delete_data(task.key.cluster, data, None);
+        self.installer.state.may_delete_data(self.key.cluster, data, None);
         let done = work.await?;
-        self.state.deletes_data(task.key.cluster, data);
+        self.installer.state.deletes_data(self.key.cluster, data);
         Ok(done)
     }
 
     /// Refuses to remove a release if data or objects of others would be lost.
     pub(super) async fn may_be_removed(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
     ) -> Result<Vec<ObjectRef>, Failed> {
-        let objects = self.objects(task, release).await?;
-        let what = format!("{} is kept", task.place(release));
-        self.check_removal(task, release, objects.iter().filter(|object| !object.is_kept), &what)
-            .await
+        let objects = self.objects(release).await?;
+        let what = format!("{} is kept", self.place(release));
+        self.check_removal(release, objects.iter().filter(|object| !object.is_kept), &what).await
     }
 
     /// Refuses an upgrade if data or objects of others would be lost with the objects that the new
     /// version or values leave out: helm would remove these.
     pub(super) async fn may_be_upgraded(
         &self,
-        task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
     ) -> Result<Vec<ObjectRef>, Failed> {
-        let objects = self.objects(task, release).await?;
+        let objects = self.objects(release).await?;
         let holds = |object: &&ReleaseObject| {
             !object.is_kept && (object.is_crd() || object.is_namespace() || object.may_take_data())
         };
@@ -76,32 +69,30 @@ impl ChartInstaller {
             return Ok(Vec::new());
         }
         let named = |object: &ReleaseObject| (object.kind.clone(), object.name.clone());
-        let stays: BTreeSet<_> =
-            self.rendered(task, chart, release).await?.iter().map(named).collect();
+        let stays: BTreeSet<_> = self.rendered(chart, release).await?.iter().map(named).collect();
         let goes =
             objects.iter().filter(|object| !object.is_kept && !stays.contains(&named(object)));
         let what = match release.version_of(&chart.about.name) == Some(&chart.about.version) {
-            true => format!("{} is not upgraded", task.place(release)),
+            true => format!("{} is not upgraded", self.place(release)),
             false => {
-                format!("{} is not changed to version {}", task.place(release), chart.about.version)
+                format!("{} is not changed to version {}", self.place(release), chart.about.version)
             }
         };
-        self.check_removal(task, release, goes, &what).await
+        self.check_removal(release, goes, &what).await
     }
 
     /// Checks the `objects` that helm would remove. `what` begins the message of a refusal.
     async fn check_removal<'a>(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
         objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
         what: &str,
     ) -> Result<Vec<ObjectRef>, Failed> {
-        let mut data = self.hold_nothing_of_others(task, release, objects.clone(), what).await?;
+        let mut data = self.hold_nothing_of_others(release, objects.clone(), what).await?;
 
         let with_data: Vec<_> = objects.filter(|object| object.may_take_data()).collect();
         for object in with_data {
-            let checked = self.check_data(task, release, object).await;
+            let checked = self.check_data(release, object).await;
             data.extend(checked.map_err(|failure| Failure {
                 message: message!("{what}: {}", failure.message).map(failure::capped),
                 ..failure
@@ -112,12 +103,11 @@ impl ChartInstaller {
 
     async fn check_data(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
         ReleaseObject { api_version, kind, namespace, name, .. }: &ReleaseObject,
     ) -> Result<Vec<ObjectRef>, Failure> {
-        let cluster = task.cluster;
-        let deadline = task.bounds.deadline;
+        let cluster = self.cluster;
+        let deadline = self.bounds.deadline;
         let namespace = if namespace.is_empty() { &release.namespace } else { namespace };
         let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
         let place = match cluster.locate(&subject, deadline).await {
@@ -129,10 +119,10 @@ impl ChartInstaller {
         let removal = Removal {
             subject: place.subject.clone(),
             resource: &place.resource,
-            judge: DeletionJudge { state: &self.state, at: task.key.cluster, step: None },
+            judge: DeletionJudge { state: &self.installer.state, at: self.key.cluster, step: None },
             purpose: Purpose::Uninstall,
             manifest: b"{}",
-            default_objects: &self.default_objects,
+            default_objects: &self.installer.default_objects,
             attempt: 1,
             lost_before: false,
             first_seen: &OnceLock::new(),
@@ -152,15 +142,15 @@ impl ChartInstaller {
     /// hold objects of others.
     async fn hold_nothing_of_others<'a>(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
         objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
         what: &str,
     ) -> Result<Vec<ObjectRef>, Failed> {
-        let cluster = task.cluster;
-        let deadline = task.bounds.deadline;
-        let judge = DeletionJudge { state: &self.state, at: task.key.cluster, step: None };
-        let deletes_foreign = self.plan.options.delete_foreign;
+        let cluster = self.cluster;
+        let deadline = self.bounds.deadline;
+        let judge =
+            DeletionJudge { state: &self.installer.state, at: self.key.cluster, step: None };
+        let deletes_foreign = self.installer.plan.options.delete_foreign;
         let deleted_data = Mutex::new(Vec::new());
         let judge = |object: Live<'_>| {
             if object.holds_data() {
@@ -175,7 +165,7 @@ impl ChartInstaller {
                 false => judge.content(object, deletes_foreign),
             }
         };
-        let deletes_crd = &|name: &str| self.state.deletes_crd(task.key.cluster, name);
+        let deletes_crd = &|name: &str| self.installer.state.deletes_crd(self.key.cluster, name);
         let own = ContentDeletionRules { judge: &judge, deletes_foreign, deletes_crd };
         let names: Vec<_> =
             objects.clone().filter(|o| o.is_crd()).map(|object| object.name.as_str()).collect();
@@ -189,7 +179,7 @@ impl ChartInstaller {
                     cluster,
                     &namespace.name,
                     &own,
-                    &self.default_objects,
+                    &self.installer.default_objects,
                     deadline,
                 )
                 .await,

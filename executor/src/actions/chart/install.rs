@@ -13,7 +13,7 @@ use switchyard_service::{
 };
 
 use super::{
-    ChartInstaller, ChartResult, ChartTask, Failed,
+    ChartResult, ChartTask, Failed,
     fetch::Fetched,
     identity::version,
     release::{ListedRelease, Put, ReleaseFilter},
@@ -21,22 +21,22 @@ use super::{
 };
 use crate::policy::responses::failure::{Failure, Reason};
 
-impl ChartInstaller {
+impl ChartTask<'_> {
     /// Installs the chart, unless it is installed already.
-    pub(super) async fn install(&self, task: &ChartTask<'_>) -> Result<ChartResult, Failed> {
-        let values = self.wanted(task.key)?;
-        let task = &ChartTask { values: values.as_ref(), ..*task };
+    pub(super) async fn install(&self) -> Result<ChartResult, Failed> {
+        let values = self.wanted()?;
+        let task = &ChartTask { values: values.as_ref(), ..*self };
         let namespace = &task.key.namespace;
-        if !self.plan.options.upgrade_dependencies {
+        if !self.installer.plan.options.upgrade_dependencies {
             // The chart's label identifies the release without fetching the chart.
-            let ours = self.releases(task, ReleaseFilter::OfChart).await?;
+            let ours = task.releases(ReleaseFilter::OfChart).await?;
             let there = ours.into_iter().find(|release| {
                 release.namespace == *namespace
                     && release.is_deployed()
                     && release.version_of(&release.name).is_some()
             });
             if let Some(release) = there {
-                let note = if self.has_other_values(task, &release).await? {
+                let note = if task.has_other_values(&release).await? {
                     message!(
                         "installed already, with other values; add {} to change them",
                         UPGRADE_DEPENDENCIES
@@ -47,14 +47,14 @@ impl ChartInstaller {
                 return Ok(unchanged(&release, note));
             }
         }
-        let chart = self.fetch(task.key, task.bounds).await?;
+        let chart = self.installer.fetch(task.key, task.bounds).await?;
         let name = chart.about.name.as_str();
-        let releases = self.releases(task, ReleaseFilter::Anybodys).await?;
+        let releases = task.releases(ReleaseFilter::Anybodys).await?;
         let under_its_name =
             releases.iter().find(|release| release.name == name && release.namespace == *namespace);
         if let Some(release) = under_its_name {
-            return self
-                .over(task, &chart, release)
+            return task
+                .over(&chart, release)
                 .await
                 .map_err(|failed| Failed { release: name.into(), ..failed });
         }
@@ -62,25 +62,18 @@ impl ChartInstaller {
             .iter()
             .filter(|release| release.is_deployed() && release.version_of(name).is_some())
         {
-            if release.namespace == *namespace
-                || self.is_for_the_cluster(task, &chart, release).await?
-            {
-                return self.left(task, release, self.elsewhere(task, release)).await;
+            if release.namespace == *namespace || task.is_for_the_cluster(&chart, release).await? {
+                return task.left(release, task.elsewhere(release)).await;
             }
         }
-        self.put(task, &chart, Put::Install).await
+        task.put(&chart, Put::Install).await
     }
 
     /// Handles a release that already has the chart's name.
-    async fn over(
-        &self,
-        task: &ChartTask<'_>,
-        chart: &Fetched,
-        release: &ListedRelease,
-    ) -> Result<ChartResult, Failed> {
-        let upgrades = self.plan.options.upgrade_dependencies;
+    async fn over(&self, chart: &Fetched, release: &ListedRelease) -> Result<ChartResult, Failed> {
+        let upgrades = self.installer.plan.options.upgrade_dependencies;
         let name = chart.about.name.as_str();
-        let place = task.place(release);
+        let place = self.place(release);
         let conflict = |text| Err(Failure::new(Reason::ChartConflict, text).into());
         let Some(there) = release.version_of(name) else {
             let wanted = format!("{name}-{}", chart.about.version);
@@ -91,46 +84,41 @@ impl ChartInstaller {
         };
         match release.status.as_str() {
             "deployed" if upgrades => {
-                let recorded = self.recorded(task, release).await?;
-                self.upgrade(
-                    &ChartTask { recorded: Some(&recorded), ..*task },
-                    chart,
-                    release,
-                    there,
-                )
-                .await
+                let recorded = self.recorded_values(release).await?;
+                let task = &ChartTask { recorded: Some(&recorded), ..*self };
+                task.upgrade(chart, release, there).await
             }
             "deployed" => {
-                self.left(task, release, format!("installed already, from {}", release.chart)).await
+                self.left(release, format!("installed already, from {}", release.chart)).await
             }
-            "failed" if !self.is_ours(task, release).await? => conflict(format!(
+            "failed" if !self.is_ours(release).await? => conflict(format!(
                 "{place} has failed and was not installed by Switchyard, so it is left as it is; \
                  repair it, or remove it with `helm uninstall {name} --namespace {}`, and deploy \
                  again",
                 release.namespace
             )),
             "failed" => {
-                let recorded = self.recorded(task, release).await?;
-                let task = &ChartTask { recorded: Some(&recorded), ..*task };
-                let history = self.history(task, release).await?;
+                let recorded = self.recorded_values(release).await?;
+                let task = &ChartTask { recorded: Some(&recorded), ..*self };
+                let history = task.history(release).await?;
                 let worked_once = history.iter().any(|revision| revision.worked());
                 match history.last() {
                     Some(last) if worked_once && !upgrades => {
-                        let why = self.secrets(task).render(&last.description);
+                        let why = task.secrets().render(&last.description);
                         let text = message!(
                             "the last upgrade of {place} failed: {why}; add {} to try it again",
                             UPGRADE_DEPENDENCIES
                         );
                         Err(Failure::new(Reason::ChartFailed, text).into())
                     }
-                    Some(_) if worked_once => self.upgrade(task, chart, release, there).await,
-                    _ => self.put(task, chart, Put::InstallAnew).await,
+                    Some(_) if worked_once => task.upgrade(chart, release, there).await,
+                    _ => task.put(chart, Put::InstallAnew).await,
                 }
             }
             // Only its history is left.
-            "uninstalled" => self.put(task, chart, Put::InstallAnew).await,
+            "uninstalled" => self.put(chart, Put::InstallAnew).await,
             status if status.starts_with("pending") || status == "uninstalling" => {
-                let history = self.history(task, release).await?;
+                let history = self.history(release).await?;
                 // A release that once worked should be rolled back, not removed.
                 let how = if history.iter().any(|revision| revision.worked()) {
                     "rollback"
@@ -155,7 +143,6 @@ impl ChartInstaller {
     /// only downgraded if the registry names the version beside the chart's URL.
     async fn upgrade(
         &self,
-        task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
         there: &str,
@@ -167,18 +154,15 @@ impl ChartInstaller {
             _ => Ordering::Greater,
         };
         let defaults = ReleaseValues::defaults();
-        let values = if self.has_lost_its_values(task, release).await? {
-            Some(&defaults)
-        } else {
-            task.values
-        };
-        let task = &ChartTask { values, ..*task };
+        let values =
+            if self.has_lost_its_values(release).await? { Some(&defaults) } else { self.values };
+        let task = &ChartTask { values, ..*self };
         let has_values =
             values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
         if release.is_deployed() && there == wanted && has_values {
             return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
         }
-        if !self.is_ours(task, release).await? {
+        if !task.is_ours(release).await? {
             let to = if there == wanted { "the registry's values" } else { wanted };
             let note = format!(
                 "installed already, from {}, but not by Switchyard: it is left as it is and not \
@@ -195,34 +179,29 @@ impl ChartInstaller {
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
-        let data = self.may_be_upgraded(task, chart, release).await?;
+        let data = task.may_be_upgraded(chart, release).await?;
         let put = match order {
             Ordering::Less => Put::Downgrade,
             _ if there == wanted && !has_values => Put::Values,
             _ => Put::Upgrade,
         };
-        self.deleting_data(task, &data, self.put(task, chart, put)).await
+        task.deleting_data(&data, task.put(chart, put)).await
     }
 
     /// Returns the result for a release that is left as it is, whatever its values are.
-    async fn left(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-        mut note: String,
-    ) -> Result<ChartResult, Failed> {
-        if self.has_other_values(task, release).await? {
+    async fn left(&self, release: &ListedRelease, mut note: String) -> Result<ChartResult, Failed> {
+        if self.has_other_values(release).await? {
             note.push_str("; its values are not those in the registry");
         }
         Ok(unchanged(release, note))
     }
 
     /// Returns the note on a chart that is installed as a release of another name or namespace.
-    fn elsewhere(&self, task: &ChartTask<'_>, release: &ListedRelease) -> String {
+    fn elsewhere(&self, release: &ListedRelease) -> String {
         let ListedRelease { name, namespace, chart, .. } = release;
         let mut note =
             format!("installed already, as release {name} in namespace {namespace}, from {chart}");
-        let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
+        let wanted = self.installer.namespaces.get(&(self.key.cluster, self.key.identity()));
         if let Some(wanted) = wanted.filter(|wanted| wanted.len() > 1) {
             let wanted: Vec<_> = wanted.iter().map(String::as_str).collect();
             note.push_str(&format!(

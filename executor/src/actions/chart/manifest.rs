@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{ChartInstaller, ChartTask, Failed, fetch::Fetched, release::ListedRelease};
+use super::{ChartTask, Failed, fetch::Fetched, release::ListedRelease};
 use crate::{
     kubernetes::client::discovery,
     policy::responses::failure::{Failure, Reason},
@@ -23,44 +23,41 @@ pub(super) struct ReleaseObject {
     pub(super) is_kept: bool,
 }
 
-impl ChartInstaller {
+impl ChartTask<'_> {
     /// Returns the objects of a release.
     pub(super) async fn objects(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
     ) -> Result<Vec<ReleaseObject>, Failed> {
-        let manifest = self.manifest(task, release).await?;
-        parsed(task, release, manifest).await
+        let manifest = self.manifest(release).await?;
+        parsed(self, release, manifest).await
     }
 
     /// Returns the objects that a release would have after an upgrade.
     pub(super) async fn rendered(
         &self,
-        task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
     ) -> Result<Vec<ReleaseObject>, Failed> {
-        let manifest = self.rendering(task, chart, release).await?;
-        parsed(task, release, manifest).await
+        let manifest = self.rendering(chart, release).await?;
+        parsed(self, release, manifest).await
     }
 
     /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped
     /// objects, with which a second release would conflict.
     pub(super) async fn is_for_the_cluster(
         &self,
-        task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
     ) -> Result<bool, Failed> {
         if chart.about.has_crds {
             return Ok(true);
         }
-        let objects = self.objects(task, release).await?;
+        let objects = self.objects(release).await?;
         let kinds: BTreeSet<_> =
             objects.into_iter().map(|object| (object.api_version, object.kind)).collect();
         for (api_version, kind) in kinds {
-            match task.cluster.find(&api_version, &kind, Instant::now(), task.bounds.deadline).await
+            match self.cluster.find(&api_version, &kind, Instant::now(), self.bounds.deadline).await
             {
                 Ok(resource) if !resource.namespaced => return Ok(true),
                 // A kind that is not served has no objects.
@@ -68,7 +65,7 @@ impl ChartInstaller {
                 Err(discovery::Error::Failed(why)) => {
                     let text = format!(
                         "cannot determine whether {} serves the whole cluster: {why}",
-                        task.place(release)
+                        self.place(release)
                     );
                     return Err(Failure::new(Reason::ChartFailed, text).into());
                 }

@@ -6,7 +6,7 @@ use switchyard_proto::v1::Change;
 use switchyard_service::message;
 
 use super::{
-    ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
+    ChartResult, ChartTask, ChartWorkMode, Failed,
     fetch::Fetched,
     identity,
     values::{self, ReleaseValues},
@@ -105,17 +105,10 @@ impl ChartTask<'_> {
             release.name, release.namespace, self.cluster.name
         )
     }
-}
 
-impl ChartInstaller {
     /// Installs or upgrades the chart, or does a dry run of that.
-    pub(super) async fn put(
-        &self,
-        task: &ChartTask<'_>,
-        chart: &Fetched,
-        put: Put,
-    ) -> Result<ChartResult, Failed> {
-        let ChartTask { key, cluster, .. } = task;
+    pub(super) async fn put(&self, chart: &Fetched, put: Put) -> Result<ChartResult, Failed> {
+        let Self { key, cluster, .. } = self;
         let release = chart.about.name.as_str();
         let mut arguments = vec![release.to_owned(), chart.path.display().to_string()];
         arguments.extend(PINS.map(str::to_owned));
@@ -132,20 +125,19 @@ impl ChartInstaller {
         // chart's crds, or fails on them. Without it they stay as they are, whoever installed them.
         let server_side = !(installs && chart.about.has_crds);
         let with_values =
-            task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
+            self.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
         arguments.push(format!("--labels={}{with_values}", key.identity().label()));
         if installs
-            && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await
+            && namespace::is_to_be_created(cluster, &key.namespace, self.bounds.deadline).await
         {
             // As Meshery does it: a chart often has a namespace of its own.
             arguments.push("--create-namespace".into());
         }
-        let manner = self.manner;
+        let manner = self.installer.manner;
         arguments.extend(manner.flags.iter().map(|&flag| flag.to_owned()));
         let of = format!("{release}-{}", chart.about.version);
         let mut result = self
             .helm(
-                task,
                 release,
                 &key.namespace,
                 (command, Action::Put { server_side }),
@@ -167,7 +159,6 @@ impl ChartInstaller {
             }
             result = self
                 .helm(
-                    task,
                     release,
                     &key.namespace,
                     (command, Action::Put { server_side: false }),
@@ -197,7 +188,7 @@ impl ChartInstaller {
             "{of} {was_not} {done} as release {release} in namespace {} of cluster {}",
             key.namespace, cluster.name
         );
-        let secrets = self.secrets(task);
+        let secrets = self.secrets();
         let failure = match classify::object_in_the_way(&error) {
             Some(why) => {
                 Failure::new(Reason::ChartConflict, format!("{text}: {}", secrets.render(&why)))
@@ -218,66 +209,54 @@ impl ChartInstaller {
     }
 
     /// Removes a release.
-    pub(super) async fn uninstall(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<(), Failed> {
+    pub(super) async fn uninstall(&self, release: &ListedRelease) -> Result<(), Failed> {
         let ListedRelease { name, namespace, .. } = release;
         let command = ("uninstall", Action::Uninstall);
-        let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else {
+        let Err(error) = self.helm(name, namespace, command, vec![name.clone()]).await else {
             return Ok(());
         };
         let text = format!("release {name} in namespace {namespace} was not removed");
-        Err(self.failed(task, Reason::ChartFailed, &text, &error))
+        Err(self.failed(Reason::ChartFailed, &text, &error))
     }
 
     /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show
     /// those in the chart's own.
     pub(super) async fn releases(
         &self,
-        task: &ChartTask<'_>,
         whose: ReleaseFilter,
     ) -> Result<Vec<ListedRelease>, Failed> {
         let mut arguments = vec!["--output=json".into(), "--max=0".into()];
         match whose {
             ReleaseFilter::OfChart => {
-                arguments.push(format!("--selector={}", task.key.identity().label()))
+                arguments.push(format!("--selector={}", self.key.identity().label()))
             }
             ReleaseFilter::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
             ReleaseFilter::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
             ReleaseFilter::Anybodys => {}
         }
         let everywhere = [arguments.as_slice(), &["--all-namespaces".into()]].concat();
-        let listed = match self
-            .helm(task, "", &task.key.namespace, ("list", Action::List), everywhere)
-            .await
-        {
-            Err(helm::Error::Refused(why)) if why.contains("is forbidden") => {
-                self.helm(task, "", &task.key.namespace, ("list", Action::List), arguments).await
-            }
-            listed => listed,
-        };
-        self.read(task, "the releases of cluster", listed)
+        let listed =
+            match self.helm("", &self.key.namespace, ("list", Action::List), everywhere).await {
+                Err(helm::Error::Refused(why)) if why.contains("is forbidden") => {
+                    self.helm("", &self.key.namespace, ("list", Action::List), arguments).await
+                }
+                listed => listed,
+            };
+        self.read("the releases of cluster", listed)
     }
 
     /// Reports whether Switchyard installed a release.
-    pub(super) async fn is_ours(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<bool, Failed> {
-        self.is_among(task, ReleaseFilter::Ours, release).await
+    pub(super) async fn is_ours(&self, release: &ListedRelease) -> Result<bool, Failed> {
+        self.is_among(ReleaseFilter::Ours, release).await
     }
 
     /// Reports whether a release passes a filter.
     pub(super) async fn is_among(
         &self,
-        task: &ChartTask<'_>,
         whose: ReleaseFilter,
         release: &ListedRelease,
     ) -> Result<bool, Failed> {
-        let listed = self.releases(task, whose).await?;
+        let listed = self.releases(whose).await?;
         Ok(listed
             .iter()
             .any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
@@ -285,63 +264,47 @@ impl ChartInstaller {
 
     /// Returns the values that helm recorded for the last revision of a release, without the
     /// chart's defaults.
-    pub(super) async fn recorded(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<Value, Failed> {
+    pub(super) async fn recorded_values(&self, release: &ListedRelease) -> Result<Value, Failed> {
         let arguments = vec!["values".into(), release.name.clone(), "--output=json".into()];
-        let output = self
-            .helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments)
-            .await;
+        let output =
+            self.helm(&release.name, &release.namespace, ("get", Action::Other), arguments).await;
         let values: Option<Map<_, _>> =
-            self.read(task, "the values of the release on cluster", output)?;
+            self.read("the values of the release on cluster", output)?;
         Ok(Value::Object(values.unwrap_or_default()))
     }
 
     /// Reports whether the plan has values, and a release has others.
-    pub(super) async fn has_other_values(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<bool, Failed> {
-        let Some(values) = task.values else { return Ok(false) };
-        Ok(!values.are(&self.recorded(task, release).await?))
+    pub(super) async fn has_other_values(&self, release: &ListedRelease) -> Result<bool, Failed> {
+        let Some(values) = self.values else { return Ok(false) };
+        Ok(!values.are(&self.recorded_values(release).await?))
     }
 
     /// Reports whether a release has values from a registry that no longer has any.
     pub(super) async fn has_lost_its_values(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
     ) -> Result<bool, Failed> {
         // After a failed upgrade, helm would use the values of an earlier revision again.
         let has_none = release.is_deployed()
-            && task.recorded.is_some_and(|recorded| ReleaseValues::defaults().are(recorded));
-        if task.values.is_some() || has_none {
+            && self.recorded.is_some_and(|recorded| ReleaseValues::defaults().are(recorded));
+        if self.values.is_some() || has_none {
             return Ok(false);
         }
-        self.is_among(task, ReleaseFilter::WithValues, release).await
+        self.is_among(ReleaseFilter::WithValues, release).await
     }
 
     /// Returns the manifest that helm recorded for a release.
-    pub(super) async fn manifest(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<String, Failed> {
+    pub(super) async fn manifest(&self, release: &ListedRelease) -> Result<String, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
-        let output = self
-            .helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments)
-            .await;
-        let what = format!("cannot read the manifest of {}", task.place(release));
-        output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))
+        let output =
+            self.helm(&release.name, &release.namespace, ("get", Action::Other), arguments).await;
+        let what = format!("cannot read the manifest of {}", self.place(release));
+        output.map_err(|error| self.failed(Reason::ChartFailed, &what, &error))
     }
 
     /// Returns the manifest that helm would record for a release after an upgrade.
     pub(super) async fn rendering(
         &self,
-        task: &ChartTask<'_>,
         chart: &Fetched,
         release: &ListedRelease,
     ) -> Result<String, Failed> {
@@ -349,34 +312,30 @@ impl ChartInstaller {
         arguments.extend(PINS.map(str::to_owned));
         arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
         let command = ("upgrade", Action::Put { server_side: true });
-        let output = self.helm(task, &release.name, &release.namespace, command, arguments).await;
-        let rendered: Rendered =
-            self.read(task, "the result of a trial upgrade on cluster", output)?;
+        let output = self.helm(&release.name, &release.namespace, command, arguments).await;
+        let rendered: Rendered = self.read("the result of a trial upgrade on cluster", output)?;
         Ok(rendered.manifest)
     }
 
     /// Returns the last revisions of a release.
     pub(super) async fn history(
         &self,
-        task: &ChartTask<'_>,
         release: &ListedRelease,
     ) -> Result<Vec<HelmRevision>, Failed> {
         let arguments = vec![release.name.clone(), "--max=256".into(), "--output=json".into()];
         let output = self
-            .helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments)
+            .helm(&release.name, &release.namespace, ("history", Action::Other), arguments)
             .await;
-        self.read(task, "the history of the release on cluster", output)
+        self.read("the history of the release on cluster", output)
     }
 
     fn read<T: for<'de> Deserialize<'de>>(
         &self,
-        task: &ChartTask<'_>,
         what: &str,
         output: Result<String, helm::Error>,
     ) -> Result<T, Failed> {
-        let what = format!("cannot read {what} {}", task.cluster.name);
-        let output =
-            output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))?;
+        let what = format!("cannot read {what} {}", self.cluster.name);
+        let output = output.map_err(|error| self.failed(Reason::ChartFailed, &what, &error))?;
         serde_json::from_str(&output).map_err(|_| {
             Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into()
         })
@@ -385,22 +344,21 @@ impl ChartInstaller {
     /// Runs helm on the cluster. An install or upgrade gets the task's values.
     async fn helm(
         &self,
-        task: &ChartTask<'_>,
         release: &str,
         namespace: &str,
         (command, action): (&'static str, Action),
         mut arguments: Vec<String>,
     ) -> Result<String, helm::Error> {
-        let flags = self.helm.major(task.bounds).await?.flags(action);
+        let flags = self.installer.helm.major(self.bounds).await?.flags(action);
         arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
         let kubeconfig = "kubeconfig";
         arguments.push(format!("--kubeconfig={}", HelmCall::file(kubeconfig)));
         arguments.push(format!("--namespace={namespace}"));
-        let chart = task.key.shown();
+        let chart = self.key.shown();
         let about =
-            helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &task.cluster.name };
-        let mut files = vec![(kubeconfig, task.kubeconfig.to_owned())];
-        if let (Action::Put { .. }, Some(values)) = (action, task.values) {
+            helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &self.cluster.name };
+        let mut files = vec![(kubeconfig, self.kubeconfig.to_owned())];
+        if let (Action::Put { .. }, Some(values)) = (action, self.values) {
             let name = "values.json";
             files.push((name, values.text.to_owned()));
             arguments.push(format!("--values={}", HelmCall::file(name)));
@@ -409,24 +367,19 @@ impl ChartInstaller {
         }
         let waits = ["install", "upgrade", "uninstall"].contains(&command);
         let call = HelmCall { command, arguments, waits, files, memory: MEMORY, about };
-        self.helm.call(&call, task.bounds).await
+        self.installer.helm.call(&call, self.bounds).await
     }
 
-    fn failed(
-        &self,
-        task: &ChartTask<'_>,
-        reason: Reason,
-        what: &str,
-        error: &helm::Error,
-    ) -> Failed {
-        classify::helm_failed(reason, what, error, &self.secrets(task)).into()
+    fn failed(&self, reason: Reason, what: &str, error: &helm::Error) -> Failed {
+        classify::helm_failed(reason, what, error, &self.secrets()).into()
     }
 
     /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the
     /// chart's URL and values.
-    pub(super) fn secrets(&self, task: &ChartTask<'_>) -> Secrets {
-        let secrets = Secrets::around(b"", &self.secrets).and(Secrets::of_url(&task.key.url));
-        secrets.and(Secrets::of_kubeconfig(task.kubeconfig)).and(self.secret_values(task))
+    pub(super) fn secrets(&self) -> Secrets {
+        let secrets =
+            Secrets::around(b"", &self.installer.secrets).and(Secrets::of_url(&self.key.url));
+        secrets.and(Secrets::of_kubeconfig(self.kubeconfig)).and(self.secret_values())
     }
 }
 

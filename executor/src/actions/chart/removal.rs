@@ -7,20 +7,16 @@ use switchyard_service::{
 };
 
 use super::{
-    ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
+    ChartResult, ChartTask, ChartWorkMode, Failed,
     release::{ListedRelease, ReleaseFilter},
 };
 use crate::policy::responses::failure::{Failure, Reason};
 
-impl ChartInstaller {
+impl ChartTask<'_> {
     /// Removes the release if the plan asks for that and no component of the design on this cluster
     /// needs it any more. Otherwise leaves it installed.
-    pub(super) async fn leave_or_remove(
-        &self,
-        task: &ChartTask<'_>,
-        others: &[&str],
-    ) -> Result<ChartResult, Failed> {
-        let removes = self.plan.options.remove_dependencies;
+    pub(super) async fn leave_or_remove(&self, others: &[&str]) -> Result<ChartResult, Failed> {
+        let removes = self.installer.plan.options.remove_dependencies;
         let left = |release: String, why: UserMessage| {
             let what = if release.is_empty() {
                 "its release".to_owned()
@@ -39,10 +35,10 @@ impl ChartInstaller {
                 format!(", which is still needed by {}", others.join(", ")).into(),
             ));
         }
-        let ours = match self.releases(task, ReleaseFilter::OfChart).await {
+        let ours = match self.releases(ReleaseFilter::OfChart).await {
             // Leaving it installed needs no helm.
             Err(_) if !removes => return Ok(left(String::new(), ", if there is one".into())),
-            ours => self.of_this_design(task, ours?),
+            ours => self.of_this_design(ours?),
         };
         let names: Vec<_> = ours.iter().map(|release| release.name.as_str()).collect();
         let names = names.join(", ");
@@ -54,22 +50,18 @@ impl ChartInstaller {
             return Ok(left(names, message!("; add {} to remove it", REMOVE_DEPENDENCIES)));
         }
         for release in &ours {
-            let removed = self.remove_release(task, release).await;
+            let removed = self.remove_release(release).await;
             removed.map_err(|failed| Failed { release: release.name.clone(), ..failed })?;
         }
-        let note = self.manner.removed.into();
+        let note = self.installer.manner.removed.into();
         Ok(ChartResult { change: Change::Removed, release: names, note })
     }
 
     /// Returns the releases in the namespaces that the design's components want the chart in. There
     /// is one, unless the components use several namespaces, or somebody installed the chart under
     /// another name and with the label that Switchyard gives its releases.
-    fn of_this_design(
-        &self,
-        task: &ChartTask<'_>,
-        releases: Vec<ListedRelease>,
-    ) -> Vec<ListedRelease> {
-        let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
+    fn of_this_design(&self, releases: Vec<ListedRelease>) -> Vec<ListedRelease> {
+        let wanted = self.installer.namespaces.get(&(self.key.cluster, self.key.identity()));
         let is_wanted = |release: &ListedRelease| {
             wanted.is_some_and(|wanted| wanted.contains(&release.namespace))
         };
@@ -77,28 +69,24 @@ impl ChartInstaller {
     }
 
     /// Removes a release. In a dry run only checks whether that would be done.
-    async fn remove_release(
-        &self,
-        task: &ChartTask<'_>,
-        release: &ListedRelease,
-    ) -> Result<(), Failed> {
-        let names = [&release.name, &task.key.identity().name];
+    async fn remove_release(&self, release: &ListedRelease) -> Result<(), Failed> {
+        let names = [&release.name, &self.key.identity().name];
         if names.iter().all(|name| release.version_of(name).is_none()) {
             let text = format!(
                 "{} carries Switchyard's mark but belongs to another chart, {}, so it is left in \
                  place",
-                task.place(release),
+                self.place(release),
                 release.chart
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
-        let data = self.may_be_removed(task, release).await?;
+        let data = self.may_be_removed(release).await?;
         let removal = async {
-            match self.manner.work {
+            match self.installer.manner.work {
                 ChartWorkMode::Look => Ok(()),
-                ChartWorkMode::Change => self.uninstall(task, release).await,
+                ChartWorkMode::Change => self.uninstall(release).await,
             }
         };
-        self.deleting_data(task, &data, removal).await
+        self.deleting_data(&data, removal).await
     }
 }

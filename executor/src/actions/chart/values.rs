@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{ChartInstaller, ChartKey, ChartTask};
+use super::ChartTask;
 use crate::{
     mask::Secrets,
     plan::target::StepIx,
@@ -32,20 +32,20 @@ impl ReleaseValues<'_> {
     }
 }
 
-impl ChartInstaller {
+impl ChartTask<'_> {
     /// Returns the values that the plan has for a release, or none if it has none. A release has
     /// one set of values, so all components that share it must agree.
-    pub(super) fn wanted(&self, key: &ChartKey) -> Result<Option<ReleaseValues<'_>>, Failure> {
-        let name = |step: StepIx| &self.plan.steps[step].component.name;
+    pub(super) fn wanted(&self) -> Result<Option<ReleaseValues<'_>>, Failure> {
+        let name = |step: StepIx| &self.installer.plan.steps[step].component.name;
         let mut first: Option<(StepIx, ReleaseValues<'_>)> = None;
-        for (step, text) in self.given(key) {
+        for (step, text) in self.given() {
             let values = match serde_json::from_str(text) {
                 _ if text.is_empty() => ReleaseValues { text, ..ReleaseValues::defaults() },
                 Ok(parsed @ Value::Object(_)) => ReleaseValues { text, parsed },
                 _ => {
                     let text = format!(
                         "chart {} is refused: its values are not a JSON object",
-                        key.shown()
+                        self.key.shown()
                     );
                     return Err(Failure::new(Reason::ChartRefused, text));
                 }
@@ -58,8 +58,8 @@ impl ChartInstaller {
                          namespaces",
                         name(*other),
                         name(step),
-                        key.shown(),
-                        key.namespace
+                        self.key.shown(),
+                        self.key.namespace
                     );
                     return Err(Failure::new(Reason::ChartConflict, text));
                 }
@@ -72,20 +72,23 @@ impl ChartInstaller {
 
     /// Returns each distinct text of values that the plan has for a release, with the first step
     /// that has it.
-    fn given(&self, key: &ChartKey) -> impl Iterator<Item = (StepIx, &str)> {
-        let steps = self.values.get(&(key.cluster, key.identity(), key.namespace.clone()));
-        steps
-            .into_iter()
-            .flatten()
-            .filter_map(|&step| Some((step, self.plan.steps[step].chart.as_ref()?.values.as_str())))
+    fn given(&self) -> impl Iterator<Item = (StepIx, &str)> {
+        let steps = self.installer.values.get(&(
+            self.key.cluster,
+            self.key.identity(),
+            self.key.namespace.clone(),
+        ));
+        steps.into_iter().flatten().filter_map(|&step| {
+            Some((step, self.installer.plan.steps[step].chart.as_ref()?.values.as_str()))
+        })
     }
 
     /// Returns the values of the plan and of the release, to mask them. All of them are masked: the
     /// names of a chart's values do not tell which are secret.
-    pub(super) fn secret_values(&self, task: &ChartTask<'_>) -> Secrets {
+    pub(super) fn secret_values(&self) -> Secrets {
         let given: Vec<Value> =
-            self.given(task.key).filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
-        Secrets::of_everything(given.iter().chain(task.recorded))
+            self.given().filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
+        Secrets::of_everything(given.iter().chain(self.recorded))
     }
 }
 
