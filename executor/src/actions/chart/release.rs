@@ -216,7 +216,7 @@ impl ChartTask<'_> {
             return Ok(());
         };
         let text = format!("release {name} in namespace {namespace} was not removed");
-        Err(self.failed(Reason::ChartFailed, &text, &error))
+        Err(self.failed(&text, &error))
     }
 
     /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show
@@ -251,7 +251,7 @@ impl ChartTask<'_> {
     }
 
     /// Reports whether a release passes a filter.
-    pub(super) async fn is_among(
+    async fn is_among(
         &self,
         whose: ReleaseFilter,
         release: &ListedRelease,
@@ -299,7 +299,7 @@ impl ChartTask<'_> {
         let output =
             self.helm(&release.name, &release.namespace, ("get", Action::Other), arguments).await;
         let what = format!("cannot read the manifest of {}", self.place(release));
-        output.map_err(|error| self.failed(Reason::ChartFailed, &what, &error))
+        output.map_err(|error| self.failed(&what, &error))
     }
 
     /// Returns the manifest that helm would record for a release after an upgrade.
@@ -335,7 +335,7 @@ impl ChartTask<'_> {
         output: Result<String, helm::Error>,
     ) -> Result<T, Failed> {
         let what = format!("cannot read {what} {}", self.cluster.name);
-        let output = output.map_err(|error| self.failed(Reason::ChartFailed, &what, &error))?;
+        let output = output.map_err(|error| self.failed(&what, &error))?;
         serde_json::from_str(&output).map_err(|_| {
             Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into()
         })
@@ -370,8 +370,8 @@ impl ChartTask<'_> {
         self.installer.helm.call(&call, self.bounds).await
     }
 
-    fn failed(&self, reason: Reason, what: &str, error: &helm::Error) -> Failed {
-        classify::helm_failed(reason, what, error, &self.secrets()).into()
+    fn failed(&self, what: &str, error: &helm::Error) -> Failed {
+        classify::helm_failed(Reason::ChartFailed, what, error, &self.secrets()).into()
     }
 
     /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the
