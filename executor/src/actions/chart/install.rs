@@ -4,13 +4,14 @@
 //! prove nothing: helm leaves CRDs behind when a release is removed, and some clusters come
 //! with their own.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::BTreeSet};
 
 use switchyard_proto::v1::Change;
 use switchyard_service::{
     message,
     message::{UserMessage, options::UPGRADE_DEPENDENCIES},
 };
+use tokio::time::Instant;
 
 use super::{
     ChartResult, ChartTask, Failed,
@@ -19,7 +20,10 @@ use super::{
     release::{ListedRelease, Put, ReleaseFilter},
     values::ReleaseValues,
 };
-use crate::policy::responses::failure::{Failure, Reason};
+use crate::{
+    kubernetes::client::discovery,
+    policy::responses::failure::{Failure, Reason},
+};
 
 impl ChartTask<'_> {
     /// Installs the chart, unless it is installed already.
@@ -186,6 +190,37 @@ impl ChartTask<'_> {
             _ => Put::Upgrade,
         };
         task.deleting_data(&data, task.put(chart, put)).await
+    }
+
+    /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped
+    /// objects, with which a second release would conflict.
+    async fn is_for_the_cluster(
+        &self,
+        chart: &Fetched,
+        release: &ListedRelease,
+    ) -> Result<bool, Failed> {
+        if chart.about.has_crds {
+            return Ok(true);
+        }
+        let objects = self.objects(release).await?;
+        let kinds: BTreeSet<_> =
+            objects.into_iter().map(|object| (object.api_version, object.kind)).collect();
+        for (api_version, kind) in kinds {
+            match self.cluster.find(&api_version, &kind, Instant::now(), self.bounds.deadline).await
+            {
+                Ok(resource) if !resource.namespaced => return Ok(true),
+                // A kind that is not served has no objects.
+                Ok(_) | Err(discovery::Error::Unknown { .. } | discovery::Error::NoVersion) => {}
+                Err(discovery::Error::Failed(why)) => {
+                    let text = format!(
+                        "cannot determine whether {} serves the whole cluster: {why}",
+                        self.place(release)
+                    );
+                    return Err(Failure::new(Reason::ChartFailed, text).into());
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the result for a release that is left as it is, whatever its values are.

@@ -1,15 +1,9 @@
 //! Objects of a release, read from the manifest that helm recorded for it.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
-use tokio::time::Instant;
 
-use super::{ChartTask, Failed, fetch::Fetched, release::ListedRelease};
-use crate::{
-    kubernetes::client::discovery,
-    policy::responses::failure::{Failure, Reason},
-};
+use super::Failed;
+use crate::policy::responses::failure::{Failure, Reason};
 
 /// Object of a release, with the fields that matter here.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,89 +17,25 @@ pub(super) struct ReleaseObject {
     pub(super) is_kept: bool,
 }
 
-impl ChartTask<'_> {
-    /// Returns the objects of a release.
-    pub(super) async fn objects(
-        &self,
-        release: &ListedRelease,
-    ) -> Result<Vec<ReleaseObject>, Failed> {
-        let manifest = self.manifest(release).await?;
-        parsed(self, release, manifest).await
-    }
-
-    /// Returns the objects that a release would have after an upgrade.
-    pub(super) async fn rendered(
-        &self,
-        chart: &Fetched,
-        release: &ListedRelease,
-    ) -> Result<Vec<ReleaseObject>, Failed> {
-        let manifest = self.rendering(chart, release).await?;
-        parsed(self, release, manifest).await
-    }
-
-    /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped
-    /// objects, with which a second release would conflict.
-    pub(super) async fn is_for_the_cluster(
-        &self,
-        chart: &Fetched,
-        release: &ListedRelease,
-    ) -> Result<bool, Failed> {
-        if chart.about.has_crds {
-            return Ok(true);
-        }
-        let objects = self.objects(release).await?;
-        let kinds: BTreeSet<_> =
-            objects.into_iter().map(|object| (object.api_version, object.kind)).collect();
-        for (api_version, kind) in kinds {
-            match self.cluster.find(&api_version, &kind, Instant::now(), self.bounds.deadline).await
-            {
-                Ok(resource) if !resource.namespaced => return Ok(true),
-                // A kind that is not served has no objects.
-                Ok(_) | Err(discovery::Error::Unknown { .. } | discovery::Error::NoVersion) => {}
-                Err(discovery::Error::Failed(why)) => {
-                    let text = format!(
-                        "cannot determine whether {} serves the whole cluster: {why}",
-                        self.place(release)
-                    );
-                    return Err(Failure::new(Reason::ChartFailed, text).into());
-                }
-            }
-        }
-        Ok(false)
-    }
+/// Parses a manifest on a blocking thread: the largest have some MiB. `release` names it in errors.
+pub(super) async fn parse(manifest: String, release: &str) -> Result<Vec<ReleaseObject>, Failed> {
+    let why = match tokio::task::spawn_blocking(move || read(&manifest)).await {
+        Ok(Some(objects)) => return Ok(objects),
+        Ok(None) => "a part of it is not valid YAML".to_owned(),
+        Err(panic) => panic.to_string(),
+    };
+    let text = format!("the manifest of {release} cannot be read: {why}");
+    Err(Failure::new(Reason::ChartFailed, text).into())
 }
 
-#[derive(Debug, thiserror::Error)]
-enum ManifestError {
-    #[error("a part of it is not valid YAML")]
-    InvalidYaml,
-    #[error(transparent)]
-    Panic(#[from] tokio::task::JoinError),
-}
-
-/// Parses a manifest on a blocking thread: the largest have some MiB.
-async fn parsed(
-    task: &ChartTask<'_>,
-    release: &ListedRelease,
-    manifest: String,
-) -> Result<Vec<ReleaseObject>, Failed> {
-    let read = tokio::task::spawn_blocking(move || read(&manifest)).await;
-    let read = read.map_err(ManifestError::from).and_then(|objects| objects);
-    read.map_err(|why| {
-        let text = format!("the manifest of {} cannot be read: {why}", task.place(release));
-        Failure::new(Reason::ChartFailed, text).into()
-    })
-}
-
-/// Parses a manifest: YAML documents, some of which may be lists.
-fn read(manifest: &str) -> Result<Vec<ReleaseObject>, ManifestError> {
+/// Parses a manifest: YAML documents, some of which may be lists. Returns `None` if one is invalid.
+fn read(manifest: &str) -> Option<Vec<ReleaseObject>> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
-        let value: Value = crate::clients::helm::archive::read_yaml(&document)
-            .ok_or(ManifestError::InvalidYaml)?;
+        let value: Value = crate::clients::helm::archive::read_yaml(&document)?;
         gather(&value, &mut objects);
     }
-    Ok(objects)
+    Some(objects)
 }
 
 /// Returns the documents that hold more than comments.
@@ -175,6 +105,6 @@ mod tests {
             read("kind: Pod\nmetadata: {name: a, labels: {x: y, x: y}, name: b}").unwrap()[0].name,
             "b"
         );
-        read("---\n a: b\n  c: [").unwrap_err();
+        assert_eq!(read("---\n a: b\n  c: ["), None);
     }
 }

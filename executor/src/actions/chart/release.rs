@@ -9,6 +9,7 @@ use super::{
     ChartResult, ChartTask, ChartWorkMode, Failed,
     fetch::Fetched,
     identity,
+    manifest::{self, ReleaseObject},
     values::{self, ReleaseValues},
 };
 use crate::{
@@ -293,28 +294,33 @@ impl ChartTask<'_> {
         self.is_among(ReleaseFilter::WithValues, release).await
     }
 
-    /// Returns the manifest that helm recorded for a release.
-    pub(super) async fn manifest(&self, release: &ListedRelease) -> Result<String, Failed> {
+    /// Returns the objects in the manifest that helm recorded for a release.
+    pub(super) async fn objects(
+        &self,
+        release: &ListedRelease,
+    ) -> Result<Vec<ReleaseObject>, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
         let output =
             self.helm(&release.name, &release.namespace, ("get", Action::Other), arguments).await;
-        let what = format!("cannot read the manifest of {}", self.place(release));
-        output.map_err(|error| self.failed(&what, &error))
+        let place = self.place(release);
+        let what = format!("cannot read the manifest of {place}");
+        let recorded = output.map_err(|error| self.failed(&what, &error))?;
+        manifest::parse(recorded, &place).await
     }
 
-    /// Returns the manifest that helm would record for a release after an upgrade.
-    pub(super) async fn rendering(
+    /// Returns the objects that a release would have after an upgrade.
+    pub(super) async fn rendered(
         &self,
         chart: &Fetched,
         release: &ListedRelease,
-    ) -> Result<String, Failed> {
+    ) -> Result<Vec<ReleaseObject>, Failed> {
         let mut arguments = vec![release.name.clone(), chart.path.display().to_string()];
         arguments.extend(PINS.map(str::to_owned));
         arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
         let command = ("upgrade", Action::Put { server_side: true });
         let output = self.helm(&release.name, &release.namespace, command, arguments).await;
         let rendered: Rendered = self.read("the result of a trial upgrade on cluster", output)?;
-        Ok(rendered.manifest)
+        manifest::parse(rendered.manifest, &self.place(release)).await
     }
 
     /// Returns the last revisions of a release.
