@@ -78,6 +78,9 @@ struct ChartKey {
 
 type OnceMap<K, V> = Mutex<BTreeMap<K, Arc<OnceCell<V>>>>;
 
+/// For each namespace that components want a chart in, one step for each distinct text of values.
+type WantedReleases = BTreeMap<String, Vec<StepIx>>;
+
 /// Installs and removes the charts of one run.
 pub(crate) struct ChartInstaller {
     plan: Arc<Plan>,
@@ -85,11 +88,8 @@ pub(crate) struct ChartInstaller {
     manner: &'static Manner,
     helm: Arc<Helm>,
     places: Places,
-    /// Namespaces that components want a chart in, by cluster and chart.
-    namespaces: BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<String>>,
-    /// One step for each distinct text of values that components want a release with, by cluster,
-    /// chart and namespace.
-    values: BTreeMap<(ClusterIx, ChartIdentity, String), Vec<StepIx>>,
+    /// The releases that components want, by cluster and chart.
+    releases: BTreeMap<(ClusterIx, ChartIdentity), WantedReleases>,
     /// Steps that need a chart and have not been undeployed yet, by cluster and chart.
     left: Mutex<BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<StepIx>>>,
     /// Charts that were fetched, by URL and version.
@@ -211,6 +211,13 @@ impl ChartKey {
     }
 }
 
+impl ChartTask<'_> {
+    /// Returns the releases of this chart that components want on this cluster.
+    fn wanted_releases(&self) -> Option<&WantedReleases> {
+        self.installer.releases.get(&(self.key.cluster, self.key.identity()))
+    }
+}
+
 impl ChartInstaller {
     /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no
     /// work yet.
@@ -221,20 +228,17 @@ impl ChartInstaller {
     ) -> Self {
         let Context { plan, sites, secrets, default_objects, state, earlier, .. } = &direct.cx;
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
-        let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
-        let mut values = BTreeMap::<_, Vec<StepIx>>::new();
+        let mut releases = BTreeMap::<_, WantedReleases>::new();
         let values_of = |step: StepIx| plan.steps[step].chart.as_ref().map(|chart| &chart.values);
         for (ix, step) in plan.steps.iter_enumerated() {
             for target in plan.targets(step) {
                 for key in keys(plan, ix, target) {
                     let chart = (key.cluster, key.identity());
-                    let known = values
-                        .entry((key.cluster, key.identity(), key.namespace.clone()))
-                        .or_default();
+                    let of_chart = releases.entry(chart.clone()).or_default();
+                    let known = of_chart.entry(key.namespace).or_default();
                     if known.iter().all(|&other| values_of(other) != values_of(ix)) {
                         known.push(ix);
                     }
-                    namespaces.entry(chart.clone()).or_default().insert(key.namespace);
                     left.entry(chart).or_default().insert(ix);
                 }
             }
@@ -245,8 +249,7 @@ impl ChartInstaller {
                 RunMode::Execute => &CARRY_OUT,
                 RunMode::DryRun => &DRY_RUN,
             },
-            namespaces,
-            values,
+            releases,
             left: Mutex::new(left),
             fetched: Mutex::default(),
             results: Mutex::default(),

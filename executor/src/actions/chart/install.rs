@@ -236,9 +236,8 @@ impl ChartTask<'_> {
         let ListedRelease { name, namespace, chart, .. } = release;
         let mut note =
             format!("installed already, as release {name} in namespace {namespace}, from {chart}");
-        let wanted = self.installer.namespaces.get(&(self.key.cluster, self.key.identity()));
-        if let Some(wanted) = wanted.filter(|wanted| wanted.len() > 1) {
-            let wanted: Vec<_> = wanted.iter().map(String::as_str).collect();
+        if let Some(wanted) = self.wanted_releases().filter(|wanted| wanted.len() > 1) {
+            let wanted: Vec<_> = wanted.keys().map(String::as_str).collect();
             note.push_str(&format!(
                 "; components disagree on its namespace: {}",
                 wanted.join(", ")

@@ -61,9 +61,9 @@ impl ChartTask<'_> {
     /// is one, unless the components use several namespaces, or somebody installed the chart under
     /// another name and with the label that Switchyard gives its releases.
     fn of_this_design(&self, releases: Vec<ListedRelease>) -> Vec<ListedRelease> {
-        let wanted = self.installer.namespaces.get(&(self.key.cluster, self.key.identity()));
+        let wanted = self.wanted_releases();
         let is_wanted = |release: &ListedRelease| {
-            wanted.is_some_and(|wanted| wanted.contains(&release.namespace))
+            wanted.is_some_and(|wanted| wanted.contains_key(&release.namespace))
         };
         releases.into_iter().filter(is_wanted).collect()
     }

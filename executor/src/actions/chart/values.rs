@@ -73,11 +73,7 @@ impl ChartTask<'_> {
     /// Returns each distinct text of values that the plan has for a release, with the first step
     /// that has it.
     fn given(&self) -> impl Iterator<Item = (StepIx, &str)> {
-        let steps = self.installer.values.get(&(
-            self.key.cluster,
-            self.key.identity(),
-            self.key.namespace.clone(),
-        ));
+        let steps = self.wanted_releases().and_then(|wanted| wanted.get(&self.key.namespace));
         steps.into_iter().flatten().filter_map(|&step| {
             Some((step, self.installer.plan.steps[step].chart.as_ref()?.values.as_str()))
         })
