@@ -38,6 +38,7 @@ mod resumed;
 mod rights;
 mod rollback;
 mod share;
+mod shared_map;
 mod shown;
 pub(crate) mod soak;
 pub(crate) mod status;

@@ -33,7 +33,9 @@ use tracing::{Instrument as _, Span, field::Empty};
 use self::{fetch::Fetched, identity::ChartIdentity, values::ReleaseValues};
 use super::{
     ClusterHandle, NeedDone, NeedFailed, Needs, PrerequisiteOutcome, ProgressReporter,
-    context::Context, direct::DirectActions,
+    context::Context,
+    direct::DirectActions,
+    shared_map::{self, SharedMap},
 };
 use crate::{
     clients::addresses::Reach,
@@ -76,7 +78,7 @@ struct ChartKey {
     namespace: String,
 }
 
-type OnceMap<K, V> = Mutex<BTreeMap<K, Arc<OnceCell<V>>>>;
+type OnceMap<K, V> = SharedMap<K, OnceCell<V>>;
 
 /// For each namespace that components want a chart in, one step for each distinct text of values.
 type WantedReleases = BTreeMap<String, Vec<StepIx>>;
@@ -276,7 +278,7 @@ impl ChartInstaller {
                 if self.plan.undeploys() {
                     self.without(key, step);
                 }
-                once(&self.results, key).set(need).ok();
+                shared_map::entry(&self.results, key.clone()).set(need).ok();
             }
         }
     }
@@ -290,7 +292,7 @@ impl ChartInstaller {
     ) -> Needs {
         let keys = keys(&self.plan, step, target);
         join_all(keys.iter().map(|key| async {
-            let cell = once(&self.results, key);
+            let cell = shared_map::entry(&self.results, key.clone());
             let work = self.manner.work;
             cell.get_or_init(|| self.work_on(key, stop, work, async |task| task.install().await))
                 .await
@@ -320,7 +322,10 @@ impl ChartInstaller {
             match self.plan.options.remove_dependencies {
                 true => leave_or_remove().await,
                 // The result is the same for all units.
-                false => once(&self.results, key).get_or_init(leave_or_remove).await.clone(),
+                false => shared_map::entry(&self.results, key.clone())
+                    .get_or_init(leave_or_remove)
+                    .await
+                    .clone(),
             }
         }))
         .await
@@ -441,7 +446,7 @@ impl ChartInstaller {
 
     /// Fetches and checks the chart, once per run.
     async fn fetch(&self, key: &ChartKey, bounds: Bounds<'_>) -> Result<Arc<Fetched>, Failed> {
-        let cell = once(&self.fetched, &(key.url.clone(), key.version.clone()));
+        let cell = shared_map::entry(&self.fetched, (key.url.clone(), key.version.clone()));
         let fetched = cell
             .get_or_init(|| async { fetch::fetch(&self.helm, key, bounds).await.map(Arc::new) });
         Ok(fetched.await.clone()?)
@@ -483,12 +488,4 @@ fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<ChartKey> {
         }
     };
     plan.clusters_of(ix, &target).iter().map(key).collect()
-}
-
-fn once<K: Clone + Ord, V>(map: &OnceMap<K, V>, key: &K) -> Arc<OnceCell<V>> {
-    map.lock()
-        .expect("nothing panics while it holds the lock")
-        .entry(key.clone())
-        .or_default()
-        .clone()
 }

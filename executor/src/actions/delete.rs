@@ -1,9 +1,6 @@
 //! Deletes a step's object from a cluster, or asks what that would do.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, OnceLock},
-};
+use std::sync::OnceLock;
 
 use switchyard_proto::v1::{Evidence, KeepReason};
 use tokio::time::Instant;
@@ -11,6 +8,7 @@ use tokio::time::Instant;
 use super::{
     AttemptResult, UnitSuccess,
     gone::WorkloadNeeds,
+    shared_map::{self, SharedMap},
     task::{ObjectTask, after_lost_response, done},
 };
 use crate::{
@@ -23,49 +21,35 @@ use crate::{
     wire::Metadata,
 };
 
-/// The uid of an object as the first attempt saw it. A later attempt leaves a new object of that
-/// name in place.
-type FirstSeen = Arc<OnceLock<String>>;
+/// The uid of each object of an undeploy as the first attempt saw it. A later attempt leaves a new
+/// object of that name in place.
+pub(super) type FirstSeenUids = SharedMap<(StepIx, ClusterIx), OnceLock<String>>;
 
-/// The deletions of an undeploy.
-#[derive(Default)]
-pub(super) struct UndeployDeletions(Mutex<HashMap<(StepIx, ClusterIx), FirstSeen>>);
-
-impl UndeployDeletions {
-    /// Deletes the object, and waits for the proof that it is gone.
-    pub(super) async fn delete(&self, task: &ObjectTask<'_>) -> AttemptResult {
-        let ObjectTask { cluster, subject, order, .. } = task;
-        let first_seen = self
-            .0
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .entry(task.unit())
-            .or_default()
-            .clone();
-        if let Some(uid) = uid_before(&task.cx.earlier, task.unit()) {
-            first_seen.get_or_init(|| uid.clone());
+/// Deletes the object, and waits for the proof that it is gone.
+pub(super) async fn delete(task: &ObjectTask<'_>, uids: &FirstSeenUids) -> AttemptResult {
+    let ObjectTask { cluster, subject, order, .. } = task;
+    let first_seen = shared_map::entry(uids, task.unit());
+    if let Some(uid) = uid_before(&task.cx.earlier, task.unit()) {
+        first_seen.get_or_init(|| uid.clone());
+    }
+    // Later attempts read the object, since an earlier one may have changed it.
+    let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
+    let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
+    let listed = listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
+    let outcome = remove_in_turn(task, &first_seen, listed, order.response_deadline).await;
+    match outcome.result {
+        Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
+            let seen = look_back::removed(cluster, subject, &task.resource).await;
+            let result = after_lost_response(seen, failure).map(|applied| {
+                done(
+                    subject,
+                    AppliedObject { namespace: subject.namespace.to_owned(), ..applied },
+                    Evidence::Read,
+                )
+            });
+            AttemptResult::new(result, outcome.sent, outcome.warnings)
         }
-        // Later attempts read the object, since an earlier one may have changed it.
-        let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
-        let listed =
-            listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
-        let listed =
-            listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
-        let outcome = remove_in_turn(task, &first_seen, listed, order.response_deadline).await;
-        match outcome.result {
-            Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
-                let seen = look_back::removed(cluster, subject, &task.resource).await;
-                let result = after_lost_response(seen, failure).map(|applied| {
-                    done(
-                        subject,
-                        AppliedObject { namespace: subject.namespace.to_owned(), ..applied },
-                        Evidence::Read,
-                    )
-                });
-                AttemptResult::new(result, outcome.sent, outcome.warnings)
-            }
-            _ => into_attempt(task, outcome),
-        }
+        _ => into_attempt(task, outcome),
     }
 }
 

@@ -6,7 +6,7 @@ mod unit;
 mod writer;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     sync::{Arc, Mutex},
 };
 
@@ -26,6 +26,7 @@ use super::{
     expected::Expectations,
     namespaces::Namespaces,
     rollback::Formers,
+    shared_map::{self, SharedMap},
     task::{ObjectTask, after_lost_response, done},
     wait,
 };
@@ -47,7 +48,7 @@ use crate::{
 
 /// What a deployment remembers of its writes.
 pub(super) struct Deploy {
-    units: Mutex<HashMap<(StepIx, ClusterIx), Arc<DeployUnit>>>,
+    units: SharedMap<(StepIx, ClusterIx), DeployUnit>,
     /// The existing CRDs that the run has changed.
     updated_crds: Mutex<HashSet<(StepIx, ClusterIx)>>,
     namespaces: Namespaces,
@@ -86,13 +87,7 @@ impl Deploy {
         if task.options().report_diff {
             task.read_former_secrets().await;
         }
-        let unit = self
-            .units
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .entry(task.unit())
-            .or_default()
-            .clone();
+        let unit = shared_map::entry(&self.units, task.unit());
         // The object that the caller observed is gone if an earlier attempt has deleted it to
         // recreate it. A hook may have too.
         if !unit.has_deleted() && !task.cx.is_after_a_hook(task.at) {

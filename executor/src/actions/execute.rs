@@ -13,8 +13,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
-    ProgressReporter, Reversal, Update, adapter, chart::ChartInstaller, delete::UndeployDeletions,
-    deploy::Deploy, direct::DirectActions, ports, prune::Pruner, resumed, rights, task::ObjectTask,
+    ProgressReporter, Reversal, Update, adapter,
+    chart::ChartInstaller,
+    delete::{self, FirstSeenUids},
+    deploy::Deploy,
+    direct::DirectActions,
+    ports,
+    prune::Pruner,
+    resumed, rights,
+    task::ObjectTask,
 };
 use crate::{
     clients::adapter::Adapters,
@@ -43,7 +50,7 @@ const OLD_LOOK: Duration = Duration::from_secs(3);
 pub(crate) struct Execute {
     direct: DirectActions,
     deploy: Deploy,
-    deletions: UndeployDeletions,
+    first_seen: FirstSeenUids,
     adapters: Arc<Adapters>,
     charts: ChartInstaller,
     is_first_run: bool,
@@ -58,9 +65,9 @@ impl Execute {
         is_first_run: bool,
     ) -> Self {
         let deploy = Deploy::new(&direct.cx);
-        let deletions = UndeployDeletions::default();
+        let first_seen = FirstSeenUids::default();
         direct.run_id = run_id;
-        Self { direct, deploy, deletions, adapters, charts, is_first_run }
+        Self { direct, deploy, first_seen, adapters, charts, is_first_run }
     }
 
     /// Returns the object of an order and its cluster, unless an adapter carries the order out.
@@ -110,7 +117,7 @@ impl Execute {
 
     async fn delete(&self, task: &ObjectTask<'_>) -> AttemptResult {
         self.direct.search_before(task.at, task.order).await;
-        self.deletions.delete(task).await
+        delete::delete(task, &self.first_seen).await
     }
 
     async fn through_adapter(&self, order: &AttemptRequest) -> AttemptResult {

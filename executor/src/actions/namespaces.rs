@@ -1,10 +1,5 @@
 //! Creates the missing namespaces of a design, if the plan asks for that.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
-
 use switchyard_service::message;
 use tokio::{
     sync::OnceCell,
@@ -12,7 +7,11 @@ use tokio::{
 };
 
 use crate::{
-    actions::{context::Context, task::namespace_of},
+    actions::{
+        context::Context,
+        shared_map::{self, SharedMap},
+        task::namespace_of,
+    },
     kubernetes::objects::apply::{self, Patch},
     plan::target::ClusterIx,
     policy::responses::{
@@ -21,11 +20,9 @@ use crate::{
     },
 };
 
-type Creation = Arc<OnceCell<()>>;
-
 /// The namespaces that a run has created, by cluster and name.
 #[derive(Default)]
-pub(super) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
+pub(super) struct Namespaces(SharedMap<(ClusterIx, String), OnceCell<()>>);
 
 impl Namespaces {
     /// Creates the object's namespace, once for all objects that miss it, and asks for another
@@ -40,13 +37,7 @@ impl Namespaces {
     ) -> Verdict {
         let cluster = cx.cluster(at);
         let name = subject.namespace;
-        let cell = self
-            .0
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .entry((at, name.to_owned()))
-            .or_default()
-            .clone();
+        let cell = shared_map::entry(&self.0, (at, name.to_owned()));
         let create = || async {
             let manifest = serde_json::json!({
                 "apiVersion": "v1",

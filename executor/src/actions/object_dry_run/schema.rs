@@ -4,7 +4,7 @@
 //! refuses while the run would change its CRD.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::HashSet,
     sync::{Arc, Mutex},
 };
 
@@ -21,6 +21,7 @@ use crate::{
     actions::{
         AttemptRequest, AttemptResult,
         context::Context,
+        shared_map::{self, SharedMap},
         task::{ObjectTask, done, namespace_of},
     },
     kubernetes::objects::{
@@ -45,7 +46,6 @@ use crate::{
 const NAMED: usize = 3;
 
 type SchemaResult = Result<Arc<Schema>, Unusable>;
-type SchemaCell = Arc<OnceCell<SchemaResult>>;
 
 const NOT_CHECKED: &str =
     "its validation rules (x-kubernetes-validations) and admission were not checked";
@@ -54,7 +54,7 @@ const NOT_CHECKED: &str =
 #[derive(Default)]
 pub(in crate::actions) struct CrdSchemas {
     /// By CRD and version. Each is read once.
-    read: Mutex<BTreeMap<(CrdId, String), SchemaCell>>,
+    read: SharedMap<(CrdId, String), OnceCell<SchemaResult>>,
     changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
 }
 
@@ -195,10 +195,7 @@ impl CrdSchemas {
     }
 
     async fn schema(&self, crd: &Crd<'_>, version: &str) -> SchemaResult {
-        let cell = {
-            let mut schemas = self.read.lock().expect("nothing panics while it holds the lock");
-            schemas.entry((crd.id.clone(), version.to_owned())).or_default().clone()
-        };
+        let cell = shared_map::entry(&self.read, (crd.id.clone(), version.to_owned()));
         let read = || async {
             let manifest = Bytes::copy_from_slice(crd.manifest);
             let version = version.to_owned();
