@@ -12,7 +12,7 @@ use crate::{
         readiness::ReadinessReport,
     },
     mask::Secrets,
-    plan::target::ClusterIx,
+    plan::{Hook, target::ClusterIx},
     policy::readiness::{
         output::{MOST_OF_OBJECT, MOST_OF_RUN, OutputByteCount},
         pods,
@@ -37,13 +37,6 @@ pub(super) struct Output<'a> {
     pub(super) show: &'a (dyn Fn(ContainerOutput) + Sync),
 }
 
-/// The ends of a hook at which its annotation asks for its output.
-#[derive(Clone, Copy, Default)]
-pub(super) struct AskedFor {
-    pub(super) on_success: bool,
-    pub(super) on_failure: bool,
-}
-
 struct OutputFollower<'a> {
     output: &'a Output<'a>,
     reader: OutputReader<'a>,
@@ -53,11 +46,11 @@ struct OutputFollower<'a> {
 }
 
 impl Output<'_> {
-    /// Returns the result of `wait`, and shows the output as the plan and the object ask for it.
+    /// Returns the result of `wait`, and shows the output as the plan and the `hook` ask for it.
     pub(super) async fn beside(
         &self,
         wait: impl Future<Output = ReadinessReport>,
-        asked_for: AskedFor,
+        hook: Option<&Hook>,
     ) -> ReadinessReport {
         let logs = self.cx.plan.options.logs();
         if logs == Logs::Never || !pods::has_output_to_come(self.object) {
@@ -76,9 +69,9 @@ impl Output<'_> {
             never = follower.follow(), if logs == Logs::Follow => never,
         };
         let is_asked_for = if report.readiness == Readiness::Ready {
-            asked_for.on_success
+            hook.is_some_and(|hook| hook.spec.logs_on_success)
         } else {
-            asked_for.on_failure
+            hook.is_some_and(|hook| hook.spec.logs_on_failure)
         };
         if logs == Logs::Follow || is_asked_for {
             follower.read(ReadRound::Last).await;

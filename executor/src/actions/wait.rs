@@ -14,7 +14,7 @@ use super::{
     context::Context,
     inventory::{Inventory, InventoryObject},
     new_volume,
-    output::{AskedFor, Output},
+    output::Output,
     ready_observations::ReadyObservation,
     task::{ObjectTask, done},
 };
@@ -216,7 +216,7 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
             let step_id = &cx.plan.steps[order.step].id;
             let show = &|output| order.progress.output(output);
             let output = Output { cx, at: task.unit().1, step_id, object, secrets: &secrets, show };
-            Box::pin(output.beside(wait, AskedFor::default())).await
+            Box::pin(output.beside(wait, None)).await
         }
         None => wait.await,
     };

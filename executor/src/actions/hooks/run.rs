@@ -22,7 +22,7 @@ use crate::{
         AttemptRequest, AttemptResult, ObjectId, Ready, UnitSuccess,
         hook_state::EndOf,
         manifests::without_records,
-        output::{AskedFor, Output},
+        output::Output,
         task::{done, unchanged},
     },
     kubernetes::objects::{
@@ -449,12 +449,9 @@ impl HookRun<'_> {
             secrets: &secrets,
             show: self.show,
         };
-        let asked_for = AskedFor {
-            on_success: self.hook.spec.logs_on_success,
-            on_failure: self.hook.spec.logs_on_failure,
-        };
+
         let mut report = output
-            .beside(readiness::until_ready(cluster, awaited, self.stop, deadline), asked_for)
+            .beside(readiness::until_ready(cluster, awaited, self.stop, deadline), Some(self.hook))
             .await;
         if report.readiness == Readiness::Ready {
             return Ok(());
