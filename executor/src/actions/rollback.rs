@@ -51,7 +51,7 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
-        deletion::{KeepDecision, Live},
+        deletion::KeepDecision,
         fields,
         managed_fields::{ManagedFieldsEntry, applied_by},
         ownership::tracking::SharingDesign,
@@ -536,8 +536,7 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
         return Ok(());
     }
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
-    let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
-    if live.is_kept() {
+    if task.live(metadata).is_kept() {
         return Err(refused(Reason::Cancelled, "it is marked to be kept"));
     }
 

@@ -37,7 +37,7 @@ use crate::{
         target::{ClusterIx, StepIx},
     },
     policy::{
-        deletion::Purpose,
+        deletion::{DeletionJudge, Live, Purpose},
         fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership::{self, Owner, is_of_a_design, tracking::Tracking},
         responses::{
@@ -129,6 +129,16 @@ impl<'a> ObjectTask<'a> {
         ownership::tracking::address(api_version, kind, namespace, name)
     }
 
+    pub(super) fn judge(&self) -> DeletionJudge<'a> {
+        self.cx.judge(self.at, Some(self.order.step))
+    }
+
+    /// Returns the object with this metadata, for a decision about its deletion.
+    pub(super) fn live<'m>(&'m self, metadata: &'m Metadata) -> Live<'m> {
+        let Subject { api_version, kind, .. } = self.subject;
+        Live { api_version, kind, plural: &self.resource.plural, metadata }
+    }
+
     /// Names the deployment of another design that the object belongs to.
     pub(super) async fn describe(&self, design: &str) -> String {
         self.cluster.describe(design, self.subject.namespace).await
@@ -141,6 +151,14 @@ impl<'a> ObjectTask<'a> {
             adoption::permission(self, metadata) != Permission::Missing,
             self.options().existing(),
             &self.object.head,
+        )
+    }
+
+    /// Reports whether the object is somebody else's, and the run may not take it.
+    pub(super) fn stays_with_another(&self, metadata: &Metadata) -> bool {
+        matches!(
+            self.treatment(metadata),
+            WriteTreatment::Share(_) | WriteTreatment::Refuse(_) | WriteTreatment::RefuseUnlabelled
         )
     }
 
@@ -310,7 +328,7 @@ impl<'a> ObjectTask<'a> {
         Removal {
             subject: self.subject.clone(),
             resource: &self.resource,
-            judge: self.cx.judge(self.at, Some(self.order.step)),
+            judge: self.judge(),
             purpose: Purpose::Remove,
             manifest: &self.object.manifest,
             default_objects: &self.cx.default_objects,

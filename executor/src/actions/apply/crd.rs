@@ -19,10 +19,9 @@ use crate::{
         fields,
         proof::revert,
         responses::{
-            classify::{self, Subject, Verdict},
+            classify::{self, Verdict},
             failure::{Failure, Reason, capped},
         },
-        write::WriteTreatment,
     },
     wire::Metadata,
 };
@@ -56,19 +55,14 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
     let metadata = &Metadata::of(&live);
     let change = Replacement { live: &live, target: &task.declared_beside(&live) };
     // The API server itself refuses a CRD that lacks a stored version.
-    let is_refused_anyway = change.stored_version().is_some()
-        || matches!(
-            task.treatment(metadata),
-            WriteTreatment::Share(_) | WriteTreatment::Refuse(_) | WriteTreatment::RefuseUnlabelled
-        );
+    let is_refused_anyway = change.stored_version().is_some() || task.stays_with_another(metadata);
     if !keeps && is_refused_anyway {
         return Ok(Prepared::HARMLESS);
     }
     let Some(loss) = loss(task, change).await else { return Ok(Prepared::HARMLESS) };
 
-    let Subject { api_version, kind, name, .. } = task.subject;
-    let crd = Live { api_version, kind, plural: &task.resource.plural, metadata };
-    if task.cx.judge(task.at, Some(task.order.step)).may_delete_data(crd) {
+    let crd = task.live(metadata);
+    if task.judge().may_delete_data(crd) {
         return Ok(Prepared::Write { deleted_data: vec![crd.reference()] });
     }
     if !keeps {
@@ -76,7 +70,7 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
             "{} was not changed, because that may delete data: {loss}; keep these fields in the \
              CRD, or {} to delete them",
             classify::name(&task.subject),
-            data::permission_for_crd(name)
+            data::permission_for_crd(task.subject.name)
         );
         return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))));
     }

@@ -13,7 +13,6 @@ use crate::{
     },
     kubernetes::objects::apply::AppliedObject,
     policy::{
-        deletion::Live,
         fields,
         ownership::tracking::Tracking,
         responses::{
@@ -197,9 +196,8 @@ pub(in crate::actions) fn decide(
     }
 
     let metadata = Metadata::of(live);
-    let subject = &task.subject;
     if metadata.deletion_timestamp.is_some() {
-        return Err(classify::being_deleted(subject));
+        return Err(classify::being_deleted(&task.subject));
     }
 
     let is_ours = match task.treatment(&metadata) {
@@ -213,15 +211,7 @@ pub(in crate::actions) fn decide(
     };
 
     if is_paused {
-        let api_version = subject.api_version;
-        let kind = subject.kind;
-        let plural = &task.resource.plural;
-        task.cx.judge(task.at, Some(task.order.step)).paused(Live {
-            api_version,
-            kind,
-            plural,
-            metadata: &metadata,
-        });
+        task.judge().paused(task.live(&metadata));
     }
 
     let warning = match marker {

@@ -25,7 +25,6 @@ use crate::{
             classify::{self, Verdict},
             failure::{Failure, FailureCause, Reason, capped},
         },
-        write::WriteTreatment,
     },
     wire::Metadata,
 };
@@ -78,10 +77,7 @@ pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option
 
 /// Returns the object if the run may write it, and the manifest alone is valid.
 async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
-    let stays_with_another = matches!(
-        task.treatment(&Metadata::of(&live)),
-        WriteTreatment::Share(_) | WriteTreatment::Refuse(_) | WriteTreatment::RefuseUnlabelled
-    );
+    let stays_with_another = task.stays_with_another(&Metadata::of(&live));
     if fields::is_paused(&live) || stays_with_another {
         return None;
     }

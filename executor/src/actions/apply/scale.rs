@@ -102,7 +102,7 @@ pub(in crate::actions) async fn check(
         metadata,
     });
 
-    let judge = task.cx.judge(task.at, Some(task.order.step));
+    let judge = task.judge();
     let kept: Vec<_> = claims.clone().filter(|claim| judge.is_asked_to_keep(*claim)).collect();
     let with_data: Vec<_> = claims.clone().filter(|claim| judge.protects_data(*claim)).collect();
     let loss = if !kept.is_empty() {
