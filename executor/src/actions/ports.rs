@@ -12,10 +12,10 @@ use super::{
     direct::DirectActions,
     inventory::Labelled,
     prune::Pruner,
-    task::{ObjectTask, done},
+    task::{ObjectTask, done, with_change},
 };
 use crate::{
-    kubernetes::objects::{Change, apply::AppliedObject, metadata::MetadataPatcher},
+    kubernetes::objects::{Change, metadata::MetadataPatcher},
     plan::{self, target::ClusterIx},
     policy::{
         fields,
@@ -101,11 +101,7 @@ async fn make_room(
         return Err(classify::room_made(&task.subject, &names, plan.time_on_cluster()));
     }
     let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
-    let applied = AppliedObject {
-        change,
-        namespace: task.subject.namespace.to_owned(),
-        ..AppliedObject::default()
-    };
+    let applied = with_change(&task.subject, change);
     let warning =
         format!("Service {names} would be pruned first, because it has the node port or address");
     Ok(AttemptResult::done(done(&task.subject, applied, Evidence::Read), 0).with_warning(warning))

@@ -404,6 +404,11 @@ pub(super) fn unchanged(
     }
 }
 
+/// Returns an object of which only the change and the namespace are known.
+pub(super) fn with_change(subject: &Subject<'_>, change: Change) -> AppliedObject {
+    AppliedObject { change, namespace: subject.namespace.to_owned(), ..AppliedObject::default() }
+}
+
 /// Decides what a refusal means after an attempt whose response was lost, given what a read showed
 /// of that attempt.
 pub(super) fn after_lost_response(

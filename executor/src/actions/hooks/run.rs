@@ -23,7 +23,7 @@ use crate::{
         hook_state::EndOf,
         manifests::without_records,
         output::Output,
-        task::{done, unchanged},
+        task::{done, unchanged, with_change},
     },
     kubernetes::objects::{
         Change, Cluster,
@@ -269,11 +269,7 @@ impl HookRun<'_> {
             }
         }
         let change = if is_new { Change::Created } else { Change::Configured };
-        let applied = AppliedObject {
-            change,
-            namespace: patch.subject.namespace.to_owned(),
-            ..AppliedObject::default()
-        };
+        let applied = with_change(&patch.subject, change);
         Ok(done(&patch.subject, applied, Evidence::Read))
     }
 

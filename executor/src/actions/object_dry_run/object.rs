@@ -24,7 +24,7 @@ use crate::{
         task::{
             ObjectTask,
             adoption::{self, Permission},
-            done, unchanged,
+            done, unchanged, with_change,
         },
     },
     kubernetes::objects::{
@@ -155,9 +155,7 @@ pub(super) async fn deploy(
                 && let Some(checked) = Box::pin(schemas.check_if_redefined(task)).await =>
         {
             warnings.push(checked?.into());
-            let namespace = task.subject.namespace.to_owned();
-            let applied =
-                AppliedObject { change: Change::Created, namespace, ..AppliedObject::default() };
+            let applied = with_change(&task.subject, Change::Created);
             Ok(task
                 .read()
                 .await?

@@ -22,11 +22,10 @@ use crate::{
         AttemptRequest, AttemptResult,
         context::Context,
         shared_map::{self, SharedMap},
-        task::{ObjectTask, done, namespace_of},
+        task::{ObjectTask, done, namespace_of, with_change},
     },
     kubernetes::objects::{
         Change, Cluster,
-        apply::AppliedObject,
         object::{self, ReadResult},
     },
     plan::{
@@ -181,11 +180,7 @@ impl CrdSchemas {
         if !causes.is_empty() {
             return AttemptResult::ended(does_not_match(&subject, owner, causes));
         }
-        let applied = AppliedObject {
-            change: Change::Created,
-            namespace: subject.namespace.to_owned(),
-            ..AppliedObject::default()
-        };
+        let applied = with_change(&subject, Change::Created);
         let note = format!(
             "as checked against the schema of {owner}, because kind {} does not exist before the \
              run; {NOT_CHECKED}",

@@ -11,7 +11,7 @@ use crate::{
     actions::{
         AttemptResult,
         apply::{crd, scale},
-        task::{ObjectTask, done},
+        task::{ObjectTask, done, unchanged},
         wait,
     },
     kubernetes::objects::{
@@ -209,15 +209,11 @@ async fn try_restore(
         ));
     }
 
-    let Metadata { namespace, uid, resource_version, .. } = Metadata::of(&now);
     let change = if is_repaired || owners == Some(true) { Change::Configured } else { change };
     Ok(Some(AppliedObject {
         change,
-        namespace,
-        uid,
-        resource_version,
         body: now.to_string().into(),
-        ..AppliedObject::default()
+        ..unchanged(Metadata::of(&now))
     }))
 }
 
