@@ -456,7 +456,7 @@ impl Formers {
 /// applied and, if that is another one, in that of the plan. Costs a read unless a list has shown
 /// the object.
 async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
-    let ObjectTask { cluster, order, subject, resource, .. } = task;
+    let subject = &task.subject;
     // A forced write may take fields that somebody has changed since the list.
     let options = &task.cx.plan.options;
     let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
@@ -478,19 +478,10 @@ async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdic
     match revert::applied_in(&object, &task.cx.manager) {
         Some(version) if version != subject.api_version => {
             let subject = Subject { api_version: version, ..subject.clone() };
-            let accept = "application/json";
-            match object::read::<Box<RawValue>>(
-                cluster,
-                &subject,
-                resource,
-                accept,
-                order.response_deadline,
-            )
-            .await?
-            {
-                ReadResult::There(object) => Ok([Some(bytes(&object)), Some(body)]),
+            match read(task, &subject).await? {
+                Some(as_applied) => Ok([Some(as_applied), Some(body)]),
                 // That version is no longer served.
-                ReadResult::NotThere => Ok([Some(body), None]),
+                None => Ok([Some(body), None]),
             }
         }
         _ => Ok([Some(body), None]),
@@ -605,7 +596,7 @@ async fn read(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Byt
     )
     .await?
     {
-        ReadResult::There(object) => Ok(Some(bytes(&object))),
+        ReadResult::There(object) => Ok(Some(Bytes::copy_from_slice(object.get().as_bytes()))),
         ReadResult::NotThere => Ok(None),
     }
 }
@@ -615,10 +606,6 @@ async fn read_value(
     subject: &Subject<'_>,
 ) -> Result<Option<Value>, Verdict> {
     MetadataPatcher { subject, ..task.records() }.read().await
-}
-
-fn bytes(object: &RawValue) -> Bytes {
-    Bytes::copy_from_slice(object.get().as_bytes())
 }
 
 /// Returns the uid of an object that the manager has applied.
