@@ -260,13 +260,12 @@ impl AttemptResult {
         sent: u32,
         warnings: Vec<UserMessage>,
     ) -> Self {
-        let checked = Vec::new();
         Self {
             result,
             sent,
             took: None,
             warnings,
-            checked,
+            checked: Vec::new(),
             observed: None,
             kept: None,
             changed: None,
@@ -324,7 +323,7 @@ impl AttemptResult {
 }
 
 /// Proven success.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct UnitSuccess {
     /// Unspecified if unknown.
     pub(crate) change: v1::Change,
@@ -351,18 +350,7 @@ pub(crate) struct UnitSuccess {
 impl UnitSuccess {
     /// Returns success without further details.
     pub(crate) fn new(change: v1::Change, object: Option<ObjectId>) -> Self {
-        Self {
-            change,
-            object,
-            diff: Vec::new(),
-            diff_left_out: 0,
-            altered: Vec::new(),
-            readiness: None,
-            shared_with: None,
-            recorded_use: false,
-            recreated: false,
-            evidence: v1::Evidence::Unspecified,
-        }
+        Self { change, object, ..Self::default() }
     }
 }
 

@@ -73,6 +73,7 @@ pub(super) struct Formers {
 }
 
 /// An object before the run's first write to it.
+#[derive(Default)]
 pub(super) struct RollbackSnapshot {
     /// The object as JSON; `None` if it did not exist.
     object: Option<Bytes>,
@@ -250,10 +251,7 @@ impl Formers {
         let before = Arc::new(RollbackSnapshot {
             object,
             in_planned_version,
-            restored: Default::default(),
-            written: Default::default(),
-            is_shared: Default::default(),
-            is_inherited: false,
+            ..RollbackSnapshot::default()
         });
         Ok(self
             .all

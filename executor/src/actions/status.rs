@@ -66,6 +66,7 @@ pub(crate) struct StatusReport {
     pub(crate) warnings: Vec<String>,
 }
 
+#[derive(Default)]
 pub(crate) struct ObjectStatus {
     pub(crate) object: ObjectId,
     pub(crate) health: Health,
@@ -425,26 +426,7 @@ impl OfKind<'_> {
 
 impl ObjectStatus {
     fn unread(object: ObjectId, cause: String, counts: bool) -> Self {
-        let health = Health::Unknown;
-        let readiness = Readiness::Unspecified;
-        let changed_by = Vec::new();
-        Self {
-            object,
-            health,
-            readiness,
-            missing: false,
-            left_over: false,
-            cause,
-            changed_by,
-            note: None,
-            log: None,
-            blamed: None,
-            counts,
-            generation: 0,
-            is_on_its_way: false,
-            idle: None,
-            is_paused: false,
-        }
+        Self { object, health: Health::Unknown, cause, counts, ..Self::default() }
     }
 
     fn acknowledged(object: ObjectId) -> Self {
@@ -464,12 +446,5 @@ impl ObjectStatus {
 
 fn id(planned: &RecordedObject, namespace: &str) -> ObjectId {
     let RecordedObject { api_version, kind, name, .. } = planned.clone();
-    ObjectId {
-        api_version,
-        kind,
-        namespace: namespace.into(),
-        name,
-        uid: String::new(),
-        resource_version: String::new(),
-    }
+    ObjectId { api_version, kind, namespace: namespace.into(), name, ..ObjectId::default() }
 }
