@@ -24,7 +24,7 @@ use super::{
     hook_state::{ClusterHookState, EndOf},
 };
 use crate::{
-    kubernetes::locks::DesignHistory,
+    kubernetes::{locks::DesignHistory, objects::Cluster},
     plan::{
         Hook, Plan, Step,
         target::{ClusterIx, Clusters},
@@ -71,6 +71,10 @@ impl DirectActions {
 impl<'a> HookRunner<'a> {
     fn deadline(self) -> Instant {
         Instant::now() + self.plan.time_on_cluster() / 2
+    }
+
+    fn cluster(self) -> &'a Cluster {
+        self.direct.cx.cluster(self.at)
     }
 
     fn cluster_name(self) -> &'a str {

@@ -24,6 +24,7 @@ use crate::{
     },
     mask::Secrets,
     plan::{
+        DirectObject,
         removal::RemovalTarget,
         target::{ClusterIx, StepIx},
     },
@@ -72,8 +73,7 @@ impl LastLook<'_> {
             return Vec::new();
         };
 
-        let mut objects =
-            observations.keys().filter_map(|step| plan.steps[*step].object_on(self.at));
+        let mut objects = observations.keys().filter_map(|step| self.object(*step));
         if objects.any(|object| object.head.is_crd()) {
             self.stop.run_until_cancelled(self.until_former_pods_end(observations)).await;
         } else if observations.values().all(ReadyObservation::is_current) {
@@ -117,7 +117,7 @@ impl LastLook<'_> {
         let deployments: Vec<RemovalTarget<'_>> = observations
             .iter()
             .filter(|(_, observation)| observation.changed.is_some())
-            .filter_map(|(step, _)| plan.steps[*step].object_on(self.at))
+            .filter_map(|(step, _)| self.object(*step))
             .filter(|object| object.head.kind == "Deployment")
             .map(|object| plan.to_remove(object))
             .collect();
@@ -152,9 +152,12 @@ impl LastLook<'_> {
         LostReadiness { step, cluster: self.at, ready }
     }
 
+    fn object(&self, step: StepIx) -> Option<&DirectObject> {
+        self.cx.plan.steps[step].object_on(self.at)
+    }
+
     fn secrets(&self, step: StepIx) -> Secrets {
-        let manifest =
-            self.cx.plan.steps[step].object_on(self.at).map(|object| &object.manifest[..]);
+        let manifest = self.object(step).map(|object| &object.manifest[..]);
         Secrets::around(manifest.unwrap_or_default(), &self.cx.secrets)
     }
 
@@ -166,7 +169,7 @@ impl LastLook<'_> {
         sleep_until(due).await;
         let mut by_kind = BTreeMap::<_, Vec<_>>::new();
         for (&step, observation) in observations {
-            if let Some(object) = self.cx.plan.steps[step].object_on(self.at) {
+            if let Some(object) = self.object(step) {
                 by_kind
                     .entry((&object.head.api_version, &object.head.kind))
                     .or_default()
@@ -183,7 +186,7 @@ impl LastLook<'_> {
         let mut findings = Vec::new();
         let mut places = Vec::new();
         for &(step, observation) in observations {
-            let Some(object) = self.cx.plan.steps[step].object_on(self.at) else { continue };
+            let Some(object) = self.object(step) else { continue };
             if object.head.is_crd() {
                 let name = &object.head.metadata.name;
                 let report = readiness::of_conversion(cluster, name, WHEN, deadline).boxed().await;
@@ -285,9 +288,7 @@ impl LastLook<'_> {
         let object = match found {
             Ok(ReadResult::There(object)) => object,
             // Its controller may have removed it because it has completed.
-            Ok(ReadResult::NotThere)
-                if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() =>
-            {
+            Ok(ReadResult::NotThere) if self.object(step)?.head.runs_to_an_end() => {
                 return None;
             }
             Ok(ReadResult::NotThere) => {

@@ -221,17 +221,15 @@ impl StatusReader<'_> {
             Ok(Some(kind)) => kind,
             unserved => {
                 let why = unserved.err();
-                let each = |object: &&RecordedObject| match &why {
-                    Some(why) => {
-                        ObjectStatus::unread(id(object, &object.namespace), why.to_string(), true)
+                let each = |object: &&RecordedObject| {
+                    let id = id(object, &object.namespace);
+                    match &why {
+                        Some(why) => ObjectStatus::unread(id, why.to_string(), true),
+                        None if deployment.acknowledged.has(object) => {
+                            ObjectStatus::acknowledged(id)
+                        }
+                        None => ObjectStatus::missing(id, "the cluster does not serve its kind"),
                     }
-                    None if deployment.acknowledged.has(object) => {
-                        ObjectStatus::acknowledged(id(object, &object.namespace))
-                    }
-                    None => ObjectStatus::missing(
-                        id(object, &object.namespace),
-                        "the cluster does not serve its kind",
-                    ),
                 };
                 return (planned.iter().flatten().map(each).collect(), why.and_then(unlisted));
             }
@@ -344,25 +342,20 @@ impl OfKind<'_> {
         let StatusReader { cluster, deadline, .. } = self.status;
         let Kind { api_version, kind, resource } = &*self.kind;
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &planned.name);
+        let id = id(planned, &namespace);
         let accept = if self.is_configuration { METADATA_ONLY } else { "application/json" };
         Some(match object::read::<Value>(cluster, &subject, resource, accept, *deadline).await {
             Ok(ReadResult::There(object)) => {
                 self.judge(self.parse(&object.to_string())?, false).await
             }
             Ok(ReadResult::NotThere) if planned.expires => return None,
-            Ok(ReadResult::NotThere) => {
-                ObjectStatus::missing(id(planned, &namespace), "it does not exist")
-            }
+            Ok(ReadResult::NotThere) => ObjectStatus::missing(id, "it does not exist"),
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => ObjectStatus::unread(
-                id(planned, &namespace),
+                id,
                 "the credentials may not read it".into(),
                 !self.is_configuration,
             ),
-            Err(verdict) => ObjectStatus::unread(
-                id(planned, &namespace),
-                verdict.failure().message.text.clone(),
-                true,
-            ),
+            Err(verdict) => ObjectStatus::unread(id, verdict.failure().message.text.clone(), true),
         })
     }
 

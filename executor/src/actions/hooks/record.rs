@@ -89,7 +89,7 @@ impl<'a> HookRunner<'a> {
     }
 
     async fn read(self) -> Result<StoredHookRecord, Verdict> {
-        let cluster = self.direct.cx.cluster(self.at);
+        let cluster = self.cluster();
         let name = self.record_name();
         let ObjectLocation { subject, resource } = self.place(&name);
         let secret: Value =
@@ -147,7 +147,7 @@ impl<'a> HookRunner<'a> {
         };
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match apply::apply(cx.cluster(self.at), &patch, deadline).await.result {
+            match apply::apply(self.cluster(), &patch, deadline).await.result {
                 Err(Verdict::Again { .. }) if patch.attempt < TRIES => sleep(PAUSE).await,
                 result => return result.map(drop),
             }
@@ -160,7 +160,7 @@ impl<'a> HookRunner<'a> {
         if self.direct.cx.earlier.is_of_rollout || self.plan.options.revertible {
             self.stored().await?;
         }
-        let cluster = self.direct.cx.cluster(self.at);
+        let cluster = self.cluster();
         let name = self.record_name();
         let place = self.place(&name);
         let deadline = Instant::now() + TIMEOUT;

@@ -118,7 +118,7 @@ impl HookRunner<'_> {
             }
             _ => return None,
         };
-        let is_usable = self.direct.cx.cluster(self.at).given_up().is_none();
+        let is_usable = self.cluster().given_up().is_none();
         (plan.options.hooks() != v1::Hooks::Never && self.may_have_record() && is_usable)
             .then_some(event)
     }

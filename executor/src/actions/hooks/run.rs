@@ -88,7 +88,7 @@ impl HookRun<'_> {
     }
 
     fn cluster(&self) -> &Cluster {
-        self.runner.direct.cx.cluster(self.runner.at)
+        self.runner.cluster()
     }
 
     /// The inner error is why the hook does not run after all. `log` gets what was sent and
@@ -509,7 +509,7 @@ impl HookRunner<'_> {
         };
         let removed = loop {
             let removing =
-                remove::remove(cx.cluster(self.at), &removal, None, deadline, deadline, || {});
+                remove::remove(self.cluster(), &removal, None, deadline, deadline, || {});
             let result = Box::pin(removing).await.result;
             if !removal.await_retry(&result, deadline).await {
                 break result?;
@@ -530,7 +530,7 @@ impl HookRunner<'_> {
             .extract_if(.., |(_, when)| *when <= now)
             .map(|(object, _)| object)
             .collect();
-        let cluster = self.direct.cx.cluster(self.at);
+        let cluster = self.cluster();
         let deadline = Instant::now() + self.plan.time_on_cluster();
         let mut warnings = Vec::new();
         for ObjectId { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {

@@ -63,7 +63,7 @@ impl HookRunner<'_> {
         if self.changes_objects(order).await {
             // A partial run changes objects, and leaves the record of the hooks as it is.
             let follows_partial_run =
-                direct.cx.cluster(at).record.get().is_some_and(|deployment| deployment.partial);
+                self.cluster().record.get().is_some_and(|deployment| deployment.partial);
             let is_repair = !follows_partial_run
                 && record.is_some_and(|record| record.is_repeated_by(self.planned()));
             decision.cause = if is_repair { HookCause::Repair } else { HookCause::ObjectChanges };
@@ -100,7 +100,7 @@ impl HookRunner<'_> {
     async fn shows_deployment(self, object: &plan::DirectObject) -> Result<bool, Verdict> {
         let cx = &self.direct.cx;
         let deadline = self.deadline();
-        let cluster = cx.cluster(self.at);
+        let cluster = self.cluster();
         let place = match cluster.locate(&cx.subject(object, cluster), deadline).await {
             Ok(place) => place,
             Err(Unseen::Unreadable(again @ Verdict::Again { .. })) => return Err(again),
@@ -156,7 +156,7 @@ impl HookRunner<'_> {
     /// An object that cannot be read counts as present.
     async fn is_absent(self, object: &plan::DirectObject) -> bool {
         let cx = &self.direct.cx;
-        let cluster = cx.cluster(self.at);
+        let cluster = self.cluster();
         let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else {
             return false;
         };
