@@ -682,3 +682,8 @@ pub(crate) trait Actions: Send + Sync + 'static {
         stop: CancellationToken,
     ) -> impl Future<Output = LeftOverResults> + Send + 'static;
 }
+
+/// Returns the end of a list in a message, such as `, and 3 more`; empty if nothing is left out.
+fn and_more(separator: &str, left_out: usize) -> String {
+    if left_out == 0 { String::new() } else { format!("{separator}and {left_out} more") }
+}

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Actions, AttemptRequest, AttemptResult, LeftOverResults, Needs, Observed, ProgressReporter,
-    UnitSuccess,
+    UnitSuccess, and_more,
     apply::{
         conflict::{self, SharedObject},
         foreign,
@@ -464,10 +464,6 @@ fn describe(Differences { fields, left_out, .. }: &Differences) -> String {
             field.after.in_sentence()
         )
     });
-    let mut text = named.collect::<Vec<_>>().join("; ");
-    let more = fields.len().saturating_sub(NAMED) + *left_out as usize;
-    if more > 0 {
-        text.push_str(&format!("; and {more} more"));
-    }
-    text
+    let more = and_more("; ", fields.len().saturating_sub(NAMED) + *left_out as usize);
+    named.collect::<Vec<_>>().join("; ") + &more
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use switchyard_service::{message, message::UserMessage};
 
-use super::{inventory::InventoryObject, task::ObjectTask};
+use super::{and_more, inventory::InventoryObject, task::ObjectTask};
 use crate::{
     kubernetes::objects::{
         Change,
@@ -120,11 +120,7 @@ pub(super) fn altered(
     let secrets = Secrets::between(task.declared(), after, &task.cx.secrets);
     let fields = to_diffs(&differences[..differences.len().min(MOST_ALTERED)], &secrets);
     let paths: Vec<_> = fields.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-    let more = if differences.len() > NAMED {
-        format!(" and {} more", differences.len() - NAMED)
-    } else {
-        String::new()
-    };
+    let more = and_more(" ", differences.len().saturating_sub(NAMED));
     warnings.push(message!(
         "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy \
          may have changed them",

@@ -10,7 +10,7 @@ use super::{
     before::{PreviousOwner, StateBeforeCall},
 };
 use crate::{
-    actions::{ClusterCheckResult, ObjectId},
+    actions::{ClusterCheckResult, ObjectId, and_more},
     clients::adapter::{Error, oam},
     kubernetes::objects::{Change, Cluster, look::Unseen, object::ReadResult, remove},
     mask::{Secrets, Unmasked},
@@ -197,11 +197,8 @@ fn fields(differs: &[FieldDiff]) -> String {
     let named = differs.iter().take(NAMED).map(|FieldDiff { path, before, after, .. }| {
         format!("{path} is {}, declared as {}", before.in_sentence(), after.in_sentence())
     });
-    let mut text = named.collect::<Vec<_>>().join(", ");
-    if differs.len() > NAMED {
-        text.push_str(&format!(", and {} more", differs.len() - NAMED));
-    }
-    text
+    let more = and_more(", ", differs.len().saturating_sub(NAMED));
+    named.collect::<Vec<_>>().join(", ") + &more
 }
 
 impl AdapterTask<'_> {

@@ -8,7 +8,7 @@ use switchyard_service::message;
 
 use super::hold::{Prepared, UntouchedObject};
 use crate::{
-    actions::{Ready, task::ObjectTask, wait},
+    actions::{Ready, and_more, task::ObjectTask, wait},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
@@ -136,11 +136,7 @@ pub(in crate::actions) async fn loss(
 
     let named: Vec<_> =
         lost.iter().take(NAMED).map(|(field, object)| format!("{field} (in {object})")).collect();
-    let more = if lost.len() > NAMED {
-        format!(" and {} more", lost.len() - NAMED)
-    } else {
-        String::new()
-    };
+    let more = and_more(" ", lost.len().saturating_sub(NAMED));
     (!lost.is_empty())
         .then(|| format!("it lacks what stored objects have: {}{more}", named.join(", ")))
 }

@@ -34,7 +34,7 @@ use super::{
     namespaces, needs,
 };
 use crate::{
-    actions::{AttemptResult, LeftOver, context::Context},
+    actions::{AttemptResult, LeftOver, and_more, context::Context},
     kubernetes::{
         locks::DesignHistory,
         objects::{
@@ -176,11 +176,7 @@ impl Dropped {
 
     pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<UserMessage> {
         let gaps = self.gaps.iter().map(|(cause, kinds)| {
-            let more = if kinds.len() > NAMED {
-                format!(" and {} more", kinds.len() - NAMED)
-            } else {
-                String::new()
-            };
+            let more = and_more(" ", kinds.len().saturating_sub(NAMED));
             message!("{}{more} ({})", kinds[..kinds.len().min(NAMED)].join(", "), cause)
         });
         let gaps = gaps.reduce(|all, gap| message!("{}; {}", all, gap))?;

@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::{
     actions::{
-        AttemptRequest, AttemptResult,
+        AttemptRequest, AttemptResult, and_more,
         context::Context,
         shared_map::{self, SharedMap},
         task::{ObjectTask, done, namespace_of, with_change},
@@ -260,11 +260,7 @@ fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<FailureCause>)
             field => format!("{field}: {message}"),
         });
     let named = named.collect::<Vec<_>>().join("; ");
-    let more = if causes.len() > NAMED {
-        format!("; and {} more", causes.len() - NAMED)
-    } else {
-        String::new()
-    };
+    let more = and_more("; ", causes.len().saturating_sub(NAMED));
     let text =
         format!("{} does not match the schema of {owner}: {named}{more}", classify::name(subject));
     let causes = first_causes(causes.into_iter());
