@@ -45,10 +45,9 @@ impl Child {
             Lookup::Absent => self.check(None).map(|()| None),
             // A right that was lost must not look like an undeploy, which would take the rollout
             // back.
-            Lookup::Forbidden if self.check(None).is_err() => Err(Error::Unusable(vec![(
-                cluster.to_owned(),
-                "the credentials may no longer read its Lease".into(),
-            )])),
+            Lookup::Forbidden if self.check(None).is_err() => {
+                Err(Error::unusable(cluster, "the credentials may no longer read its Lease"))
+            }
             Lookup::Forbidden => Ok(None),
         }
     }

@@ -27,7 +27,7 @@ impl Engine {
         permit: &ClusterPermit,
     ) -> Result<v1::GetClusterResponse, Error> {
         let (name, _) = permit.cluster();
-        let unusable = |why: String| Error::Unusable(vec![(name.to_owned(), capped(&why).into())]);
+        let unusable = |why: String| Error::unusable(name, capped(&why));
         let connected = self.connect_for_reads(caller, permit).await;
         let connection = connected.map_err(|error| unusable(error.to_string()))?;
 

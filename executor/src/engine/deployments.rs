@@ -174,9 +174,8 @@ impl Engine {
         let needed =
             permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
-        let unusable = |why: String| Error::Unusable(vec![(name.clone(), why.into())]);
         let listed = self.records(caller, (name, source), Some(design_id), namespace).await;
-        let (cluster, records) = listed.map_err(|why| unusable(why.to_string()))?;
+        let (cluster, records) = listed.map_err(|why| Error::unusable(name, why))?;
         let mut all = records.all.iter().map(|recorded| &recorded.deployment);
         let deployment = all.find(|deployment| {
             deployment.design == *design_id && deployment.namespace == *namespace
@@ -203,7 +202,8 @@ impl Engine {
         );
         let (content, source) = tokio::join!(steps, source);
         let unread = |failure: Failure| {
-            unusable(format!("revision {number} cannot be read: {}", failure.message.text))
+            let why = format!("revision {number} cannot be read: {}", failure.message.text);
+            Error::unusable(name, why)
         };
         let content = content.transpose().map_err(unread)?;
         let source = source.transpose().map_err(unread)?;

@@ -1,6 +1,6 @@
 //! Why a run was not started, with the reason and the details that the contract gives each case.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use switchyard_service::{
     attributes as common, auth, message,
@@ -129,6 +129,15 @@ impl From<locks::Error> for Error {
 }
 
 impl Error {
+    pub(super) fn unusable(cluster: &str, why: impl Display) -> Self {
+        Self::Unusable(vec![(cluster.to_owned(), why.to_string().into())])
+    }
+
+    /// Fails unless the list of unusable clusters is empty.
+    pub(super) fn refuse_unusable(clusters: Vec<(String, UserMessage)>) -> Result<(), Self> {
+        if clusters.is_empty() { Ok(()) } else { Err(Self::Unusable(clusters)) }
+    }
+
     pub(crate) fn no_store_for_rollouts() -> Self {
         Self::Rollout("rollouts need a store, and this executor has none; give it --store".into())
     }

@@ -37,5 +37,5 @@ pub(super) fn refuse_forgotten(plan: &Plan, sites: &Clusters<ClusterHandle>) -> 
         );
         refusals.push((cluster.name.clone(), why.map(capped)));
     }
-    if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }
+    Error::refuse_unusable(refusals)
 }

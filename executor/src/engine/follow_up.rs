@@ -174,7 +174,7 @@ impl FollowedRun {
             let Some(Some(record)) = locks.records.get(position) else {
                 let why = "the run has no Lease there, so it cannot rule out that somebody has \
                            deployed since";
-                return Err(Error::Unusable(vec![(cluster.clone(), why.into())]));
+                return Err(Error::unusable(cluster, why));
             };
             let why = self.overtaken(record.former.as_ref());
             overtaken.extend(why.map(|why| (cluster.clone(), why)));

@@ -37,7 +37,7 @@ pub(super) async fn refuse(
     });
     let obstacles = join_all(checks.map(|check| check.boxed())).await;
     let obstacles: Vec<_> = obstacles.into_iter().flatten().collect();
-    if obstacles.is_empty() { Ok(()) } else { Err(Error::Unusable(obstacles)) }
+    Error::refuse_unusable(obstacles)
 }
 
 /// Returns why the plan must not run on a cluster.

@@ -62,7 +62,7 @@ pub(super) async fn refuse_missing(
             .boxed()
     });
     let refusals: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
-    if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }
+    Error::refuse_unusable(refusals)
 }
 
 async fn first_missing(plan: &Plan, at: ClusterIx, cluster: &Cluster) -> Option<String> {

@@ -369,7 +369,8 @@ impl Preflight {
                     .filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?.into()))),
             );
         }
-        if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }
+        Error::refuse_unusable(unusable)?;
+        Ok(clusters)
     }
 }
 
@@ -404,7 +405,8 @@ async fn sites(
             Err(error) => unusable.push((name.clone(), error.to_string().into())),
         }
     }
-    if unusable.is_empty() { Ok(sites) } else { Err(Error::Unusable(unusable)) }
+    Error::refuse_unusable(unusable)?;
+    Ok(sites)
 }
 
 /// Returns a warning if objects do not go to the namespace of the cluster's context.

@@ -45,5 +45,5 @@ pub(super) async fn check(
 
     let reviews: Vec<_> = clusters.into_iter().map(|(at, cluster)| refusal(at, cluster)).collect();
     let refusals: Vec<_> = join_all(reviews).await.into_iter().flatten().collect();
-    if refusals.is_empty() { Ok(()) } else { Err(Error::Unusable(refusals)) }
+    Error::refuse_unusable(refusals)
 }

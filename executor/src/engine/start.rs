@@ -319,9 +319,7 @@ impl StartingRun {
                 .recorded(&self.recording.deployments.raw[0], cluster)
                 .instrument(self.span.clone())
                 .await;
-            let lookup = read.map_err(|why| {
-                Error::Unusable(vec![(cluster.name.clone(), why.to_string().into())])
-            })?;
+            let lookup = read.map_err(|why| Error::unusable(&cluster.name, why))?;
             record = child.check_lookup(&cluster.name, lookup)?;
         }
         if child.inherited.is_empty() {

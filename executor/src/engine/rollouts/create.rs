@@ -219,7 +219,8 @@ impl Rollouts {
                 tokio::task::yield_now().await;
             }
         }
-        if unusable.is_empty() { Ok(targets) } else { Err(Error::Unusable(unusable)) }
+        Error::refuse_unusable(unusable)?;
+        Ok(targets)
     }
 }
 

@@ -191,15 +191,14 @@ impl RolloutTarget {
         source: &AccessSource,
     ) -> Result<String, Error> {
         let url = engine.access.url(&self.name, source).await;
-        let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why.into())]);
-        let server = without_credentials(
-            &url.map_err(|error| unusable(for_caller(engine, error).to_string()))?,
-        );
+        let url = url.map_err(|error| Error::unusable(&self.name, for_caller(engine, error)))?;
+        let server = without_credentials(&url);
         if !self.server.is_empty() && self.server != server {
-            return Err(unusable(format!(
+            let why = format!(
                 "its API server is {server}, but the rollout was started for {}",
                 self.server
-            )));
+            );
+            return Err(Error::unusable(&self.name, why));
         }
         Ok(server)
     }

@@ -68,9 +68,7 @@ pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
 pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult>, Error> {
     let watched = SoakContext::new(work).await?;
     let cluster = watched.connect().await;
-    let cluster = cluster.map_err(|error| {
-        Error::Unusable(vec![(work.target.name.clone(), error.to_string().into())])
-    })?;
+    let cluster = cluster.map_err(|error| Error::unusable(&work.target.name, error))?;
     Ok(watched.queries.try_all(&cluster).await)
 }
 
