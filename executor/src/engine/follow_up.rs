@@ -12,7 +12,7 @@ use switchyard_service::{
 use super::{
     error::Error,
     feed::Feed,
-    intake::{Accepted, FollowedRun, Intake, PRUNES, REVERTS},
+    intake::{self, Accepted, FollowedRun, Intake, PRUNES, REVERTS},
     state::Engine,
 };
 use crate::{
@@ -80,7 +80,7 @@ impl Engine {
 }
 
 fn refused(what: impl Into<UserMessage>) -> Error {
-    Error::Intake(super::intake::Error::Invalid { field: "follow_up".into(), what: what.into() })
+    Error::Intake(intake::Error::invalid("follow_up", what))
 }
 
 /// Charges loaded events or checkpoints to the memory of the request.

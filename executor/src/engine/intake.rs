@@ -103,6 +103,12 @@ pub(crate) enum Error {
     Cancelled,
 }
 
+impl Error {
+    pub(crate) fn invalid(field: impl Into<String>, what: impl Into<UserMessage>) -> Self {
+        Self::Invalid { field: field.into(), what: what.into() }
+    }
+}
+
 /// A plan that may be run, and the access to its clusters.
 #[derive(Debug)]
 pub(crate) struct Accepted {
@@ -216,7 +222,7 @@ impl Addresses {
 }
 
 fn invalid<T>(field: impl Into<String>, what: impl Into<UserMessage>) -> Result<T, Error> {
-    Err(Error::Invalid { field: field.into(), what: what.into() })
+    Err(Error::invalid(field, what))
 }
 
 impl std::fmt::Debug for AccessSource {

@@ -145,8 +145,7 @@ impl StartingRun {
         let history = self.preflight.history_for(&self.accepted.plan);
         if self.accepted.plan.options.revertible && history.is_none() {
             let what = "a run can only be reverted from a store; start the executor with --store";
-            let field = "header.options.revertible".into();
-            return Err(intake::Error::Invalid { field, what: what.into() }.into());
+            return Err(intake::Error::invalid("header.options.revertible", what).into());
         }
 
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref())?;

@@ -51,9 +51,7 @@ impl Deployer {
     ) -> Result<Planned, Status> {
         // The request stays in memory for as long as a slow planner takes.
         let mut share = self.engine.budget.share(self.incoming.max_plan_bytes);
-        share
-            .take(request.encoded_len())
-            .map_err(|full| refuse::intake(&intake::Error::from(full)))?;
+        share.take(request.encoded_len()).map_err(intake::Error::from)?;
         let mut request = CheckedRequest::of(request)?;
 
         // The layer that authenticates a call has taken the token out of its metadata.

@@ -125,7 +125,7 @@ impl Incoming {
             if let Some(waiting) = waiting {
                 waiting.taken_out();
             }
-            let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
+            let Some(message) = message else { return Err(intake.cut_short().into()) };
             if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) =
                 &message.part
             {
@@ -153,14 +153,12 @@ impl Incoming {
                     loaded.ok_or_else(|| refuse::unknown_run(&follow_up.run_id))?;
                 return with_known_servers(accepted, clusters, "follow_up.run_id");
             }
-            match intake.take(message.part) {
-                Ok(None) => {
-                    if let Some(outlook) = intake.outlook() {
-                        begun(&outlook);
-                    }
-                }
-                Ok(Some(accepted)) => return Ok((accepted, Vec::new())),
-                Err(error) => return Err(refuse::intake(&error)),
+
+            if let Some(accepted) = intake.take(message.part)? {
+                return Ok((accepted, Vec::new()));
+            }
+            if let Some(outlook) = intake.outlook() {
+                begun(&outlook);
             }
         }
     }
@@ -180,9 +178,9 @@ impl Incoming {
         );
         while let Some(message) = self.next(&place, &mut requests, end, None).await? {
             waiting.iter().for_each(Received::taken_out);
-            request.take(message).map_err(|error| refuse::intake(&error))?;
+            request.take(message)?;
         }
-        request.finish().map_err(|error| refuse::intake(&error))
+        Ok(request.finish()?)
     }
 
     /// Completes a request with the plan of an earlier run.
@@ -195,9 +193,7 @@ impl Incoming {
         let unknown = || refuse::unknown_run(&stored.run_id);
         let permit = self.engine.may_repeat(caller, &stored.run_id).await?.ok_or_else(unknown)?;
         let loaded = self.engine.load_plan(&permit).await?.ok_or_else(unknown)?;
-        let accepted = intake
-            .take_stored(stored, &loaded.plan.head, &loaded.plan.steps)
-            .map_err(|error| refuse::intake(&error))?;
+        let accepted = intake.take_stored(stored, &loaded.plan.head, &loaded.plan.steps)?;
         with_known_servers(accepted, loaded.clusters, "stored.run_id")
     }
 
@@ -208,11 +204,10 @@ impl Incoming {
         (stored, revision): (&v1::StoredPlan, &v1::StoredRevision),
         mut intake: Intake,
     ) -> Result<Accepted, Status> {
-        let refuse = |error: intake::Error| refuse::intake(&error);
-        let (cluster, source) = intake.source_of_revision(stored, revision).map_err(refuse)?;
+        let (cluster, source) = intake.source_of_revision(stored, revision)?;
         let loaded = self.read_revision(caller, (cluster, &source), revision).await?;
-        let (digest, content) = take_source(&mut intake, revision, loaded).map_err(refuse)?;
-        intake.take_revision(stored, &digest, &content).map_err(refuse)
+        let (digest, content) = take_source(&mut intake, revision, loaded)?;
+        Ok(intake.take_revision(stored, &digest, &content)?)
     }
 
     /// Completes a request with a revision for each group of its clusters.
@@ -222,11 +217,10 @@ impl Incoming {
         stored: &v1::StoredPlan,
         mut intake: Intake,
     ) -> Result<Accepted, Status> {
-        let refuse = |error: intake::Error| refuse::intake(&error);
-        let mut revisions = RevisionIntake::new(stored).map_err(refuse)?;
+        let mut revisions = RevisionIntake::new(stored)?;
         let sources =
             stored.revisions.iter().map(|revision| intake.source_of_revision(stored, revision));
-        let sources = sources.collect::<Result<Vec<_>, _>>().map_err(refuse)?;
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let mut reads = Vec::new();
         for (revision, (cluster, source)) in stored.revisions.iter().zip(&sources) {
             reads.push(self.read_revision(caller, (cluster, source), revision).boxed());
@@ -234,10 +228,10 @@ impl Incoming {
         let mut reads =
             stream::iter(reads).buffered(REVISIONS_AT_ONCE).zip(stream::iter(&stored.revisions));
         while let Some((read, revision)) = reads.next().await {
-            let (digest, content) = take_source(&mut intake, revision, read?).map_err(refuse)?;
-            intake.add_revision(&mut revisions, revision, &digest, &content).map_err(refuse)?;
+            let (digest, content) = take_source(&mut intake, revision, read?)?;
+            intake.add_revision(&mut revisions, revision, &digest, &content)?;
         }
-        intake.take_revisions(stored, revisions).map_err(refuse)
+        Ok(intake.take_revisions(stored, revisions)?)
     }
 
     async fn read_revision(
@@ -290,7 +284,7 @@ impl Incoming {
             } else {
                 continue;
             };
-            return Err(refuse::intake(&intake::Error::Incomplete(late)));
+            return Err(intake::Error::Incomplete(late).into());
         }
     }
 }
@@ -305,10 +299,7 @@ fn with_known_servers(
     let recorded = clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
     if accepted.plan.clusters.len() > recorded {
         let what = "the API servers of that run are not recorded; plan its input again";
-        return Err(refuse::intake(&intake::Error::Invalid {
-            field: field.into(),
-            what: what.into(),
-        }));
+        return Err(refuse::plan(field, what));
     }
     Ok((accepted, clusters))
 }

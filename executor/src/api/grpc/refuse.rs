@@ -17,6 +17,12 @@ impl From<engine::Error> for Status {
     }
 }
 
+impl From<intake::Error> for Status {
+    fn from(error: intake::Error) -> Self {
+        error.refusal().into_status()
+    }
+}
+
 impl From<store::Error> for Status {
     fn from(error: store::Error) -> Self {
         engine::Error::Store(error).into()
@@ -49,8 +55,9 @@ pub(crate) fn late(what: &str) -> Status {
     plain(ErrorReason::DeadlineExceeded, format!("the caller's deadline has passed; {what}"))
 }
 
-pub(crate) fn intake(error: &intake::Error) -> Status {
-    error.refusal().into_status()
+/// Refuses a plan because of an invalid field.
+pub(super) fn plan(field: &str, what: impl Into<UserMessage>) -> Status {
+    intake::Error::invalid(field, what).into()
 }
 
 pub(crate) fn too_many_plans(most: usize) -> Status {
@@ -116,6 +123,5 @@ pub(crate) fn unknown_run(run_id: &str) -> Status {
 
 /// Refuses a request for a revision that a cluster does not have.
 pub(super) fn revision(why: impl std::fmt::Display) -> Status {
-    let what = why.to_string();
-    intake(&intake::Error::Invalid { field: intake::revision::FIELD.into(), what: what.into() })
+    plan(intake::revision::FIELD, why.to_string())
 }

@@ -73,10 +73,9 @@ pub(super) async fn get(
         if without_objects {
             manifests.clear();
         }
-        Ok((source, manifests, intake))
+        Ok::<_, intake::Error>((source, manifests, intake))
     });
-    let opened = opening.await.map_err(|_| internal().into_status())?;
-    let (source, manifests, intake) = opened.map_err(|error| refuse::intake(&error))?;
+    let (source, manifests, intake) = opening.await.map_err(|_| internal().into_status())??;
     let first = GetRevisionResponse { source: Some(source), manifest: String::new() };
     let objects =
         manifests.into_iter().map(|manifest| GetRevisionResponse { source: None, manifest });

@@ -187,7 +187,7 @@ fn named_clusters(plan: &Plan) -> String {
 /// Refuses a plan that would reach all its clusters at once, although its fleet has stages.
 fn without_stages(accepted: Accepted) -> Result<Accepted, Status> {
     if accepted.header.has_stages && !accepted.plan.dry_run {
-        return Err(refuse::intake(&intake::Error::HasStages));
+        return Err(intake::Error::HasStages.into());
     }
     Ok(accepted)
 }
@@ -195,16 +195,13 @@ fn without_stages(accepted: Accepted) -> Result<Accepted, Status> {
 /// Turns an accepted plan into one that is only compared with the clusters.
 fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
     if accepted.is_follow_up() {
-        let what = "a follow-up cannot be compared; send it to Execute".into();
-        return Err(refuse::intake(&intake::Error::Invalid { field: "follow_up".into(), what }));
+        let what = "a follow-up cannot be compared; send it to Execute";
+        return Err(refuse::plan("follow_up", what));
     }
     if accepted.plan.operation != Operation::Deploy {
         let what =
             "the plan undeploys or tests its deployment; Compare needs a plan that deploys it";
-        return Err(refuse::intake(&intake::Error::Invalid {
-            field: "header.operation".into(),
-            what: what.into(),
-        }));
+        return Err(refuse::plan("header.operation", what));
     }
     accepted.compare_only();
     Ok(accepted)

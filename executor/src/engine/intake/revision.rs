@@ -17,7 +17,6 @@ use switchyard_proto::{
     merge::{clusters_of, is_declared},
     v1,
 };
-use switchyard_service::message;
 
 use super::{Accepted, Error, Intake, decode, invalid, narrow::Whole, stored};
 use crate::kubernetes::{client::access, objects::revisions::RevisionContent};
@@ -152,12 +151,12 @@ impl Intake {
         digest: &str,
         content: &RevisionContent,
     ) -> Result<(v1::PlanHeader, Vec<v1::PlanStep>), Error> {
-        let damaged = || Error::Invalid {
-            field: FIELD.into(),
-            what: message!(
+        let damaged = || {
+            let what = format!(
                 "the Secrets of revision {number} are damaged or were replaced; choose another \
                  revision"
-            ),
+            );
+            Error::invalid(FIELD, what)
         };
         let mut header: v1::PlanHeader =
             decode("switchyard.v1.PlanHeader", "header", &content.header)?;

@@ -68,5 +68,5 @@ impl Intake {
 }
 
 fn refusal(conflict: Conflict) -> Error {
-    Error::Invalid { field: FIELD.into(), what: conflict.to_string().into() }
+    Error::invalid(FIELD, conflict.to_string())
 }

@@ -69,11 +69,11 @@ impl CheckedRequest {
 
 /// The fields of a `Start` are at the top of a Deploy request, so its refusal names them that way.
 fn checked_start(start: v1::Start) -> Result<v1::Start, Status> {
-    intake::start::checked(start).map_err(|error| match &error {
+    intake::start::checked(start).map_err(|error| match error {
         intake::Error::Invalid { field, what } => {
-            refuse::request(field.trim_start_matches("start."), what)
+            refuse::request(field.trim_start_matches("start."), &what)
         }
-        _ => refuse::intake(&error),
+        other => other.into(),
     })
 }
 

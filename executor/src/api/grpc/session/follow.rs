@@ -17,7 +17,7 @@ use tonic::Status;
 use super::{ResponseSender, why_closed};
 use crate::{
     api::grpc::{incoming::Requests, refuse},
-    engine::{Engine, feed::Feed, intake, permits::CancelPermit, runs::RunFollower},
+    engine::{Engine, feed::Feed, permits::CancelPermit, runs::RunFollower},
     telemetry::attributes,
 };
 
@@ -112,7 +112,7 @@ fn second_plan(run_id: &str, clusters: &str) -> Status {
         "a stream carries one plan, and this one had a second. Only the first was carried out, on \
          {clusters}, as run {run_id}. Send each plan in a call of its own"
     );
-    refuse::intake(&intake::Error::Invalid { field: "part".into(), what: what.into() })
+    refuse::plan("part", what)
 }
 
 fn begins_a_plan(part: &Part) -> bool {
@@ -181,15 +181,12 @@ async fn listen(
             _ if has_second_plan.load(Ordering::Relaxed) => {}
             _ => {
                 let after = if cancelled { "a cancel" } else { "the trailer" };
-                return refuse::intake(&intake::Error::Invalid {
-                    field: "part".into(),
-                    what: format!(
-                        "only cancel may follow {after}; a stream carries one plan. Run {} \
-                         continues: use WatchRun to read it, CancelRun to stop it",
-                        permit.run_id()
-                    )
-                    .into(),
-                });
+                let what = format!(
+                    "only cancel may follow {after}; a stream carries one plan. Run {} continues: \
+                     use WatchRun to read it, CancelRun to stop it",
+                    permit.run_id()
+                );
+                return refuse::plan("part", what);
             }
         }
     }
