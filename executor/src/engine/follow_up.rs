@@ -25,14 +25,14 @@ use crate::{
 const MAX_REASON: usize = 256;
 
 impl Engine {
-    /// Completes a request with the plan and the record of the run that it follows up. Also returns
-    /// the clusters that this run was on. Returns `None` if the caller may know of no such run.
+    /// Completes a request with the plan and the record of the run that it follows up. Returns
+    /// `None` if the caller may know of no such run.
     pub(crate) async fn follow_up(
         self: &Arc<Self>,
         caller: Option<&Identity>,
         request: &v1::FollowUp,
         mut intake: Intake,
-    ) -> Result<Option<(Accepted, Vec<v1::ClusterInfo>)>, Error> {
+    ) -> Result<Option<Accepted>, Error> {
         let run_id = &request.run_id;
         let Some(history) = &self.history else {
             return Err(refused("this executor has no store; start it with --store"));
@@ -75,7 +75,8 @@ impl Engine {
         accepted.start.labels.extend(own_labels);
         accepted.start.labels.insert(label.into(), run_id.clone());
         accepted.follows = Some(FollowedRun { run_id: run_id.clone(), label, checkpoints });
-        Ok(Some((accepted, loaded.clusters)))
+        accepted.earlier_clusters = loaded.clusters;
+        Ok(Some(accepted))
     }
 }
 

@@ -121,6 +121,9 @@ pub(crate) struct Accepted {
     /// The digest of the preview that the run is held to.
     pub(crate) approval: Option<ApprovalDigest>,
     pub(in crate::engine) follows: Option<FollowedRun>,
+    /// The clusters that a stored plan was run on. Other API servers are refused, so that the plan
+    /// and its secrets go nowhere else.
+    pub(crate) earlier_clusters: Vec<v1::ClusterInfo>,
     /// The plan's header, for GetRun.
     pub(crate) header: v1::PlanHeader,
     /// The plan's share of the memory budget of all requests. Keep it as long as the plan.
@@ -698,6 +701,7 @@ impl Intake {
             expected,
             approval: self.approval.take(),
             follows: None,
+            earlier_clusters: Vec::new(),
             header: kept,
             share: self.share.hand_over(),
             parts,

@@ -72,8 +72,6 @@ pub(crate) struct Preflight {
     /// Checks that have begun, by the cluster's name in the plan.
     begun: HashMap<String, Begun>,
     has_begun: bool,
-    /// The clusters that a stored plan was run on.
-    earlier: Vec<ClusterInfo>,
     /// Whether clusters that cannot be used are given up, as long as one is left. A run that is
     /// taken over then rolls back the others.
     pub(super) may_give_up: bool,
@@ -151,7 +149,6 @@ impl Preflight {
             caller,
             begun: HashMap::new(),
             has_begun: false,
-            earlier: Vec::new(),
             may_give_up: false,
             child: None,
         }
@@ -162,12 +159,6 @@ impl Preflight {
         self.engine.history.clone().filter(|history| {
             history.role == ProgramKind::Server || !plan.dry_run || self.child.is_some()
         })
-    }
-
-    /// Refuses other API servers than those of an earlier run, so that a stored plan and its
-    /// secrets go nowhere else.
-    pub(crate) fn hold_to(&mut self, clusters: Vec<ClusterInfo>) {
-        self.earlier = clusters;
     }
 
     /// Begins what can be done for a plan that is not complete yet. Call it after each step.
@@ -247,7 +238,7 @@ impl Preflight {
     /// Completes the checks, now that the plan is complete.
     pub(super) async fn finish(
         &mut self,
-        Accepted { plan, access, .. }: &Accepted,
+        Accepted { plan, access, earlier_clusters, .. }: &Accepted,
     ) -> Result<PreflightResult, Error> {
         let engine = &self.engine;
         let begun = std::mem::take(&mut self.begun);
@@ -259,7 +250,8 @@ impl Preflight {
         let secrets = Arc::new(plan.secrets());
         let sites = tokio::select! {
             sites = async {
-                let clusters = self.clusters(begun, plan, access, &secrets).await?;
+                let clusters =
+                    self.clusters(begun, plan, access, earlier_clusters, &secrets).await?;
                 self.check_place_of_revision(plan, &clusters).await?;
                 sites(plan, clusters).await
             } => {
@@ -296,9 +288,10 @@ impl Preflight {
         mut begun: HashMap<String, Begun>,
         plan: &Plan,
         sources: &Clusters<AccessSource>,
+        earlier: &[ClusterInfo],
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
-        let Self { engine, run_id, caller, earlier, .. } = self;
+        let Self { engine, run_id, caller, .. } = self;
         let earlier: HashMap<_, _> =
             earlier.iter().map(|cluster| (&cluster.name, &cluster.server)).collect();
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();

@@ -294,6 +294,7 @@ fn read(
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
+    accepted.earlier_clusters = history::clusters_in(&events);
     super::by_name::restore(&mut accepted, info);
 
     // A comparison is stored with a plan that deploys. Without this, its record would be read as
@@ -329,12 +330,11 @@ async fn carry_on(
     }
 
     engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
-    let mut preflight = Preflight::new(
+    let preflight = Preflight::new(
         engine.clone(),
         info.run_id.clone(),
         caller.map(|caller| Arc::new(caller.identity)),
     );
-    preflight.hold_to(history::clusters_in(&stored.events));
     start::resume(
         accepted,
         preflight,

@@ -104,8 +104,7 @@ impl Incoming {
     }
 
     /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called
-    /// after each message from the first step on. A stored plan comes with the clusters that its
-    /// run was on.
+    /// after each message from the first step on.
     pub(crate) async fn receive(
         &self,
         caller: Option<&Identity>,
@@ -113,7 +112,7 @@ impl Incoming {
         waiting: Option<&Received>,
         deadline: Option<Instant>,
         mut begun: impl FnMut(&Outlook<'_>),
-    ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+    ) -> Result<Accepted, Status> {
         let place = self.enter(caller)?;
         let mut intake = Intake::new(self.engine.budget.share(self.max_plan_bytes));
         if self.engine.has_store() {
@@ -126,36 +125,26 @@ impl Incoming {
                 waiting.taken_out();
             }
             let Some(message) = message else { return Err(intake.cut_short().into()) };
-            if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) =
-                &message.part
-            {
-                return Ok((
-                    Box::pin(self.load_revision(caller, (stored, revision), intake)).await?,
-                    Vec::new(),
-                ));
-            }
-            if let Some(Part::Stored(stored)) = &message.part
-                && !stored.revisions.is_empty()
-            {
-                return Ok((
-                    Box::pin(self.load_revisions(caller, stored, intake)).await?,
-                    Vec::new(),
-                ));
-            }
-            if let Some(Part::Stored(stored)) = &message.part
-                && self.engine.has_store()
-            {
-                return self.load_run(caller, stored, intake).await;
-            }
-            if let Some(Part::FollowUp(follow_up)) = &message.part {
-                let loaded = Box::pin(self.engine.follow_up(caller, follow_up, intake)).await?;
-                let (accepted, clusters) =
-                    loaded.ok_or_else(|| refuse::unknown_run(&follow_up.run_id))?;
-                return with_known_servers(accepted, clusters, "follow_up.run_id");
+            match &message.part {
+                Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) => {
+                    return Box::pin(self.load_revision(caller, stored, revision, intake)).await;
+                }
+                Some(Part::Stored(stored)) if !stored.revisions.is_empty() => {
+                    return Box::pin(self.load_revisions(caller, stored, intake)).await;
+                }
+                Some(Part::Stored(stored)) if self.engine.has_store() => {
+                    return self.load_run(caller, stored, intake).await;
+                }
+                Some(Part::FollowUp(follow_up)) => {
+                    let loaded = Box::pin(self.engine.follow_up(caller, follow_up, intake)).await?;
+                    let accepted = loaded.ok_or_else(|| refuse::unknown_run(&follow_up.run_id))?;
+                    return with_known_servers(accepted, "follow_up.run_id");
+                }
+                _ => {}
             }
 
             if let Some(accepted) = intake.take(message.part)? {
-                return Ok((accepted, Vec::new()));
+                return Ok(accepted);
             }
             if let Some(outlook) = intake.outlook() {
                 begun(&outlook);
@@ -189,19 +178,21 @@ impl Incoming {
         caller: Option<&Identity>,
         stored: &v1::StoredPlan,
         mut intake: Intake,
-    ) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
+    ) -> Result<Accepted, Status> {
         let unknown = || refuse::unknown_run(&stored.run_id);
         let permit = self.engine.may_repeat(caller, &stored.run_id).await?.ok_or_else(unknown)?;
         let loaded = self.engine.load_plan(&permit).await?.ok_or_else(unknown)?;
-        let accepted = intake.take_stored(stored, &loaded.plan.head, &loaded.plan.steps)?;
-        with_known_servers(accepted, loaded.clusters, "stored.run_id")
+        let mut accepted = intake.take_stored(stored, &loaded.plan.head, &loaded.plan.steps)?;
+        accepted.earlier_clusters = loaded.clusters;
+        with_known_servers(accepted, "stored.run_id")
     }
 
     /// Completes a request with a revision that a cluster keeps.
     async fn load_revision(
         &self,
         caller: Option<&Identity>,
-        (stored, revision): (&v1::StoredPlan, &v1::StoredRevision),
+        stored: &v1::StoredPlan,
+        revision: &v1::StoredRevision,
         mut intake: Intake,
     ) -> Result<Accepted, Status> {
         let (cluster, source) = intake.source_of_revision(stored, revision)?;
@@ -291,17 +282,14 @@ impl Incoming {
 
 /// Refuses the plan of an earlier run if not all API servers of that run are known, since the plan
 /// could then be sent to others.
-fn with_known_servers(
-    accepted: Accepted,
-    clusters: Vec<v1::ClusterInfo>,
-    field: &str,
-) -> Result<(Accepted, Vec<v1::ClusterInfo>), Status> {
-    let recorded = clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
+fn with_known_servers(accepted: Accepted, field: &str) -> Result<Accepted, Status> {
+    let recorded =
+        accepted.earlier_clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
     if accepted.plan.clusters.len() > recorded {
         let what = "the API servers of that run are not recorded; plan its input again";
         return Err(refuse::plan(field, what));
     }
-    Ok((accepted, clusters))
+    Ok(accepted)
 }
 
 /// Gives the clusters that go back to a revision its source too. Returns the digest and the content

@@ -96,11 +96,9 @@ impl ExecuteSession {
                 return;
             }
         };
-        let received = received.map(|(accepted, earlier_clusters)| {
+        if let Ok(accepted) = &received {
             set_parent(&accepted.plan.traceparent);
-            preflight.hold_to(earlier_clusters);
-            accepted
-        });
+        }
         self.carry_out(received, preflight).instrument(span).await;
     }
 

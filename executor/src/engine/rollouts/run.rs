@@ -104,8 +104,8 @@ async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {
         accepted.expected =
             expected(&accepted.plan, ended(work, &work.cluster.last_dry_run).await?);
     }
+    accepted.earlier_clusters = vec![work.target.info()];
     let mut preflight = Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller);
-    preflight.hold_to(vec![work.target.info()]);
     preflight.child = Some(work.child(inheritance(work).await?));
     engine.start(accepted, preflight, || false).await
 }
