@@ -93,16 +93,10 @@ impl Deployer {
             return Err(refuse::request("digest", what));
         }
         let rollouts = self.rollouts.as_ref().ok_or_else(Error::no_store_for_rollouts)?;
-        let identity = caller.map(|(identity, _)| identity);
+        let (identity, credential) = caller.unzip();
 
         let parts = for_start_rollout(request, messages);
-        let receiving = self.incoming.receive_rollout(identity, parts, None);
-        let receiving = self.engine.shutdown.token().run_until_cancelled_owned(receiving);
-        let received = receiving.await.ok_or(Error::ShuttingDown)??;
-        // The token may have expired while the planner worked.
-        if let Some((identity, credential)) = caller {
-            credential.check(identity).await?;
-        }
+        let received = self.incoming.receive_rollout(identity, credential, parts, None).await?;
 
         let rollout = rollouts.create(identity, &received).await?.rollout.unwrap_or_default();
         Ok(v1::RolloutStarted {

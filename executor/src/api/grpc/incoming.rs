@@ -16,7 +16,10 @@ use switchyard_proto::{
     KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part},
 };
-use switchyard_service::{auth::Identity, received::Received};
+use switchyard_service::{
+    auth::{Credential, Identity},
+    received::Received,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
@@ -26,9 +29,12 @@ use tonic::Status;
 use crate::{
     api::grpc::refuse,
     engine::{
-        Engine,
+        Engine, Error,
         deployments::{Extent, Loaded},
-        intake::{self, Accepted, Intake, Outlook, revisions::RevisionIntake},
+        intake::{
+            self, Accepted, Intake, Outlook, revisions::RevisionIntake,
+            rollout::PartialRolloutRequest,
+        },
     },
     in_use::InUse,
     kubernetes::{client::access::AccessSource, objects::revisions::RevisionContent},
@@ -152,24 +158,33 @@ impl Incoming {
         }
     }
 
-    /// Reads the messages of a rollout to their end.
+    /// Reads the messages of a rollout to their end, unless the executor drains.
     pub(super) async fn receive_rollout(
         &self,
         caller: Option<&Identity>,
+        credential: Option<&Credential>,
         mut requests: Requests<KeptStartRolloutRequest>,
         waiting: Option<Received>,
-    ) -> Result<intake::rollout::PartialRolloutRequest, Status> {
-        let place = self.enter(caller)?;
-        let end = Instant::now() + self.timeout;
-        let mut request = intake::rollout::PartialRolloutRequest::new(
-            self.engine.budget.clone(),
-            self.max_plan_bytes,
-        );
-        while let Some(message) = self.next(&place, &mut requests, end, None).await? {
-            waiting.iter().for_each(Received::taken_out);
-            request.take(message)?;
+    ) -> Result<PartialRolloutRequest, Status> {
+        let receiving = async move {
+            let place = self.enter(caller)?;
+            let end = Instant::now() + self.timeout;
+            let mut request =
+                PartialRolloutRequest::new(self.engine.budget.clone(), self.max_plan_bytes);
+            while let Some(message) = self.next(&place, &mut requests, end, None).await? {
+                waiting.iter().for_each(Received::taken_out);
+                request.take(message)?;
+            }
+            request.finish().map_err(Status::from)
+        };
+        let receiving = self.engine.shutdown.token().run_until_cancelled_owned(receiving);
+        let request = receiving.await.ok_or(Error::ShuttingDown)??;
+
+        // Plans may take minutes to arrive, so the token may have expired.
+        if let Some((caller, credential)) = caller.zip(credential) {
+            credential.check(caller).await?;
         }
-        Ok(request.finish()?)
+        Ok(request)
     }
 
     /// Completes a request with the plan of an earlier run.

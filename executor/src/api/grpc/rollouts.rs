@@ -113,23 +113,11 @@ impl RolloutService for RolloutsApi {
         let stored = self.stored()?;
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, requests) = request.into_parts();
-        let receiving = self.incoming.receive_rollout(
-            caller.as_deref(),
-            requests.boxed(),
-            extensions.remove::<Received>(),
-        );
-        let request = self
-            .engine
-            .shutdown
-            .token()
-            .run_until_cancelled(receiving)
-            .await
-            .ok_or(Error::ShuttingDown)??;
-        // Plans may take minutes to arrive.
-        if let Some((caller, credential)) = caller.as_deref().zip(extensions.remove::<Credential>())
-        {
-            credential.check(caller).await?;
-        }
+        let waiting = extensions.remove::<Received>();
+        let credential = extensions.get::<Credential>();
+        let receiving =
+            self.incoming.receive_rollout(caller.as_deref(), credential, requests.boxed(), waiting);
+        let request = receiving.await?;
         Ok(Response::new(stored.create(caller.as_deref(), &request).await?))
     }
 
