@@ -186,23 +186,21 @@ impl Embedded {
         let timeout =
             humantime::parse_duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let incoming = grpc::Incoming::new(engine.clone(), max_plan_bytes, timeout);
-        let limits = (Arc::new(incoming), max_bytes);
         let rollouts = Rollouts::open(&engine);
-        let rollout_service =
-            grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());
         let ahead = Arc::<EarlyPreflight>::default();
         let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_plan_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
-        let routes = Routes::new(grpc::Executor::server(
+        let (service, rollout_service) = grpc::Executor::servers(
             engine.clone(),
             ahead.clone(),
-            limits,
+            Arc::new(incoming),
+            rollouts.clone(),
             None,
             TaskTracker::new(),
-        ))
-        .add_service(deployments)
-        .add_service(rollout_service)
-        .prepare();
+            max_bytes,
+        );
+        let routes =
+            Routes::new(service).add_service(deployments).add_service(rollout_service).prepare();
         Ok(Self { engine, ahead, rollouts, routes })
     }
 

@@ -13,10 +13,8 @@ mod service;
 mod session;
 
 pub(crate) use self::{
-    deploy::Deployer,
     deployments::Deployments,
     incoming::Incoming,
     planner::{PlannerClient, RemotePlanner, TlsFiles},
-    rollouts::RolloutsApi,
     service::Executor,
 };

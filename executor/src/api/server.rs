@@ -261,28 +261,20 @@ async fn serve(
         history,
         callers: Callers::new(auth, impersonate, max_runs_per_caller.map(usize::from)),
     });
-    let limits = (
-        Arc::new(grpc::Incoming::new(engine.clone(), max_plan_bytes.bytes(), plan_timeout)),
-        serve.max_message_bytes(),
-    );
+    let incoming = grpc::Incoming::new(engine.clone(), max_plan_bytes.bytes(), plan_timeout);
+    let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_plan_bytes.bytes());
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
-    let server = server.add(grpc::Deployments::server(
+    let (service, rollout_service) = grpc::Executor::servers(
         engine.clone(),
-        serve.max_message_bytes(),
-        max_plan_bytes.bytes(),
-    ));
-    let rollouts = Rollouts::open(&engine);
-    let server =
-        server.add(grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone()));
-    let deployer = planner.map(|planner| grpc::Deployer {
-        engine: engine.clone(),
-        incoming: limits.0.clone(),
+        Arc::default(),
+        Arc::new(incoming),
+        Rollouts::open(&engine),
         planner,
-        rollouts,
-    });
-    let service =
-        grpc::Executor::server(engine.clone(), Arc::default(), limits, deployer, tasks.clone());
+        tasks.clone(),
+        max_bytes,
+    );
+    let server = server.add(deployments).add(rollout_service);
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let server = POLLED.into_iter().fold(server, Server::polled);
     let drained = server

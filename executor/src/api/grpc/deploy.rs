@@ -3,52 +3,38 @@
 
 mod request;
 
-use std::sync::Arc;
-
-use futures::{StreamExt as _, TryStreamExt as _, future, stream, stream::BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use prost::Message as _;
 use switchyard_proto::{
     Kept, KeptDeployRequest, KeptDeployResponse, KeptStartRolloutRequest,
     v1::{self, ExecuteRequest, execute_request::Part, start_rollout_request::Part as RolloutPart},
 };
 use switchyard_service::auth::{Credential, Identity};
-use tonic::{Status, metadata::MetadataMap};
+use tokio::time::Instant;
+use tonic::{Request, Status};
 
 use self::request::CheckedRequest;
 use super::{
-    incoming::{Incoming, Requests},
-    planner::{PlannerClient, PlannerMessage},
+    incoming::Requests,
+    planner::PlannerMessage,
     refuse,
+    service::{Executor, ResponseStream},
 };
-use crate::engine::{Engine, Error, intake, rollouts::Rollouts};
+use crate::engine::{Error, intake};
 
-/// Who calls, if the executor authenticates callers.
-type Authenticated<'a> = Option<(&'a Identity, &'a Credential)>;
-
-/// What Deploy needs besides a session.
-pub(crate) struct Deployer {
-    pub(crate) engine: Arc<Engine>,
-    pub(crate) incoming: Arc<Incoming>,
-    pub(crate) planner: PlannerClient,
-    /// `None` without a store.
-    pub(crate) rollouts: Option<Arc<Rollouts>>,
-}
-
-/// How a call goes on once the planner has begun to answer.
-pub(super) enum Planned {
-    /// With a run, which has these messages of Execute.
-    Run(Requests<ExecuteRequest>),
-    /// With these responses: the problems of the design, or the rollout that has started.
-    WithoutRun(BoxStream<'static, Result<KeptDeployResponse, Status>>),
-}
-
-impl Deployer {
-    pub(super) async fn plan(
+impl Executor {
+    /// Returns the responses of a call: the problems of the design, the rollout that has started,
+    /// or the events of the run.
+    pub(super) async fn plan_and_start(
         &self,
-        caller: Authenticated<'_>,
-        metadata: &MetadataMap,
-        request: KeptDeployRequest,
-    ) -> Result<Planned, Status> {
+        caller: Option<&Identity>,
+        request: Request<KeptDeployRequest>,
+        deadline: Option<Instant>,
+    ) -> Result<ResponseStream<KeptDeployResponse>, Status> {
+        let planner = self.planner.as_ref().ok_or_else(refuse::no_planner)?;
+        let (metadata, extensions, request) = request.into_parts();
+        let caller = caller.zip(extensions.get::<Credential>());
+
         // The request stays in memory for as long as a slow planner takes.
         let mut share = self.engine.budget.share(self.incoming.max_plan_bytes);
         share.take(request.encoded_len()).map_err(intake::Error::from)?;
@@ -61,7 +47,7 @@ impl Deployer {
         };
         let planning = async {
             let mut messages =
-                self.planner.plan(std::mem::take(&mut request.plan), authorization).await?;
+                planner.plan(std::mem::take(&mut request.plan), authorization).await?;
             Ok::<_, Status>((messages.try_next().await?, messages))
         };
         let planning = self.engine.shutdown.token().run_until_cancelled_owned(planning);
@@ -71,19 +57,25 @@ impl Deployer {
         let has_stages = matches!(first, Some(PlannerMessage::Strategy(_)));
         let messages = stream::iter(first.map(Ok)).chain(rest).boxed();
         if has_problems {
-            Ok(Planned::WithoutRun(problems(messages)))
+            Ok(problems(messages))
         } else if has_stages && !request.dry_run {
-            let rollout = Box::pin(self.start_rollout(caller, request, messages)).await?;
+            let rollout = Box::pin(self.deploy_in_stages(caller, request, messages)).await?;
             let response = KeptDeployResponse { rollout: Some(rollout), ..Default::default() };
-            Ok(Planned::WithoutRun(stream::iter([Ok(response)]).boxed()))
+            Ok(stream::iter([Ok(response)]).boxed())
         } else {
-            Ok(Planned::Run(for_execute(request, messages)))
+            // The session takes its own share for the plan.
+            drop(share);
+            let parts = Request::from_parts(metadata, extensions, for_execute(request, messages));
+            let events = self.start_session(parts, deadline, false)?.into_inner();
+            let responses = events
+                .map_ok(|event| KeptDeployResponse { event: Some(event), ..Default::default() });
+            Ok(responses.boxed())
         }
     }
 
-    async fn start_rollout(
+    async fn deploy_in_stages(
         &self,
-        caller: Authenticated<'_>,
+        caller: Option<(&Identity, &Credential)>,
         request: CheckedRequest,
         messages: Requests<PlannerMessage>,
     ) -> Result<v1::RolloutStarted, Status> {
@@ -92,7 +84,7 @@ impl Deployer {
                         the fleet `approval: true`";
             return Err(refuse::request("digest", what));
         }
-        let rollouts = self.rollouts.as_ref().ok_or_else(Error::no_store_for_rollouts)?;
+        let rollouts = self.stored()?;
         let (identity, credential) = caller.unzip();
 
         let parts = for_start_rollout(request, messages);
@@ -107,9 +99,7 @@ impl Deployer {
     }
 }
 
-fn problems(
-    messages: Requests<PlannerMessage>,
-) -> BoxStream<'static, Result<KeptDeployResponse, Status>> {
+fn problems(messages: Requests<PlannerMessage>) -> ResponseStream<KeptDeployResponse> {
     let responses = messages.try_filter_map(|message| {
         let PlannerMessage::Problem(problem) = message else { return future::ok(None) };
         let problem = Some(Kept::from_encoded(problem));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::{
     KeptStartRolloutRequest,
-    serving::rollout_service_server::{RolloutService, RolloutServiceServer},
+    serving::rollout_service_server::RolloutService,
     v1::{self, watch_rollout_response::Event},
 };
 use switchyard_service::{
@@ -15,13 +15,12 @@ use switchyard_service::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
+use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument as _;
 
 use super::{
-    incoming::Incoming,
     refuse,
-    service::{ResponseStream, caller, revoked},
+    service::{Executor, ResponseStream, caller, revoked},
 };
 use crate::{
     engine::{Engine, Error, rollouts},
@@ -33,27 +32,9 @@ use crate::{
 const MOST_CLUSTERS: usize = 3 * 1024 * 1024;
 const MAX_REASON: usize = 256;
 
-/// Serves `switchyard.v1.RolloutService`.
-pub(crate) struct RolloutsApi {
-    engine: Arc<Engine>,
-    incoming: Arc<Incoming>,
-    /// `None` without a store.
-    stored: Option<Arc<rollouts::Rollouts>>,
-}
-
-impl RolloutsApi {
-    pub(crate) fn server(
-        engine: Arc<Engine>,
-        stored: Option<Arc<rollouts::Rollouts>>,
-        (incoming, max_message_bytes): (Arc<Incoming>, usize),
-    ) -> RolloutServiceServer<Self> {
-        RolloutServiceServer::new(Self { engine, incoming, stored })
-            .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(max_message_bytes)
-    }
-
-    fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
-        self.stored.as_deref().ok_or_else(Error::no_store_for_rollouts)
+impl Executor {
+    pub(super) fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
+        self.rollouts.as_deref().ok_or_else(Error::no_store_for_rollouts)
     }
 
     async fn order<T: Sync>(
@@ -103,7 +84,7 @@ async fn send_diffs(
 }
 
 #[tonic::async_trait]
-impl RolloutService for RolloutsApi {
+impl RolloutService for Executor {
     type WatchRolloutStream = ResponseStream<v1::WatchRolloutResponse>;
 
     async fn start_rollout(

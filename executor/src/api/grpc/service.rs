@@ -5,7 +5,10 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use switchyard_proto::{
     Kept, KeptDeployRequest, KeptDeployResponse, KeptWatchRunResponse,
-    serving::executor_service_server::{ExecutorService, ExecutorServiceServer},
+    serving::{
+        executor_service_server::{ExecutorService, ExecutorServiceServer},
+        rollout_service_server::RolloutServiceServer,
+    },
     v1,
 };
 use switchyard_service::{
@@ -22,12 +25,12 @@ use tracing::Instrument;
 
 use crate::{
     api::grpc::{
-        deploy::{Deployer, Planned},
         incoming::{Incoming, Requests},
+        planner::PlannerClient,
         refuse,
         session::{ExecuteSession, hand_on, record_refusal},
     },
-    engine::{Engine, preflight::EarlyPreflight, runs::RunPageRequest},
+    engine::{Engine, preflight::EarlyPreflight, rollouts::Rollouts, runs::RunPageRequest},
     run::journal::{BATCH, fit::MAX_LISTED},
 };
 
@@ -85,14 +88,14 @@ const FEATURES: [&str; 38] = [
 const WITH_STORE: [&str; 8] =
     ["store", "stored_plan", "rollouts", "checks", "join", "follow_up", "outline", "stage_diff"];
 
-/// Serves `switchyard.v1.ExecutorService`.
-#[derive(Clone)]
+/// Serves `switchyard.v1.ExecutorService` and `switchyard.v1.RolloutService`.
 pub(crate) struct Executor {
-    engine: Arc<Engine>,
+    pub(super) engine: Arc<Engine>,
     ahead: Arc<EarlyPreflight>,
-    incoming: Arc<Incoming>,
-    /// `None` without a planner.
-    deployer: Option<Arc<Deployer>>,
+    pub(super) incoming: Arc<Incoming>,
+    /// `None` without a store.
+    pub(super) rollouts: Option<Arc<Rollouts>>,
+    pub(super) planner: Option<PlannerClient>,
     /// The tasks that serve streams.
     streams: TaskTracker,
     /// The response to GetCapabilities, except for `has_helm` and `contexts`, which may change.
@@ -102,21 +105,24 @@ pub(crate) struct Executor {
 pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Executor {
-    /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
-    pub(crate) fn server(
+    /// Returns the services of an engine. The tasks that serve the streams of runs are added to
+    /// `streams`.
+    pub(crate) fn servers(
         engine: Arc<Engine>,
         ahead: Arc<EarlyPreflight>,
-        (incoming, max_message_bytes): (Arc<Incoming>, usize),
-        deployer: Option<Deployer>,
+        incoming: Arc<Incoming>,
+        rollouts: Option<Arc<Rollouts>>,
+        planner: Option<PlannerClient>,
         streams: TaskTracker,
-    ) -> ExecutorServiceServer<Self> {
+        max_message_bytes: usize,
+    ) -> (ExecutorServiceServer<Self>, RolloutServiceServer<Self>) {
         let with_store: &[&str] = if engine.has_store() { &WITH_STORE } else { &[] };
         let capabilities = v1::ExecutorServiceGetCapabilitiesResponse {
             version: switchyard_service::VERSION.into(),
             features: FEATURES
                 .into_iter()
                 .chain(with_store.iter().copied())
-                .chain(deployer.is_some().then_some("deploy"))
+                .chain(planner.is_some().then_some("deploy"))
                 .chain(engine.callers.auth.is_some().then_some("callers"))
                 .chain(engine.callers.impersonates.then_some("impersonate"))
                 .map(String::from)
@@ -129,21 +135,20 @@ impl Executor {
             takes_kubeconfigs: engine.access.takes_kubeconfigs(),
             contexts: Vec::new(),
         };
-        let deployer = deployer.map(Arc::new);
-        ExecutorServiceServer::new(Self {
-            engine,
-            ahead,
-            incoming,
-            deployer,
-            streams,
-            capabilities,
-        })
-        .accept_compressed(CompressionEncoding::Gzip)
-        .max_decoding_message_size(max_message_bytes)
+        let executor =
+            Arc::new(Self { engine, ahead, incoming, rollouts, planner, streams, capabilities });
+
+        let executor_service = ExecutorServiceServer::from_arc(executor.clone())
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(max_message_bytes);
+        let rollout_service = RolloutServiceServer::from_arc(executor)
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(max_message_bytes);
+        (executor_service, rollout_service)
     }
 
     /// Starts the session that takes a plan and streams the events of its run.
-    fn start_session(
+    pub(super) fn start_session(
         &self,
         request: Request<Requests<v1::ExecuteRequest>>,
         deadline: Option<Instant>,
@@ -188,23 +193,9 @@ impl ExecutorService for Executor {
     ) -> Result<Response<ResponseStream<KeptDeployResponse>>, Status> {
         let deadline = deadline(request.metadata());
         let caller = caller(&self.engine, &request)?;
-        let (metadata, extensions, message) = request.into_parts();
 
-        let planning = async {
-            let deployer = self.deployer.as_ref().ok_or_else(refuse::no_planner)?;
-            deployer.plan(caller.as_deref().zip(extensions.get()), &metadata, message).await
-        };
-        let planned = planning.await;
-        let planned = planned.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
-
-        let parts = match planned {
-            Planned::Run(parts) => Request::from_parts(metadata, extensions, parts),
-            Planned::WithoutRun(responses) => return Ok(Response::new(responses)),
-        };
-        let events = self.start_session(parts, deadline, false)?.into_inner();
-        let responses =
-            events.map_ok(|event| KeptDeployResponse { event: Some(event), ..Default::default() });
-        Ok(Response::new(Box::pin(responses)))
+        let planned = self.plan_and_start(caller.as_deref(), request, deadline).await;
+        planned.inspect_err(|status| record_refusal(status, caller.as_deref())).map(Response::new)
     }
 
     async fn execute(
