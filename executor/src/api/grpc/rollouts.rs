@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::StreamExt as _;
 use switchyard_proto::{
     KeptStartRolloutRequest,
     serving::rollout_service_server::RolloutService,
@@ -20,7 +20,7 @@ use tracing::Instrument as _;
 
 use super::{
     refuse,
-    service::{Executor, ResponseStream, caller, revoked},
+    service::{Executor, ResponseStream, caller, one_by_one, revoked},
 };
 use crate::{
     engine::{Engine, Error, rollouts},
@@ -162,10 +162,7 @@ impl RolloutService for Executor {
                 sender.send(Err(status)).await.ok();
             }
         });
-        let batches = ReceiverStream::new(batches);
-        Ok(Response::new(Box::pin(
-            batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten(),
-        )))
+        Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 
     async fn get_rollout(

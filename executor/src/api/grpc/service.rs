@@ -348,9 +348,9 @@ pub(super) async fn revoked(
 
 /// Flattens batches into events. All events of a batch are ready at once, so that the transport
 /// sends them together.
-fn one_by_one(
-    batches: mpsc::Receiver<Result<Vec<Kept<v1::ExecuteResponse>>, Status>>,
-) -> impl Stream<Item = Result<Kept<v1::ExecuteResponse>, Status>> {
+pub(super) fn one_by_one<T>(
+    batches: mpsc::Receiver<Result<Vec<T>, Status>>,
+) -> impl Stream<Item = Result<T, Status>> {
     ReceiverStream::new(batches).flat_map(|batch| match batch {
         Ok(events) => stream::iter(events).map(Ok).left_stream(),
         Err(status) => stream::iter([Err(status)]).right_stream(),
