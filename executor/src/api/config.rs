@@ -1,6 +1,7 @@
 //! Defaults and checks of the settings that the server and the embedded executor share.
 
 use std::{
+    fmt::Display,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
@@ -83,30 +84,30 @@ pub(crate) fn past_time(text: &str) -> Result<SystemTime, &'static str> {
         .ok_or("lies in the future; `date -u +%FT%TZ` prints the current time")
 }
 
+/// Returns the error for a flag whose file cannot be used.
+pub(super) fn unusable_file(flag: &str, path: &Path, why: impl Display) -> program::Error {
+    program::Error::usage(format!("{flag} {}: {why}", path.display()))
+}
+
 /// Returns the helm at `program`, or else the one on `PATH`.
 pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
     let is_program = |path: &Path| {
         path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
-    match program {
-        Some(path) if !is_program(&path) => {
-            Err(program::Error::usage(format!("--helm {}: not an executable file", path.display())))
-        }
-        // Helm is started in another directory.
-        Some(path) => match std::path::absolute(&path) {
-            Ok(path) => Ok(Helm::new(Some(path))),
-            Err(error) => Err(program::Error::usage(format!("--helm {}: {error}", path.display()))),
-        },
-        None => Ok(Helm::new(None)),
+    let Some(path) = program else { return Ok(Helm::new(None)) };
+    if !is_program(&path) {
+        return Err(unusable_file("--helm", &path, "not an executable file"));
     }
+
+    // Helm is started in another directory.
+    let absolute = std::path::absolute(&path).map_err(|why| unusable_file("--helm", &path, why))?;
+    Ok(Helm::new(Some(absolute)))
 }
 
 /// Returns the shipped health rules, with those of the file at `path` if there is one.
 pub(crate) fn health_rules(path: Option<&Path>) -> Result<HealthRules, program::Error> {
     let Some(path) = path else { return Ok(HealthRules::default()) };
-    let usage = |why: &dyn std::fmt::Display| {
-        program::Error::usage(format!("--health-rules {}: {why}", path.display()))
-    };
+    let usage = |why: &dyn Display| unusable_file("--health-rules", path, why);
 
     let text = file::text(path).map_err(|error| usage(&format!("it cannot be read: {error}")))?;
     HealthRules::parse(&text).map_err(|error| usage(&error))
@@ -117,19 +118,15 @@ pub(crate) fn prometheus(
     file: Option<&Path>,
     unlisted: prometheus::UnlistedUrlPolicy,
 ) -> Result<prometheus::Servers, program::Error> {
-    prometheus::Servers::read(file, unlisted).map_err(|why| {
-        program::Error::usage(format!(
-            "--prometheus-config {}: {why}",
-            file.unwrap_or(Path::new("")).display()
-        ))
-    })
+    prometheus::Servers::read(file, unlisted)
+        .map_err(|why| unusable_file("--prometheus-config", file.unwrap_or(Path::new("")), why))
 }
 
 /// Returns the webhooks of `file`, if there is one.
 pub(crate) fn webhooks(file: Option<&Path>) -> Result<Vec<Webhook>, program::Error> {
     let Some(file) = file else { return Ok(Vec::new()) };
     webhook::read(file, &notice::event_types())
-        .map_err(|why| program::Error::usage(format!("--webhooks {}: {why}", file.display())))
+        .map_err(|why| unusable_file("--webhooks", file, why))
 }
 
 /// Opens the store at `url`, if there is one.

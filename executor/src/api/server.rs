@@ -197,7 +197,7 @@ async fn serve(
     let access =
         Access::new(kubeconfig.as_deref(), deny_request_kubeconfigs, reach).map_err(|error| {
             let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
-            program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
+            config::unusable_file("--kubeconfig", path, error)
         })?;
     let access = access.with_connector(clusters);
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
