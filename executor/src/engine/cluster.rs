@@ -1,6 +1,5 @@
 //! Tells a caller the version and the APIs of a cluster. Nothing is written.
 
-use http::header::USER_AGENT;
 use switchyard_proto::v1;
 use switchyard_service::auth::Identity;
 use tokio::time::Instant;
@@ -51,10 +50,9 @@ impl Engine {
         permit: &ClusterPermit,
     ) -> Result<Connection, client::Error> {
         let (name, source) = permit.cluster();
-        let (mut cluster_config, known) =
-            preflight::cluster_config(self, (name, source), caller).await?;
         let agent = user_agent::program().parse().ok();
-        cluster_config.config.headers.extend(agent.map(|agent| (USER_AGENT, agent)));
+        let (cluster_config, known) =
+            preflight::cluster_config(self, (name, source), caller, agent).await?;
         Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
     }
 }

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::OptionFuture;
-use http::header::USER_AGENT;
 use switchyard_proto::v1;
 use switchyard_service::auth::Identity;
 use tokio::time::Instant;
@@ -285,12 +284,9 @@ impl Engine {
         let failed = |error: client::Error| {
             ListError::Failed(ReadError::Unusable(capped(&error.to_string())))
         };
-        let (mut cluster_config, known) =
-            preflight::cluster_config(self, (name, source), caller).await.map_err(failed)?;
-        cluster_config
-            .config
-            .headers
-            .extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
+        let agent = user_agent::program().parse().ok();
+        let (cluster_config, known) =
+            preflight::cluster_config(self, (name, source), caller, agent).await.map_err(failed)?;
         let connection = match self.kept_connections.of(name, source) {
             Some(kept) => kept.share(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
             None => Connection::unproven(name, cluster_config, known),

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use http::header::USER_AGENT;
+use http::{HeaderValue, header::USER_AGENT};
 use switchyard_proto::v1::{ClusterInfo, Operation};
 use switchyard_service::{
     auth::Identity,
@@ -454,6 +454,7 @@ pub(super) async fn cluster_config(
     engine: &Engine,
     (name, source): (&str, &AccessSource),
     caller: Option<&Identity>,
+    agent: Option<HeaderValue>,
 ) -> Result<(ClusterConfig, Arc<Discovery>), client::Error> {
     // A credential plugin has its own time limit.
     let mut cluster_config = engine
@@ -465,6 +466,7 @@ pub(super) async fn cluster_config(
         cluster_config.act_as(caller)?;
     }
     let known = engine.known.of(Access::asker(name, source, &cluster_config, caller));
+    cluster_config.config.headers.extend(agent.map(|agent| (USER_AGENT, agent)));
     Ok((cluster_config, known))
 }
 
@@ -475,8 +477,8 @@ pub(crate) async fn check(
     caller: Option<&Identity>,
     may_give_up: bool,
 ) -> Result<Connection, client::Error> {
-    let (mut cluster_config, known) = cluster_config(engine, (name, source), caller).await?;
-    cluster_config.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
+    let agent = Some(user_agent::of_run(run_id));
+    let (cluster_config, known) = cluster_config(engine, (name, source), caller, agent).await?;
     if may_give_up {
         Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT)
             .await
