@@ -35,7 +35,7 @@ use crate::{
     policy::resume::ResumeState,
     run::{
         driver::{self, RunEnding},
-        journal::{Journal, Lost},
+        journal::Lost,
         limit::Limit,
         report::{Finished, RunIds, RunReport},
     },
@@ -128,24 +128,14 @@ impl RunTask {
             earlier,
             span,
         } = self;
-        let input = DriverInput {
-            limits: share_limits(&engine, &plan, sites),
-            ids: RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() },
-            journal: run.journal.clone(),
-            earlier,
-            actions,
-            controls,
-        };
+        let input =
+            DriverInput { limits: share_limits(&engine, &plan, sites), earlier, actions, controls };
 
         let has_successors =
             claim.as_ref().is_some_and(|claim| claim.history.role == ProgramKind::Server);
-        let handover = Handover::of(&plan, has_successors);
         let started = StartedRun {
-            shutdown: engine.shutdown.clone(),
-            may_go_on: may_go_on(&plan, handover, engine.grace),
             awaits_start: claim.is_some() && !has_begun && !plan.dry_run,
             has_successors,
-            handover,
             recording,
             plan,
             locks,
@@ -160,7 +150,7 @@ impl RunTask {
         // if that task panics.
         let tasks = started.engine.tasks.clone();
         let committing = claim.map(|claim| {
-            let journal = input.journal.clone();
+            let journal = started.run.journal.clone();
             tasks.spawn(async move {
                 claim.commit(&journal).await;
                 claim
@@ -214,16 +204,12 @@ struct StartedRun {
     recording: Recording,
     plan: Arc<Plan>,
     locks: Locks,
-    shutdown: Shutdown,
     run: Arc<Run>,
     span: Span,
     logged: Logged,
     engine: Arc<Engine>,
     /// Whether another executor can take the run over.
     has_successors: bool,
-    handover: Handover,
-    /// How long the run goes on in a drain.
-    may_go_on: Duration,
     /// Whether the run writes nothing before its first event is stored. A caller who gets an error
     /// before any event takes it for a refusal, and would believe that no object has changed.
     awaits_start: bool,
@@ -231,8 +217,6 @@ struct StartedRun {
 
 /// What the driver consumes. It is dropped when the driver ends, before the [`StartedRun`].
 struct DriverInput<A> {
-    ids: RunIds,
-    journal: Arc<Journal>,
     earlier: Arc<ResumeState>,
     actions: A,
     limits: Clusters<Limit>,
@@ -275,23 +259,23 @@ impl StartedRun {
         if self.has_successors
             && let Ok(claim) = claim
         {
-            claim.release(&self.shutdown).instrument(self.span).await;
+            claim.release(&self.engine.shutdown).instrument(self.span).await;
         }
     }
 
     /// Drives the run, and stops it on a shutdown or when its claim or a lock is lost. Returns
     /// `None` if the driver has panicked.
     async fn supervise(&self, input: DriverInput<impl Actions>) -> Option<Finished> {
-        let Self { recording, plan, locks, shutdown, run, .. } = self;
+        let Self { recording, plan, locks, run, engine, .. } = self;
+        let handover = Handover::of(plan, self.has_successors);
+        let may_go_on = may_go_on(plan, handover, engine.grace);
         let revision_writes = recording.store(plan, locks).boxed().shared();
         let driver = self.drive(input, &revision_writes);
 
         tokio::select! {
             // A panic must not look like a normal end: without a verdict, readers get an error.
             finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
-            never = stop_on_shutdown(run, shutdown, self.handover, self.may_go_on) => {
-                match never {}
-            }
+            never = stop_on_shutdown(run, &engine.shutdown, handover, may_go_on) => match never {},
             never = stop_on_lost_claim(run) => match never {},
             never = stop_on_lost_lock(run, locks) => match never {},
         }
@@ -303,12 +287,14 @@ impl StartedRun {
         input: DriverInput<impl Actions>,
         revision_writes: &RevisionWrites<'_>,
     ) -> Finished {
-        let DriverInput { ids, journal, earlier, actions, limits, controls } = input;
+        let DriverInput { earlier, actions, limits, controls } = input;
+        let run = &self.run;
         if self.awaits_start {
-            journal.flush().await;
+            run.journal.flush().await;
         }
 
-        let report = RunReport::new(self.plan.clone(), ids, journal, earlier);
+        let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
+        let report = RunReport::new(self.plan.clone(), ids, run.journal.clone(), earlier);
         let beside = async {
             revision_writes.clone().await;
             std::future::pending().await
@@ -335,7 +321,8 @@ impl StartedRun {
         revision_writes: &RevisionWrites<'_>,
         ending: RunEnding,
     ) -> Vec<UserMessage> {
-        let Self { recording, plan, locks, shutdown, run, .. } = self;
+        let Self { recording, plan, locks, run, .. } = self;
+        let shutdown = &self.engine.shutdown;
 
         // A run that a Lease shows as ended is not continued, so the store must have its results
         // first.
