@@ -63,43 +63,26 @@ pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
         for (position, check) in stage.checks.iter().enumerate() {
             let field = format!("strategy.stages[{ix}].checks[{position}]");
             known::<v1::OnNoData>(check.on_no_data, &format!("{field}.on_no_data"))?;
-            if let Err(why) =
-                check_settings(stage, position).and_then(|()| check_query(stage, check, &labels))
-            {
-                return invalid(field, why.to_string());
-            }
+            check_settings(stage, position, &field)?;
+            check_query(stage, check, &labels, &field)?;
         }
     }
     Ok(())
 }
 
-#[derive(Debug, thiserror::Error)]
-enum CheckError {
-    #[error("`name` must be unique in its stage, and have 1 to 63 letters, digits and `-_./`")]
-    Name,
-    #[error("its stage needs a soak, and `after` must lie within that")]
-    OutsideSoak,
-    #[error("`query` must have 1 to {MAX_QUERY} bytes")]
-    QueryLength,
-    #[error("its query names the label `{key}`, which `labeled` does not give cluster `{cluster}`")]
-    MissingLabel { key: String, cluster: String },
-    /// The bounds or the query break a rule that the planner applies too.
-    #[error("{0}")]
-    Invalid(&'static str),
-}
-
-fn check_settings(stage: &v1::PlannedStage, position: usize) -> Result<(), CheckError> {
+fn check_settings(stage: &v1::PlannedStage, position: usize, field: &str) -> Result<(), Error> {
     let v1::PlannedCheck { name, min, max, after, .. } = &stage.checks[position];
     if !start::is_name(name) || stage.checks[..position].iter().any(|earlier| earlier.name == *name)
     {
-        return Err(CheckError::Name);
+        let why = "`name` must be unique in its stage, and have 1 to 63 letters, digits and `-_./`";
+        return invalid(field, why);
     }
-    check_bounds(*min, *max).map_err(CheckError::Invalid)?;
+    check_bounds(*min, *max).map_err(|why| Error::invalid(field, why))?;
     let soak = Duration::try_from(stage.soak.unwrap_or_default()).unwrap_or_default();
     if soak.is_zero()
         || !Duration::try_from(after.unwrap_or_default()).is_ok_and(|after| after <= soak)
     {
-        return Err(CheckError::OutsideSoak);
+        return invalid(field, "its stage needs a soak, and `after` must lie within that");
     }
     Ok(())
 }
@@ -108,15 +91,21 @@ fn check_query(
     stage: &v1::PlannedStage,
     check: &v1::PlannedCheck,
     labels: &Labels<'_>,
-) -> Result<(), CheckError> {
+    field: &str,
+) -> Result<(), Error> {
     if !(1..=MAX_QUERY).contains(&check.query.len()) {
-        return Err(CheckError::QueryLength);
+        return invalid(field, format!("`query` must have 1 to {MAX_QUERY} bytes"));
     }
-    for key in Query::parse(&check.query).map_err(CheckError::Invalid)?.labels() {
+    let query = Query::parse(&check.query).map_err(|why| Error::invalid(field, why))?;
+    for key in query.labels() {
         let has_label =
             |cluster: &str| labels.get(cluster).is_some_and(|labels| labels.contains_key(key));
         if let Some(cluster) = stage.clusters.iter().find(|cluster| !has_label(cluster)) {
-            return Err(CheckError::MissingLabel { key: key.to_owned(), cluster: cluster.clone() });
+            let why = format!(
+                "its query names the label `{key}`, which `labeled` does not give cluster \
+                 `{cluster}`"
+            );
+            return invalid(field, why);
         }
     }
     Ok(())
