@@ -238,6 +238,15 @@ impl std::fmt::Debug for AccessSource {
     }
 }
 
+impl From<cluster_access::Source> for AccessSource {
+    fn from(source: cluster_access::Source) -> Self {
+        match source {
+            cluster_access::Source::Kubeconfig(text) => Self::Kubeconfig(text),
+            cluster_access::Source::Context(context) => Self::Context(context),
+        }
+    }
+}
+
 impl From<Exceeded> for Error {
     fn from(exceeded: Exceeded) -> Self {
         match exceeded {
@@ -576,15 +585,11 @@ impl Intake {
         } else if !self.clusters.contains_key(&access.name) {
             return stray_access(&access.name);
         }
-        let source = match access.source {
-            None => {
-                return invalid(
-                    "cluster",
-                    format!("access to `{}` has neither kubeconfig nor context", access.name),
-                );
-            }
-            Some(cluster_access::Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
-            Some(cluster_access::Source::Context(context)) => AccessSource::Context(context),
+        let Some(source) = access.source.map(AccessSource::from) else {
+            return invalid(
+                "cluster",
+                format!("access to `{}` has neither kubeconfig nor context", access.name),
+            );
         };
         if access.name.is_empty() {
             return invalid("cluster.name", "the name of the cluster is missing");

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use prost::Message as _;
-use switchyard_proto::v1::{self, cluster_access::Source};
+use switchyard_proto::v1;
 use tonic::Status;
 
 use super::refuse;
@@ -36,10 +36,8 @@ pub(super) fn with_access(
         if access.encoded_len() > MOST_ACCESS_BYTES {
             return Err(refuse::request(&field, "must have at most 1 MiB"));
         }
-        let source = match access.source {
-            Some(Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
-            Some(Source::Context(context)) => AccessSource::Context(context),
-            None => return Err(refuse::request(&field, "needs a kubeconfig or a context")),
+        let Some(source) = access.source.map(AccessSource::from) else {
+            return Err(refuse::request(&field, "needs a kubeconfig or a context"));
         };
         if sources.insert(access.name, source).is_some() {
             return Err(refuse::request(&field, "an earlier entry is for the same cluster"));

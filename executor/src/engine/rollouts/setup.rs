@@ -7,7 +7,7 @@ use std::{
 };
 
 use prost::Message;
-use switchyard_proto::v1::{self, cluster_access};
+use switchyard_proto::v1;
 use switchyard_service::{
     auth::{Permission, Verb},
     checks::Address,
@@ -225,9 +225,5 @@ pub(super) fn flags(engine: &Engine, prometheus: &v1::Prometheus) -> Vec<String>
 }
 
 pub(super) fn source(access: Option<&v1::ClusterAccess>) -> AccessSource {
-    match access.and_then(|access| access.source.clone()) {
-        Some(cluster_access::Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
-        Some(cluster_access::Source::Context(context)) => AccessSource::Context(context),
-        None => AccessSource::Name,
-    }
+    access.and_then(|access| access.source.clone()).map_or(AccessSource::Name, AccessSource::from)
 }
