@@ -149,9 +149,7 @@ impl Runs {
 
     /// Returns the run of a request id's key, if it is in progress or still kept.
     pub(crate) fn requested(&self, key: &str) -> Option<Arc<Run>> {
-        let mut runs = self.runs();
-        evict(&mut runs);
-        runs.values().find(|run| run.request_key == key).cloned()
+        self.kept().values().find(|run| run.request_key == key).cloned()
     }
 
     /// Adds a run, unless another run of the same design works on one of its clusters.
@@ -161,8 +159,7 @@ impl Runs {
     ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
         let RunParameters { id, plan, servers, trace_id, start, origin, slot, header, stored } =
             entry;
-        let mut runs = self.runs();
-        evict(&mut runs);
+        let mut runs = self.kept();
         let going = runs.values().filter(|run| run.is_going());
         if going.clone().count() >= self.most {
             return Err(Error::TooManyRuns(self.most));
@@ -255,16 +252,19 @@ impl Runs {
 
     /// Returns the run with this id, if it is in progress or still kept.
     pub(crate) fn find(&self, id: &str) -> Option<Arc<Run>> {
-        let mut runs = self.runs();
-        evict(&mut runs);
-        runs.values().find(|run| run.id == id).cloned()
+        self.kept().values().find(|run| run.id == id).cloned()
     }
 
     /// Returns all runs, newest first.
     pub(crate) fn list(&self) -> Vec<Arc<Run>> {
+        self.kept().values().rev().cloned().collect()
+    }
+
+    /// Returns the runs that are in progress or still kept.
+    fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Run>>> {
         let mut runs = self.runs();
         evict(&mut runs);
-        runs.values().rev().cloned().collect()
+        runs
     }
 
     fn runs(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Run>>> {
