@@ -301,50 +301,50 @@ impl Intake {
 
     /// Takes the next message. Returns the plan once its trailer was received.
     pub(crate) fn take(&mut self, part: Option<Part>) -> Result<Option<Accepted>, Error> {
-        if let Some(part) = &part {
-            self.share.take(bounds::held_for(part))?;
-        }
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
-        match part {
-            None => invalid(
+        let Some(part) = part else {
+            return invalid(
                 "part",
                 "the message is empty; send a header, step, trailer, cluster, expect or cancel",
-            )?,
-            Some(Part::Header(header)) => {
+            );
+        };
+        self.share.take(bounds::held_for(&part))?;
+        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        match part {
+            Part::Header(header) => {
                 let digest = PlanDigest::new(&header);
                 self.keep_header(&header, || header.encode_to_vec())?;
                 self.header(header, digest)?;
             }
-            Some(Part::Step(step)) => self.step(step, None)?,
-            Some(Part::Encoded(part)) => return self.encoded(&part),
-            Some(Part::Cluster(access)) => self.cluster(access)?,
-            Some(Part::Start(_)) if !is_first => {
+            Part::Step(step) => self.step(step, None)?,
+            Part::Encoded(part) => return self.encoded(&part),
+            Part::Cluster(access) => self.cluster(access)?,
+            Part::Start(_) if !is_first => {
                 invalid("start", "start must be the first part, and sent once")?
             }
-            Some(Part::Start(start)) => self.start = start::checked(start)?,
-            Some(Part::Expect(expectation)) => {
+            Part::Start(start) => self.start = start::checked(start)?,
+            Part::Expect(expectation) => {
                 bounds::check_expectation(&expectation)?;
                 self.expectations.push(expectation);
             }
-            Some(Part::Approval(_)) if self.approval.is_some() => {
+            Part::Approval(_) if self.approval.is_some() => {
                 invalid("approval", "the approval was sent twice")?
             }
-            Some(Part::Approval(approval)) => {
+            Part::Approval(approval) => {
                 let Some(digest) = ApprovalDigest::parse(&approval.digest) else {
                     return invalid("approval.digest", NOT_A_DIGEST);
                 };
                 self.approval = Some(digest);
             }
-            Some(Part::FollowUp(_)) => invalid("follow_up", "only Execute takes a follow-up")?,
-            Some(Part::Source(source)) => {
+            Part::FollowUp(_) => invalid("follow_up", "only Execute takes a follow-up")?,
+            Part::Source(source) => {
                 source::check(&source)?;
                 self.sources.push(source);
             }
-            Some(Part::Stored(_)) => {
+            Part::Stored(_) => {
                 invalid("stored", "this executor has no store; start it with --store")?
             }
-            Some(Part::Cancel(_)) => return Err(Error::Cancelled),
-            Some(Part::Trailer(trailer)) => {
+            Part::Cancel(_) => return Err(Error::Cancelled),
+            Part::Trailer(trailer) => {
                 // The version is empty if the client's protos lack the field.
                 if !trailer.planner_version.is_empty() {
                     check_release(&trailer)?;

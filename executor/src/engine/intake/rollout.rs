@@ -92,44 +92,41 @@ impl PartialRolloutRequest {
             }
             None => message.other.part,
         };
+        let Some(part) = part else {
+            return invalid("part", "the message is empty; send the strategy or a part of a plan");
+        };
         match part {
-            None => {
-                return invalid(
-                    "part",
-                    "the message is empty; send the strategy or a part of a plan",
-                );
-            }
-            Some(Part::Header(header)) => self.of_plan(OfPlan::Header(header))?,
-            Some(Part::Step(step)) => self.of_plan(OfPlan::Step(step))?,
-            Some(Part::Trailer(trailer)) => self.of_plan(OfPlan::Trailer(trailer))?,
-            Some(Part::Encoded(encoded)) => self.of_plan(OfPlan::Encoded(encoded))?,
-            Some(Part::Source(source)) => self.of_plan(OfPlan::Source(source))?,
-            Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
-            Some(Part::Join(_)) if self.join.is_some() => {
+            Part::Header(header) => self.of_plan(OfPlan::Header(header))?,
+            Part::Step(step) => self.of_plan(OfPlan::Step(step))?,
+            Part::Trailer(trailer) => self.of_plan(OfPlan::Trailer(trailer))?,
+            Part::Encoded(encoded) => self.of_plan(OfPlan::Encoded(encoded))?,
+            Part::Source(source) => self.of_plan(OfPlan::Source(source))?,
+            Part::Paused(is_paused) => self.is_paused = is_paused,
+            Part::Join(_) if self.join.is_some() => {
                 return invalid("join", "join was sent twice");
             }
-            Some(Part::Join(join)) if join.source_digest.len() > MAX_SOURCE_DIGEST => {
+            Part::Join(join) if join.source_digest.len() > MAX_SOURCE_DIGEST => {
                 return invalid(
                     "join.source_digest",
                     format!("must have at most {MAX_SOURCE_DIGEST} bytes"),
                 );
             }
-            Some(Part::Join(join)) => self.join = Some(join),
-            Some(Part::Start(_)) if self.start != v1::Start::default() => {
+            Part::Join(join) => self.join = Some(join),
+            Part::Start(_) if self.start != v1::Start::default() => {
                 return invalid("start", "start was sent twice");
             }
-            Some(Part::Start(start)) => self.start = start::checked(start)?,
-            Some(Part::Strategy(_)) if !self.strategy.stages.is_empty() => {
+            Part::Start(start) => self.start = start::checked(start)?,
+            Part::Strategy(_) if !self.strategy.stages.is_empty() => {
                 return invalid("strategy", "the strategy was sent twice");
             }
-            Some(Part::Strategy(strategy)) => {
+            Part::Strategy(strategy) => {
                 let labels: usize =
                     strategy.labeled.iter().map(|cluster| 1 + cluster.labels.len()).sum();
                 self.share.take(strategy.encoded_len() + labels * OVERHEAD)?;
                 self.share.take(check(&strategy)? * OVERHEAD)?;
                 self.strategy = strategy;
             }
-            Some(Part::Cluster(access)) => {
+            Part::Cluster(access) => {
                 self.share.take(bounds::check_access(&access)? + OVERHEAD)?;
                 if access.source.is_none() || self.access.contains_key(&access.name) {
                     return invalid(
@@ -142,7 +139,7 @@ impl PartialRolloutRequest {
                 }
                 self.access.insert(access.name.clone(), access);
             }
-            Some(Part::Unplanned(cluster)) => {
+            Part::Unplanned(cluster) => {
                 self.share.take(cluster.encoded_len() + OVERHEAD)?;
                 self.unplanned.insert(cluster.name, capped(&cluster.cause, MAX_CAUSE));
             }
