@@ -2,7 +2,7 @@
 //! from the name in the request, but that may be an id itself, or the name of a design with an id
 //! of its own.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use futures::{FutureExt as _, future::join_all};
 use switchyard_proto::{derived, v1};
@@ -66,7 +66,7 @@ fn point_at(accepted: &mut Accepted, design: v1::DesignRef, instance: String) {
     accepted.header.design = Some(design.clone());
     accepted.header.instance.clone_from(&instance);
 
-    let plan = Arc::get_mut(&mut accepted.plan).expect("a plan is not shared before it is locked");
+    let plan = accepted.plan_mut();
     plan.design = design;
     plan.instance = instance;
 }

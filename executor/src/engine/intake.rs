@@ -147,7 +147,7 @@ impl Accepted {
         self.follows.is_some()
     }
 
-    fn plan_mut(&mut self) -> &mut Plan {
+    pub(super) fn plan_mut(&mut self) -> &mut Plan {
         Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts")
     }
 
