@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 
 use futures::{FutureExt as _, future::join_all};
 use switchyard_proto::{derived, v1};
-use tokio::time::Instant;
 
-use super::{error::Error, intake::Accepted, preflight::CHECK_TIMEOUT, state::Engine};
+use super::{error::Error, intake::Accepted, preflight::check_deadline, state::Engine};
 use crate::{
     actions::{ClusterHandle, status::StatusReader},
     kubernetes::objects::Cluster,
@@ -89,7 +88,7 @@ async fn find(
             cluster,
             budget: &engine.budget,
             fallback: &BTreeSet::from([namespace.to_owned()]),
-            deadline: Instant::now() + CHECK_TIMEOUT,
+            deadline: check_deadline(),
         };
         found.extend(reader.unrecorded(&deployment::ids_of(filter)).await);
     }

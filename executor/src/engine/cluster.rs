@@ -2,12 +2,11 @@
 
 use switchyard_proto::v1;
 use switchyard_service::auth::Identity;
-use tokio::time::Instant;
 
 use super::{
     error::Error,
     permits::ClusterPermit,
-    preflight::{self, CHECK_TIMEOUT, MAX_INFO},
+    preflight::{self, MAX_INFO, check_deadline},
     state::Engine,
 };
 use crate::{
@@ -30,7 +29,7 @@ impl Engine {
         let connected = self.connect_for_reads(caller, permit).await;
         let connection = connected.map_err(|error| unusable(error.to_string()))?;
 
-        let read = capabilities::read(&connection, Instant::now() + CHECK_TIMEOUT).await;
+        let read = capabilities::read(&connection, check_deadline()).await;
         let apis = read.map_err(|error| unusable(error.to_string()))?;
         let warnings = apis.stale.iter().map(|api_version| {
             let shown: String = api_version.chars().take(MAX_INFO).collect();
@@ -53,6 +52,6 @@ impl Engine {
         let agent = user_agent::program().parse().ok();
         let (cluster_config, known) =
             preflight::cluster_config(self, (name, source), caller, agent).await?;
-        Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+        Connection::connect(name, cluster_config, known, check_deadline()).await
     }
 }

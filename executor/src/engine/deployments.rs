@@ -11,7 +11,7 @@ use super::{
     error::Error,
     permissions,
     permits::ClusterPermit,
-    preflight::{self, CHECK_TIMEOUT},
+    preflight::{self, CHECK_TIMEOUT, check_deadline},
     state::Engine,
 };
 use crate::{
@@ -237,7 +237,7 @@ impl Engine {
         let mut namespaces: Vec<_> = of_locks.chain([own.as_str()]).collect();
         namespaces.dedup();
 
-        match list::all(cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
+        match list::all(cluster, design, &namespaces, check_deadline()).await {
             Err(ListError::Forbidden(_)) => {
                 let mut why = format!(
                     "the credentials may not list leases.coordination.k8s.io in namespace {}; \
@@ -288,7 +288,7 @@ impl Engine {
         let (cluster_config, known) =
             preflight::cluster_config(self, (name, source), caller, agent).await.map_err(failed)?;
         let connection = match self.kept_connections.of(name, source) {
-            Some(kept) => kept.share(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
+            Some(kept) => kept.share(cluster_config, known, check_deadline()).await,
             None => Connection::unproven(name, cluster_config, known),
         };
         let mut connection = connection.map_err(failed)?;
@@ -303,7 +303,7 @@ impl Engine {
             // either explains the failure or repairs the connection, for example by falling back to
             // HTTP/1.1.
             Err(ListError::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
-                connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(failed)?;
+                connection.check(check_deadline()).await.map_err(failed)?;
                 list(&connection).await
             }
             listed => listed,

@@ -4,9 +4,8 @@
 
 use futures::{FutureExt as _, future::join_all};
 use switchyard_proto::v1;
-use tokio::time::Instant;
 
-use super::{error::Error, preflight::CHECK_TIMEOUT, state::Engine};
+use super::{error::Error, preflight::check_deadline, state::Engine};
 use crate::{
     actions::ClusterHandle,
     kubernetes::objects::{Cluster, helm_record},
@@ -63,7 +62,7 @@ async fn obstacle(
     } else {
         "`switchyard deploy --from-helm` takes it over"
     };
-    match helm_record::has_release(cluster, namespace, name, Instant::now() + CHECK_TIMEOUT).await {
+    match helm_record::has_release(cluster, namespace, name, check_deadline()).await {
         Ok(false) => None,
         Ok(true) => Some(format!("{name} is a Helm release in namespace {namespace}; {advice}")),
         Err(why) => {

@@ -11,7 +11,12 @@ use switchyard_service::status::capped;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::{error::Error, history::History, preflight::CHECK_TIMEOUT, state::Engine};
+use super::{
+    error::Error,
+    history::History,
+    preflight::{CHECK_TIMEOUT, check_deadline},
+    state::Engine,
+};
 use crate::{
     actions::ClusterHandle,
     clients::user_agent,
@@ -169,7 +174,7 @@ pub(super) async fn check_not_superseded(
 /// design. Nobody waits for it here: the responses are cached, and whoever needs one that is still
 /// under way waits for it.
 fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
-    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let deadline = check_deadline();
     let deploys = !plan.undeploys();
     for (ix, cluster) in clusters.iter_enumerated() {
         // One kind of each version is enough, because the response has all of them.

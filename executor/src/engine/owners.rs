@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{error::Error, preflight::CHECK_TIMEOUT};
+use super::{error::Error, preflight::check_deadline};
 use crate::{
     actions::ClusterHandle,
     kubernetes::objects::{
@@ -74,7 +74,7 @@ async fn first_missing(plan: &Plan, at: ClusterIx, cluster: &Cluster) -> Option<
         }
     }
 
-    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let deadline = check_deadline();
     let mut checks = Vec::new();
     for ((namespace, owner), object) in &dependents {
         checks.push(check(cluster, namespace, owner, object, deadline).boxed());

@@ -62,6 +62,11 @@ const EARLY: usize = 16;
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
 pub(super) const MAX_INFO: usize = 255;
 
+/// Returns the deadline of a check that begins now.
+pub(super) fn check_deadline() -> Instant {
+    Instant::now() + CHECK_TIMEOUT
+}
+
 /// The checks of the clusters of one run.
 pub(crate) struct Preflight {
     pub(super) engine: Arc<Engine>,
@@ -192,7 +197,7 @@ impl Preflight {
         let list = async move {
             let cluster = Cluster::new(connection.await.ok()?, engine.rules.clone());
             let after = engine.locking.as_ref()?.last_run(&id, &run_id, &cluster).await?;
-            ahead::list(&cluster, &id, after, &engine.budget, Instant::now() + CHECK_TIMEOUT).await
+            ahead::list(&cluster, &id, after, &engine.budget, check_deadline()).await
         };
         begun.list = Some(AbortOnDropHandle::new(tokio::spawn(list.in_current_span())));
     }
@@ -273,7 +278,7 @@ impl Preflight {
         match &self.engine.locking {
             Some(locking) if plan.is_revision() && !plan.compares && !is_under_way => {
                 let clusters = clusters.iter_enumerated().map(|(at, cluster)| (at, &**cluster));
-                let deadline = Instant::now() + CHECK_TIMEOUT;
+                let deadline = check_deadline();
                 revision_place::check(plan, Vec::from_iter(clusters), &locking.namespace, deadline)
                     .await
             }
@@ -373,7 +378,7 @@ async fn same_among<'a>(
     connection: &Connection,
     at_url: &'a [Arc<Cluster>],
 ) -> Option<&'a Cluster> {
-    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let deadline = check_deadline();
     let are_same =
         join_all(at_url.iter().map(|known| connection.is_same_as(known, deadline))).await;
     are_same.iter().position(|is_same| *is_same).map(|ix| &*at_url[ix])
@@ -480,11 +485,10 @@ pub(crate) async fn check(
     let agent = Some(user_agent::of_run(run_id));
     let (cluster_config, known) = cluster_config(engine, (name, source), caller, agent).await?;
     if may_give_up {
-        Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT)
-            .await
+        Connection::connect_or_give_up(name, cluster_config, known, check_deadline()).await
     } else if let Some(kept) = engine.kept_connections.of(name, source) {
-        kept.for_run(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+        kept.for_run(cluster_config, known, check_deadline()).await
     } else {
-        Connection::connect(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+        Connection::connect(name, cluster_config, known, check_deadline()).await
     }
 }

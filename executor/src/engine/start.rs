@@ -10,7 +10,6 @@ use switchyard_service::telemetry;
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     task::JoinHandle,
-    time::Instant,
 };
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument, Span};
@@ -25,7 +24,7 @@ use super::{
     intake::{self, Accepted, stored::Parts},
     locks, log, owners,
     permissions::Origin,
-    preflight::{self, CHECK_TIMEOUT, Preflight, PreflightResult},
+    preflight::{self, Preflight, PreflightResult, check_deadline},
     record::{self, Recording},
     reservations::{self, Reserved},
     runs::{Run, RunApiServer, RunFollower, RunParameters, StoredRunLog},
@@ -420,7 +419,7 @@ impl StartingRun {
             !expected.is_empty() || approval.is_some(),
         );
 
-        let deadline = Instant::now() + CHECK_TIMEOUT;
+        let deadline = check_deadline();
         if let Some(digest) = approval {
             let held = Box::pin(direct.hold_to_digest(digest, deadline));
             let held = held.instrument(self.span.clone()).await;
