@@ -83,16 +83,11 @@ impl Engine {
         let response =
             v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
         match self.records(caller, (cluster, source), None, &filter.namespace).await {
-            Err(ListError::Forbidden(error)) => {
-                vec![v1::ListDeploymentsResponse {
-                    error: error.to_string(),
-                    forbidden: true,
-                    ..response
-                }]
-            }
-            Err(ListError::Failed(error)) => {
-                vec![v1::ListDeploymentsResponse { error: error.to_string(), ..response }]
-            }
+            Err(error) => vec![v1::ListDeploymentsResponse {
+                error: error.to_string(),
+                forbidden: matches!(error, ListError::Forbidden(_)),
+                ..response
+            }],
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
                     .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
