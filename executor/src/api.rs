@@ -4,5 +4,5 @@
 pub(crate) mod config;
 pub mod embedded;
 pub(crate) mod flags;
-pub(crate) mod grpc;
+mod grpc;
 pub(crate) mod server;

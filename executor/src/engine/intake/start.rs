@@ -54,7 +54,7 @@ fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), Error> {
     Ok(())
 }
 
-pub(super) fn is_plain(byte: u8) -> bool {
+fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_./".contains(&byte)
 }
 

@@ -96,7 +96,7 @@ impl RolloutLog {
     }
 
     /// Returns the time of the last event.
-    pub(super) fn changed_at(&self) -> Option<SystemTime> {
+    fn changed_at(&self) -> Option<SystemTime> {
         self.events.last()?.time?.try_into().ok()
     }
 }
