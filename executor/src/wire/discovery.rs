@@ -152,6 +152,20 @@ pub(crate) struct Subresource {
     pub(crate) response_kind: ResponseKind,
 }
 
+impl DiscoveryVersion {
+    /// Reports whether the list of kinds may be outdated, because the group's own server does not
+    /// respond.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.freshness == STALE
+    }
+}
+
+impl Served {
+    pub(crate) fn allows(&self, verb: &str) -> bool {
+        self.verbs.iter().any(|allowed| allowed == verb)
+    }
+}
+
 impl GroupVersion {
     /// Returns the version without its group.
     pub(crate) fn version(&self) -> &str {

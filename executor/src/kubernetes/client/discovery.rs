@@ -26,10 +26,8 @@ use tokio::{
     time::{Duration, Instant, timeout_at},
 };
 
-use super::{Connection, Reply, RequestTarget};
-use crate::kubernetes::client::read_error::ReadError;
-use crate::plan::kind::group;
-use crate::policy::responses::classify::NoResponse;
+use super::{Connection, Reply, RequestTarget, read_error::ReadError};
+use crate::{plan::kind::group, policy::responses::classify::NoResponse, wire::discovery::Served};
 
 /// A kind that a cluster serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +69,17 @@ struct CachedGroupVersion {
     /// from a proxy.
     is_served: bool,
     kinds: BTreeMap<String, Resource>,
+}
+
+impl CachedGroupVersion {
+    /// `served` is `None` after a 404.
+    fn new(asked: Instant, served: Option<&[Served]>) -> Arc<Self> {
+        let mut kinds = BTreeMap::new();
+        for kind in served.unwrap_or_default() {
+            kinds.insert(kind.response_kind.kind.clone(), Resource::from(kind));
+        }
+        Arc::new(Self { asked, is_served: served.is_some(), kinds })
+    }
 }
 
 type Cell = Arc<OnceCell<Arc<CachedGroupVersion>>>;
@@ -243,13 +252,13 @@ impl Discovery {
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
 
         let mut cache = self.known();
-        for version in groups.into_iter().flat_map(aggregated::ApiGroupDiscovery::versions) {
-            let cell = cache.entry(version.api_version).or_default();
-            if !version.is_stale {
-                let kinds =
-                    version.kinds.into_iter().map(|kind| (kind.kind, kind.resource)).collect();
-                // An entry that is already set stays.
-                cell.set(Arc::new(CachedGroupVersion { asked, is_served: true, kinds })).ok();
+        for group in &groups {
+            for version in &group.versions {
+                let cell = cache.entry(group.api_version(version)).or_default();
+                if !version.is_stale() {
+                    // An entry that is already set stays.
+                    cell.set(CachedGroupVersion::new(asked, Some(&version.resources))).ok();
+                }
             }
         }
     }
@@ -335,12 +344,5 @@ async fn ask(
         .await
         .map_err(Error::Failed)?;
 
-    let is_served = served.is_some();
-    let kinds = served
-        .into_iter()
-        .flatten()
-        .map(aggregated::DiscoveredKind::from)
-        .map(|kind| (kind.kind, kind.resource))
-        .collect();
-    Ok(Arc::new(CachedGroupVersion { asked, is_served, kinds }))
+    Ok(CachedGroupVersion::new(asked, served.as_deref()))
 }

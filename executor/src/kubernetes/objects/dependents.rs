@@ -170,7 +170,7 @@ async fn kinds_to_list(
     groups.extend(listing::groups_at(cluster, aggregated::NAMED, deadline).await?);
 
     // The garbage collector cannot see the objects of an API that is down either.
-    let served = groups.into_iter().flat_map(|group| group.kinds.unwrap_or_default());
+    let served = groups.iter().flat_map(|group| listing::kinds_in(group).unwrap_or_default());
     kinds.extend(served.filter(|kind| {
         let is_short_lived = !is_custom(&kind.api_version) && SHORT_LIVED.contains(&&*kind.kind);
         let may_be_owned = kind.resource.namespaced || search.namespace.is_empty();

@@ -203,8 +203,8 @@ async fn kinds_of(
     let groups: HashSet<&str> =
         crds.iter().filter_map(|crd| crd.split_once('.')).map(|(_, group)| group).collect();
     for group in listing::groups_at(cluster, aggregated::NAMED, deadline).await? {
-        if groups.contains(&*group.name) {
-            kinds.extend(group.kinds?);
+        if groups.contains(group.name()) {
+            kinds.extend(listing::kinds_in(&group)?);
         }
     }
 

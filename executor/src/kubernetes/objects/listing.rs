@@ -16,13 +16,13 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{Cluster, object};
 use crate::{
-    kubernetes::client::read_error::{ListFailure, ReadError},
     kubernetes::client::{
         Reply, RequestTarget,
         discovery::{Resource, aggregated},
+        read_error::{ListFailure, ReadError},
     },
     plan::kind,
-    wire::{List, Metadata},
+    wire::{List, Metadata, discovery::ApiGroupDiscovery},
 };
 
 /// `Accept` header for lists of metadata alone. Aggregated API servers that do not support it
@@ -383,16 +383,10 @@ pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind
     for path in [aggregated::CORE, aggregated::NAMED] {
         let groups = groups_at(cluster, path, deadline).await;
         for group in groups.map_err(|why| unknown.push(why)).unwrap_or_default() {
-            kinds.extend(group.kinds.map_err(|why| unknown.push(why)).unwrap_or_default());
+            kinds.extend(kinds_in(&group).map_err(|why| unknown.push(why)).unwrap_or_default());
         }
     }
     (kinds, unknown)
-}
-
-/// An API group with its kinds that can be listed and deleted, or the reason why they are unknown.
-pub(super) struct ServedGroup {
-    pub(super) name: String,
-    pub(super) kinds: Result<Vec<Kind>, ReadError>,
 }
 
 /// Returns the groups at `path`, which is [`aggregated::CORE`] or [`aggregated::NAMED`].
@@ -400,28 +394,30 @@ pub(super) async fn groups_at(
     cluster: &Cluster,
     path: &'static str,
     deadline: Instant,
-) -> Result<Vec<ServedGroup>, ReadError> {
-    let groups = aggregated::read(cluster, path, deadline).await?;
-    let served = groups
-        .into_iter()
-        .filter(|group| !MEASUREMENTS.contains(&group.name()))
-        .map(|group| ServedGroup { name: group.name().to_owned(), kinds: contents_of(group) });
-    Ok(served.collect())
+) -> Result<Vec<ApiGroupDiscovery>, ReadError> {
+    let mut groups = aggregated::read(cluster, path, deadline).await?;
+    groups.retain(|group| !MEASUREMENTS.contains(&group.name()));
+    Ok(groups)
 }
 
-fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, ReadError> {
+/// Returns the kinds of a group that can be listed and deleted, or the reason why they are unknown.
+pub(super) fn kinds_in(group: &ApiGroupDiscovery) -> Result<Vec<Kind>, ReadError> {
     let mut kinds = Vec::<Kind>::new();
-    for version in group.versions() {
-        let api_version = version.api_version;
-        if version.is_stale {
+    for version in &group.versions {
+        let api_version = group.api_version(version);
+        if version.is_stale() {
             return Err(ReadError::StaleVersion(api_version));
         }
-        for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in
-            version.kinds
-        {
-            let is_known = kinds.iter().any(|earlier| earlier.resource.plural == resource.plural);
-            if can_be_listed && can_be_deleted && !is_known {
-                kinds.push(Kind { api_version: api_version.clone(), kind, resource });
+
+        for served in &version.resources {
+            let is_known = kinds.iter().any(|earlier| earlier.resource.plural == served.resource);
+            if served.allows("list") && served.allows("delete") && !is_known {
+                let kind = served.response_kind.kind.clone();
+                kinds.push(Kind {
+                    api_version: api_version.clone(),
+                    kind,
+                    resource: served.into(),
+                });
             }
         }
     }
@@ -454,7 +450,7 @@ mod tests {
 
     use super::*;
 
-    fn group(versions: &Value) -> aggregated::ApiGroupDiscovery {
+    fn group(versions: &Value) -> ApiGroupDiscovery {
         serde_json::from_value(json!({"metadata": {"name": "a.example"}, "versions": versions}))
             .unwrap()
     }
@@ -479,7 +475,7 @@ mod tests {
                 "resources": [served("both", "Namespaced", ALL), served("late", "Namespaced", ALL)],
             },
         ]));
-        let found: Vec<_> = contents_of(group)
+        let found: Vec<_> = kinds_in(&group)
             .unwrap()
             .into_iter()
             .map(|kind| (kind.api_version, kind.resource.plural))
@@ -497,7 +493,7 @@ mod tests {
             served("things", "Namespaced", ALL),
         ]}]));
         let found: Vec<_> =
-            contents_of(group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
+            kinds_in(&group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
         assert_eq!(found, ["wide", "things"]);
     }
 
@@ -508,7 +504,7 @@ mod tests {
             {"version": "v1", "resources": [things]},
             {"version": "v1beta1", "freshness": "Stale", "resources": []},
         ]));
-        assert!(contents_of(group).is_err());
+        assert!(kinds_in(&group).is_err());
     }
 
     #[test]

@@ -9,15 +9,12 @@ use tokio::time::Instant;
 
 use super::{Resource, get, plain};
 use crate::{
-    kubernetes::client::Connection,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{Connection, read_error::ReadError},
     wire::discovery::{
-        CoreVersions, DiscoveryVersion, Form, GroupList, GroupMetadata, Groups, NAMESPACED,
-        NamedGroup, STALE, Served,
+        ApiGroupDiscovery, CoreVersions, DiscoveryVersion, Form, GroupList, Groups, NAMESPACED,
+        NamedGroup, Served,
     },
 };
-
-pub(crate) use crate::wire::discovery::ApiGroupDiscovery;
 
 /// `Accept` header with both versions of aggregated discovery, and plain discovery, which every API
 /// server supports.
@@ -28,22 +25,6 @@ const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDis
 /// Discovery paths of the core group and of all other groups.
 pub(crate) const CORE: &str = "/api";
 pub(crate) const NAMED: &str = "/apis";
-
-/// One version of a group.
-pub(crate) struct AggregatedGroupVersion {
-    pub(crate) api_version: String,
-    /// Whether the list of kinds may be outdated, because the group's own server does not respond.
-    pub(crate) is_stale: bool,
-    pub(crate) kinds: Vec<DiscoveredKind>,
-}
-
-/// A kind that is served.
-pub(crate) struct DiscoveredKind {
-    pub(crate) kind: String,
-    pub(crate) resource: Resource,
-    pub(crate) can_be_listed: bool,
-    pub(crate) can_be_deleted: bool,
-}
 
 /// Response in one of the supported formats.
 enum DiscoveryResponse {
@@ -59,29 +40,21 @@ impl ApiGroupDiscovery {
         &self.metadata.name
     }
 
-    /// Returns the versions, the preferred one first.
-    pub(crate) fn versions(self) -> impl Iterator<Item = AggregatedGroupVersion> {
-        let Self { metadata: GroupMetadata { name }, versions } = self;
-        versions.into_iter().map(move |DiscoveryVersion { version, freshness, resources }| {
-            AggregatedGroupVersion {
-                api_version: if name.is_empty() { version } else { format!("{name}/{version}") },
-                is_stale: freshness == STALE,
-                kinds: resources.into_iter().map(DiscoveredKind::from).collect(),
-            }
-        })
+    /// Returns the apiVersion of one of its versions.
+    pub(crate) fn api_version(&self, version: &DiscoveryVersion) -> String {
+        match self.name() {
+            "" => version.version.clone(),
+            name => format!("{name}/{}", version.version),
+        }
     }
 }
 
-impl From<Served> for DiscoveredKind {
-    fn from(
-        Served { resource: plural, response_kind, scope, verbs, subresources }: Served,
-    ) -> Self {
-        let has_status = subresources.iter().any(|part| part.subresource == "status");
+impl From<&Served> for Resource {
+    fn from(served: &Served) -> Self {
         Self {
-            kind: response_kind.kind,
-            resource: Resource { plural, namespaced: scope == NAMESPACED, has_status },
-            can_be_listed: verbs.iter().any(|verb| verb == "list"),
-            can_be_deleted: verbs.iter().any(|verb| verb == "delete"),
+            plural: served.resource.clone(),
+            namespaced: served.scope == NAMESPACED,
+            has_status: served.subresources.iter().any(|part| part.subresource == "status"),
         }
     }
 }
@@ -187,18 +160,15 @@ mod tests {
             };
             let group = groups.into_iter().next().expect("there is one");
             assert_eq!(group.name(), "apps");
-            let versions: Vec<_> = group.versions().collect();
-            let seen: Vec<_> = versions
+            let seen: Vec<_> = group
+                .versions
                 .iter()
-                .map(|version| (version.api_version.as_str(), version.is_stale))
+                .map(|version| (group.api_version(version), version.is_stale()))
                 .collect();
-            assert_eq!(seen, [("apps/v1", false), ("apps/v2alpha1", true)]);
-            let deployment = &versions[0].kinds[0];
-            assert!(
-                deployment.can_be_listed
-                    && deployment.resource.namespaced
-                    && deployment.resource.has_status
-            );
+            assert_eq!(seen, [("apps/v1".to_owned(), false), ("apps/v2alpha1".to_owned(), true)]);
+            let deployment = &group.versions[0].resources[0];
+            let resource = Resource::from(deployment);
+            assert!(deployment.allows("list") && resource.namespaced && resource.has_status);
         }
     }
 

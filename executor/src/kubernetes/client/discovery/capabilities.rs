@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
-use super::aggregated::{self, ApiGroupDiscovery, CORE, NAMED};
+use super::aggregated::{self, CORE, NAMED};
 use crate::{
-    kubernetes::client::Connection, kubernetes::client::read_error::ReadError,
-    wire::discovery::STALE,
+    kubernetes::client::{Connection, read_error::ReadError},
+    wire::discovery::ApiGroupDiscovery,
 };
 
 #[derive(Debug, Default)]
@@ -31,11 +31,8 @@ fn served_by(groups: impl Iterator<Item = ApiGroupDiscovery>) -> ServedApis {
     let mut apis = ServedApis::default();
     for group in groups {
         for version in &group.versions {
-            let api_version = match group.name() {
-                "" => version.version.clone(),
-                name => format!("{name}/{}", version.version),
-            };
-            if version.freshness == STALE {
+            let api_version = group.api_version(version);
+            if version.is_stale() {
                 apis.stale.push(api_version);
                 continue;
             }

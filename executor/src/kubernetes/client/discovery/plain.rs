@@ -6,8 +6,7 @@ use tokio::time::Instant;
 
 use super::{get, root};
 use crate::{
-    kubernetes::client::Connection,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{Connection, read_error::ReadError},
     wire::discovery::{
         ApiGroupDiscovery, CoreVersions, DiscoveryVersion, GroupMetadata, GroupVersion, NAMESPACED,
         NamedGroup, ResourceEntry, ResourceList, ResponseKind, STALE, Served, Subresource,
@@ -95,7 +94,7 @@ fn attach_subresources(entry: ResourceEntry, parts: &[ResourceEntry]) -> Served 
 
 #[cfg(test)]
 mod tests {
-    use super::{super::aggregated, *};
+    use super::{super::Resource, *};
 
     #[test]
     fn plain_discovery_finds_the_same_kinds_as_aggregated_discovery() {
@@ -104,17 +103,17 @@ mod tests {
             {"name":"deployments/status","kind":"Deployment","namespaced":true},
             {"name":"nodes","kind":"Node","namespaced":false,"verbs":["list"]}]}"#;
         let ResourceList { resources, .. } = serde_json::from_str(list).unwrap();
-        let kinds: Vec<_> =
-            served(resources).into_iter().map(aggregated::DiscoveredKind::from).collect();
+        let kinds = served(resources);
         let seen: Vec<_> = kinds
             .iter()
             .map(|kind| {
+                let resource = Resource::from(kind);
                 (
-                    kind.kind.as_str(),
-                    kind.resource.namespaced,
-                    kind.resource.has_status,
-                    kind.can_be_listed,
-                    kind.can_be_deleted,
+                    kind.response_kind.kind.as_str(),
+                    resource.namespaced,
+                    resource.has_status,
+                    kind.allows("list"),
+                    kind.allows("delete"),
                 )
             })
             .collect();
