@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     impact::Checked,
-    response::{After, after},
+    response::{Deleted, after},
 };
 use super::{
     Change, Cluster, Storing,
@@ -463,17 +463,6 @@ pub(crate) fn accept(subject: &Subject<'_>) -> &'static str {
     if subject.kind == "Namespace" { "application/json" } else { METADATA_ONLY }
 }
 
-/// Result of a DELETE.
-enum Deleted {
-    /// The object is gone, as the response proves.
-    Gone,
-    /// The DELETE was accepted. `version` is a resource version at which the object still existed
-    /// afterwards, if one is known.
-    Accepted { version: Option<String> },
-    /// The object is gone, and a new one with this UID has its name.
-    Recreated(String),
-}
-
 /// Deletes the object in the state in which it was judged. Returns `None` if it has changed, so
 /// that it has to be judged again.
 async fn delete(
@@ -532,11 +521,7 @@ async fn delete(
     let done = if object::is_not_found(&reply, subject) {
         Some(Deleted::Gone)
     } else if reply.status.is_success() {
-        Some(match after(&reply.body, uid, version) {
-            After::Gone => Deleted::Gone,
-            After::Marked { version } => Deleted::Accepted { version: Some(version) },
-            After::Unknown => Deleted::Accepted { version: None },
-        })
+        Some(after(&reply.body, uid, version))
     } else {
         None
     };

@@ -14,31 +14,35 @@
 
 use crate::wire::{Bare, Confirmation, Metadata};
 
-/// State of an object after its DELETE was accepted.
+/// Result of a DELETE.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum After {
-    /// The object does not exist any more.
+pub(super) enum Deleted {
+    /// The object is gone, as the response proves.
     Gone,
-    /// The object is marked for deletion, and still existed at this resource version.
-    Marked { version: String },
-    /// The response proves neither.
-    Unknown,
+    /// The DELETE was accepted. `version` is a resource version at which the object still existed
+    /// afterwards, if one is known.
+    Accepted { version: Option<String> },
+    /// The object is gone, and a new one with this UID has its name.
+    Recreated(String),
 }
+
+/// The response shows neither that the object is gone, nor that it is marked for deletion.
+const UNPROVEN: Deleted = Deleted::Accepted { version: None };
 
 /// Returns the state of the object with this UID after a DELETE with this response. `version` is
 /// the resource version that the DELETE was conditional on, if it was.
-pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
+pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> Deleted {
     if let Ok(Confirmation { api_version, kind, status, details }) = serde_json::from_slice(body)
         && (api_version.as_str(), kind.as_str()) == ("v1", "Status")
     {
         return prove_gone(status == "Success" && details.uid == uid, version);
     }
 
-    let Ok(Bare { metadata }) = serde_json::from_slice(body) else { return After::Unknown };
+    let Ok(Bare { metadata }) = serde_json::from_slice(body) else { return UNPROVEN };
     match metadata {
-        Metadata { uid: returned_uid, .. } if returned_uid != uid => After::Unknown,
+        Metadata { uid: returned_uid, .. } if returned_uid != uid => UNPROVEN,
         Metadata { deletion_timestamp: Some(_), resource_version: version, .. } => {
-            After::Marked { version }
+            Deleted::Accepted { version: Some(version) }
         }
         Metadata { finalizers, resource_version, .. } => prove_gone(
             finalizers.is_empty() && version.is_some_and(|version| version != resource_version),
@@ -49,8 +53,8 @@ pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
 
 /// Accepts a response that shows the object as gone only if the DELETE was conditional on a
 /// resource version.
-fn prove_gone(looks_gone: bool, version: Option<&str>) -> After {
-    if looks_gone && version.is_some() { After::Gone } else { After::Unknown }
+fn prove_gone(looks_gone: bool, version: Option<&str>) -> Deleted {
+    if looks_gone && version.is_some() { Deleted::Gone } else { UNPROVEN }
 }
 
 #[cfg(test)]
@@ -76,12 +80,12 @@ mod tests {
 
     #[test]
     fn only_a_response_about_the_object_as_it_was_seen_proves_that_it_is_gone() {
-        let marked = || After::Marked { version: "11".into() };
+        let marked = || Deleted::Accepted { version: Some("11".into()) };
         let cases = [
             // ConfigMaps, Deployments and most other kinds.
-            (status("Success", "u"), After::Gone),
+            (status("Success", "u"), Deleted::Gone),
             // Services, service accounts and some others.
-            (object(r#""uid":"u","resourceVersion":"11""#), After::Gone),
+            (object(r#""uid":"u","resourceVersion":"11""#), Deleted::Gone),
             (
                 object(
                     r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t",
@@ -91,27 +95,27 @@ mod tests {
             ),
             // A pod with a grace period.
             (object(r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t""#), marked()),
-            (status("Success", "other"), After::Unknown),
-            (status("Failure", "u"), After::Unknown),
-            (object(r#""uid":"other","resourceVersion":"11""#), After::Unknown),
+            (status("Success", "other"), UNPROVEN),
+            (status("Failure", "u"), UNPROVEN),
+            (object(r#""uid":"other","resourceVersion":"11""#), UNPROVEN),
             // A server that deletes it later.
-            (object(r#""uid":"u","resourceVersion":"10""#), After::Unknown),
-            (object(r#""uid":"u","resourceVersion":"11","finalizers":["f"]"#), After::Unknown),
+            (object(r#""uid":"u","resourceVersion":"10""#), UNPROVEN),
+            (object(r#""uid":"u","resourceVersion":"11","finalizers":["f"]"#), UNPROVEN),
             (
                 r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success"}"#.into(),
-                After::Unknown,
+                UNPROVEN,
             ),
             (
                 r#"{"kind":"Status","apiVersion":"a.example/v1","metadata":{"uid":"other"}}"#
                     .into(),
-                After::Unknown,
+                UNPROVEN,
             ),
-            ("<html>deleted</html>".into(), After::Unknown),
-            (String::new(), After::Unknown),
+            ("<html>deleted</html>".into(), UNPROVEN),
+            (String::new(), UNPROVEN),
         ];
         for (body, wanted) in cases {
             assert_eq!(after(body.as_bytes(), "u", Some(SEEN)), wanted, "{body}");
-            let without = if wanted == After::Gone { After::Unknown } else { wanted };
+            let without = if wanted == Deleted::Gone { UNPROVEN } else { wanted };
             assert_eq!(
                 after(body.as_bytes(), "u", None),
                 without,
