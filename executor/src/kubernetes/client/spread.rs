@@ -5,7 +5,6 @@
 //! distant server needs more in flight than that.
 
 use std::{
-    fmt,
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll},
@@ -19,62 +18,39 @@ pub(super) const STREAMS: usize = 100;
 
 /// A service that sends each request on the first connection with fewer than `most` pending
 /// requests.
-pub(super) struct Spread<S>(Arc<SpreadConnections<S>>);
-
-struct SpreadConnections<S> {
+#[derive(Clone)]
+pub(super) struct Spread<S> {
     most: usize,
-    open: Box<dyn Fn() -> S + Send + Sync>,
-    connections: Mutex<Vec<Http2Connection<S>>>,
+    open: Arc<dyn Fn() -> S + Send + Sync>,
+    /// Each pending request holds a reference to its connection.
+    connections: Arc<Mutex<Vec<Arc<S>>>>,
 }
 
-struct Http2Connection<S> {
-    service: S,
-    /// Shared with each pending request.
-    pending: Arc<()>,
-}
-
-impl<S: Clone> Spread<S> {
+impl<S> Spread<S> {
     /// Creates the service. `open` creates a connection that is established with its first request.
     pub(super) fn new(most: usize, open: impl Fn() -> S + Send + Sync + 'static) -> Self {
-        Self(Arc::new(SpreadConnections {
-            most,
-            open: Box::new(open),
-            connections: Mutex::default(),
-        }))
+        Self { most, open: Arc::new(open), connections: Arc::default() }
     }
 
-    fn choose(&self) -> (S, Arc<()>) {
-        let SpreadConnections { most, open, connections } = &*self.0;
-        let mut connections = connections.lock().expect("nothing panics while it holds the lock");
-        if let Some(Http2Connection { service, pending }) =
-            connections.iter().find(|connection| Arc::strong_count(&connection.pending) <= *most)
+    fn choose(&self) -> Arc<S> {
+        let mut connections =
+            self.connections.lock().expect("nothing panics while it holds the lock");
+        if let Some(connection) =
+            connections.iter().find(|connection| Arc::strong_count(connection) <= self.most)
         {
-            return (service.clone(), pending.clone());
+            return connection.clone();
         }
 
-        let service = open();
-        let pending = Arc::new(());
-        connections.push(Http2Connection { service: service.clone(), pending: pending.clone() });
-        (service, pending)
-    }
-}
-
-impl<S> Clone for Spread<S> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<S> fmt::Debug for Spread<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Spread")
+        let connection = Arc::new((self.open)());
+        connections.push(connection.clone());
+        connection
     }
 }
 
 impl<R, S: Service<R, Future: Unpin> + Clone> Service<R> for Spread<S> {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = ResponseFuture<S::Future>;
+    type Future = ResponseFuture<S, S::Future>;
 
     /// Is always ready, like the clients that it uses.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
@@ -82,18 +58,19 @@ impl<R, S: Service<R, Future: Unpin> + Clone> Service<R> for Spread<S> {
     }
 
     fn call(&mut self, request: R) -> Self::Future {
-        let (mut service, pending) = self.choose();
-        ResponseFuture { response: service.call(request), _pending: pending }
+        let connection = self.choose();
+        let response = S::clone(&connection).call(request);
+        ResponseFuture { response, _connection: connection }
     }
 }
 
 /// A response that is awaited.
-pub(super) struct ResponseFuture<F> {
+pub(super) struct ResponseFuture<S, F> {
     response: F,
-    _pending: Arc<()>,
+    _connection: Arc<S>,
 }
 
-impl<F: Future + Unpin> Future for ResponseFuture<F> {
+impl<S, F: Future + Unpin> Future for ResponseFuture<S, F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {

@@ -41,7 +41,7 @@ use crate::{
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Client for one cluster, with its credentials.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Client {
     service: Layered,
     /// The same connections without impersonating the caller.
