@@ -47,7 +47,7 @@ use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
 use self::{
-    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin,
+    access::ClusterConfig, discovery::Discovery, fence::Fence, plugin::Plugin,
     schemas::SchemaHashes,
 };
 use crate::{
@@ -236,8 +236,7 @@ impl Connection {
     }
 
     fn dial(cluster_config: &ClusterConfig, version: Version) -> Result<transport::Client, Error> {
-        let breaker = Arc::new(Breaker::default());
-        transport::client(cluster_config, version, breaker)
+        transport::client(cluster_config, version)
             .map_err(|error| Error::Credentials(access::unusable(&error)))
     }
 
@@ -356,8 +355,7 @@ impl Connection {
     /// again.
     pub(crate) fn watching(&self) -> kube::Client {
         let client = self.watching.get_or_init(|| {
-            let client =
-                transport::client(&self.cluster_config, self.client.version(), Arc::default());
+            let client = transport::client(&self.cluster_config, self.client.version());
             // The first client was built from the same configuration, so this fails only if a file
             // has since been removed.
             client.unwrap_or_else(|_| self.client.clone())

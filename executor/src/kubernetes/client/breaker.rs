@@ -20,28 +20,23 @@ pub(crate) struct Breaker {
 
 #[derive(Debug, Default)]
 struct BreakerState {
-    failures: u32,
-    obstacle: Obstacle,
-    why: Unmasked,
+    /// The failures so far, as they are reported during a pause.
+    error: BreakerOpenError,
     next_try: Option<Instant>,
 }
 
 /// Error while dialling pauses. Its text omits the cause, which is not redacted: see
 /// [`BreakerOpenError::why`].
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, Default, thiserror::Error)]
 #[error("no connection, {failures} times in a row")]
 pub(crate) struct BreakerOpenError {
-    obstacle: Obstacle,
+    /// The obstacle to the last connection.
+    pub(crate) obstacle: Obstacle,
     why: Unmasked,
     failures: u32,
 }
 
 impl BreakerOpenError {
-    /// Returns the obstacle to the last connection.
-    pub(crate) fn obstacle(&self) -> Obstacle {
-        self.obstacle
-    }
-
     /// Returns why the last connection failed.
     pub(crate) fn why(&self) -> Unmasked {
         self.why.clone().followed_by(&format!(" (seen {} times in a row)", self.failures))
@@ -51,22 +46,14 @@ impl BreakerOpenError {
 impl Breaker {
     /// Checks whether a connection may be tried now. After a pause, one attempt is allowed and
     /// starts the next pause.
-    pub(crate) fn permit(&self) -> Result<(), BreakerOpenError> {
-        self.permit_at(Instant::now())
-    }
-
-    fn permit_at(&self, now: Instant) -> Result<(), BreakerOpenError> {
+    pub(crate) fn permit(&self, now: Instant) -> Result<(), BreakerOpenError> {
         let mut state = self.state();
-        if state.failures < FAILURES {
+        if state.error.failures < FAILURES {
             return Ok(());
         }
 
         match state.next_try {
-            Some(next_try) if now < next_try => Err(BreakerOpenError {
-                obstacle: state.obstacle,
-                why: state.why.clone(),
-                failures: state.failures,
-            }),
+            Some(next_try) if now < next_try => Err(state.error.clone()),
             _ => {
                 state.next_try = Some(now + PAUSE);
                 Ok(())
@@ -80,16 +67,11 @@ impl Breaker {
     }
 
     /// Records a failed connection.
-    pub(crate) fn failed(&self, obstacle: Obstacle, why: Unmasked) {
-        self.failed_at(obstacle, why, Instant::now());
-    }
-
-    fn failed_at(&self, obstacle: Obstacle, why: Unmasked, now: Instant) {
+    pub(crate) fn failed(&self, obstacle: Obstacle, why: Unmasked, now: Instant) {
         let mut state = self.state();
-        state.failures += 1;
-        state.obstacle = obstacle;
-        state.why = why;
-        if state.failures >= FAILURES {
+        let failures = state.error.failures + 1;
+        state.error = BreakerOpenError { obstacle, why, failures };
+        if failures >= FAILURES {
             state.next_try = Some(now + PAUSE);
         }
     }
@@ -108,14 +90,14 @@ mod tests {
         let breaker = Breaker::default();
         let now = Instant::now();
         for _ in 0..FAILURES {
-            assert!(breaker.permit_at(now).is_ok());
-            breaker.failed_at(Obstacle::Refused, "refused".into(), now);
+            assert!(breaker.permit(now).is_ok());
+            breaker.failed(Obstacle::Refused, "refused".into(), now);
         }
-        assert_eq!(breaker.permit_at(now).unwrap_err().obstacle(), Obstacle::Refused);
+        assert_eq!(breaker.permit(now).unwrap_err().obstacle, Obstacle::Refused);
         let later = now + PAUSE;
-        assert!(breaker.permit_at(later).is_ok());
-        assert!(breaker.permit_at(later).is_err());
+        assert!(breaker.permit(later).is_ok());
+        assert!(breaker.permit(later).is_err());
         breaker.closed();
-        assert!(breaker.permit_at(later).is_ok());
+        assert!(breaker.permit(later).is_ok());
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn of(error: &(dyn Error + 'static)) -> Obstacle {
 /// Returns the obstacle of this error, without its sources.
 fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
     if let Some(open) = error.downcast_ref::<BreakerOpenError>() {
-        return Some(open.obstacle());
+        return Some(open.obstacle);
     }
     if error.is::<Denied>() {
         return Some(Obstacle::Denied);

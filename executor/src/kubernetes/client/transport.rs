@@ -20,6 +20,7 @@ use hyper_util::{
 };
 use kube::client::{Body, ConfigExt};
 use switchyard_service::cluster::{self, Version, token};
+use tokio::time::Instant;
 use tower::{
     BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService,
 };
@@ -92,7 +93,6 @@ impl Client {
 pub(crate) fn client(
     cluster_config: &ClusterConfig,
     version: Version,
-    breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {
     let connector = match &cluster_config.connector {
         Some(connector) => connector.clone(),
@@ -114,7 +114,7 @@ pub(crate) fn client(
 
     // With HTTP/1.1, hyper's client opens a connection for each request in flight.
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
-    let dial = Dial { connector, reach: cluster_config.reach, breaker };
+    let dial = Dial { connector, reach: cluster_config.reach, breaker: Arc::default() };
     on_connections(Spread::new(most, move || hyper.build(dial.clone())), version, cluster_config)
 }
 
@@ -196,7 +196,7 @@ impl Service<Uri> for Dial {
         if let Err(denied) = self.reach.check(uri.host().unwrap_or_default()) {
             return Box::pin(async move { Err(denied.into()) });
         }
-        if let Err(open) = self.breaker.permit() {
+        if let Err(open) = self.breaker.permit(Instant::now()) {
             return Box::pin(async move { Err(open.into()) });
         }
 
@@ -209,7 +209,9 @@ impl Service<Uri> for Dial {
             };
             match &outcome {
                 Ok(_) => breaker.closed(),
-                Err(error) => breaker.failed(obstacle::of(&**error), innermost(&**error)),
+                Err(error) => {
+                    breaker.failed(obstacle::of(&**error), innermost(&**error), Instant::now())
+                }
             }
             outcome
         })
