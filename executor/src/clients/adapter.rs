@@ -339,25 +339,19 @@ impl Adapter {
                 kube_configs: call.kubeconfigs.to_vec(),
             };
             let mut client = MeshServiceClient::new(channel.clone());
-            let request = self.small(request)?;
 
             let sent = self
                 .send("Provision", request, call, async |request| client.provision(request).await)
                 .await;
             match sent {
-                Ok(response) => return Ok(response.into_inner().message.into()),
-                Err(status) => {
-                    match response::judge(self, &status, call, call.deadline <= Instant::now()) {
-                        // Nothing was executed, so the other method may be tried.
-                        Error::NotOffered { .. } if call.protocol != AdapterProtocol::Provision => {
-                            self.only_process_oam.store(true, Ordering::Relaxed);
-                        }
-                        Error::NotOffered { address, .. } => {
-                            return Err(Error::NotOffered { address, methods: "Provision" });
-                        }
-                        error => return Err(error),
-                    }
+                // Nothing was executed, so the other method may be tried.
+                Err(Error::NotOffered { .. }) if call.protocol != AdapterProtocol::Provision => {
+                    self.only_process_oam.store(true, Ordering::Relaxed);
                 }
+                Err(Error::NotOffered { address, .. }) => {
+                    return Err(Error::NotOffered { address, methods: "Provision" });
+                }
+                sent => return Ok(sent?.message.into()),
             }
         }
 
@@ -368,47 +362,36 @@ impl Adapter {
             oam_config: oam::configuration(call.declaration)?,
             kube_configs: call.kubeconfigs.to_vec(),
         };
-        let request = self.small(request)?;
         let mut client = MeshServiceClient::new(channel);
 
         let sent = self
             .send("ProcessOAM", request, call, async |request| client.process_oam(request).await)
             .await;
-        sent.map(|response| response.into_inner().message.into()).map_err(|status| {
-            match response::judge(self, &status, call, call.deadline <= Instant::now()) {
-                Error::NotOffered { address, methods }
-                    if call.protocol == AdapterProtocol::ProcessOam =>
-                {
-                    Error::NotOffered { address, methods }
-                }
-                Error::NotOffered { address, .. } => {
-                    // Another adapter may listen there next time.
-                    self.only_process_oam.store(false, Ordering::Relaxed);
-                    Error::NotOffered { address, methods: "Provision and ProcessOAM" }
-                }
-                error => error,
+        match sent {
+            Err(Error::NotOffered { address, .. })
+                if call.protocol != AdapterProtocol::ProcessOam =>
+            {
+                // Another adapter may listen there next time.
+                self.only_process_oam.store(false, Ordering::Relaxed);
+                Err(Error::NotOffered { address, methods: "Provision and ProcessOAM" })
             }
-        })
-    }
-
-    /// Returns the request, or an error if it is larger than adapters accept.
-    fn small<Q: Message>(&self, request: Q) -> Result<Q, Error> {
-        match request.encoded_len() {
-            size if size >= MAX_REQUEST => {
-                Err(Error::TooLarge { address: self.address.clone(), size })
-            }
-            _ => Ok(request),
+            sent => Ok(sent?.message.into()),
         }
     }
 
-    /// Sends one request under a span of its own.
-    async fn send<Q, A>(
+    /// Sends one request under a span of its own, unless it is larger than adapters accept.
+    async fn send<Q: Message, A>(
         &self,
         method: &'static str,
         message: Q,
         call: &AdapterCall<'_>,
         send: impl AsyncFnOnce(Request<Q>) -> Result<tonic::Response<A>, Status>,
-    ) -> Result<tonic::Response<A>, Status> {
+    ) -> Result<A, Error> {
+        let size = message.encoded_len();
+        if size >= MAX_REQUEST {
+            return Err(Error::TooLarge { address: self.address.clone(), size });
+        }
+
         let span = tracing::info_span!(
             "adapter",
             { common::OTEL_NAME } = format_args!("meshes.MeshService/{method}"),
@@ -452,7 +435,10 @@ impl Adapter {
             && call.protocol != AdapterProtocol::Provision;
         let error = (code != Code::Ok && !is_expected).then(|| (code as i32).to_string());
         crate::telemetry::errors::call_ended(&span, error.as_deref());
+
         response
+            .map(tonic::Response::into_inner)
+            .map_err(|status| response::judge(self, &status, call, late))
     }
 }
 
