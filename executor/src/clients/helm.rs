@@ -172,13 +172,6 @@ impl Error {
     }
 }
 
-/// How a process ended.
-enum ProcessExit {
-    ByItself(ExitStatus),
-    Late,
-    Stopped,
-}
-
 impl Bounds<'_> {
     fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
@@ -326,33 +319,35 @@ impl Helm {
         command.envs(TRUST.iter().chain(proxies).filter_map(|key| Some((key, env::var_os(key)?))));
         let (mut child, _parent) = guard::spawn(command).await?;
         let _guard = guard::started(&mut child, limits)?;
-        let end = end(&mut child, bounds).await;
+        let end = end(&mut child, bounds, given).await;
         let out = folder.open(STDOUT).and_then(|file| read(file, MAX_OUTPUT + 1));
         let err = folder.open(STDERR).and_then(|file| read(file, MAX_STDERR));
         folder.remove().await;
         let out = out?;
         let err = err?;
-        match end? {
-            ProcessExit::Stopped => Err(Error::Stopped),
-            ProcessExit::Late => Err(Error::Late(given)),
-            // Truncated output would look as if objects were missing.
-            ProcessExit::ByItself(_) if out.len() > MAX_OUTPUT => Err(Error::TooLong),
-            ProcessExit::ByItself(status) if status.success() => Ok(out),
-            ProcessExit::ByItself(_) if ran_out_of_memory(&err) => Err(Error::Memory(call.memory)),
-            ProcessExit::ByItself(status) if let Some(signal) = status.signal() => {
-                Err(Error::Killed(signal))
-            }
-            // An old helm that reports no version.
-            ProcessExit::ByItself(_) if error_message(&err).starts_with("unknown flag: ") => {
-                Err(Error::TooOld(program, error_message(&err).into()))
-            }
-            ProcessExit::ByItself(_)
-                if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") =>
-            {
-                Err(Error::Refused("it redirects to http://, which is not followed".into()))
-            }
-            ProcessExit::ByItself(_) => Err(Error::Refused(error_message(&err).into())),
+        let status = end?;
+
+        // Truncated output would look as if objects were missing.
+        if out.len() > MAX_OUTPUT {
+            return Err(Error::TooLong);
         }
+        if status.success() {
+            return Ok(out);
+        }
+
+        let message = error_message(&err);
+        Err(if ran_out_of_memory(&err) {
+            Error::Memory(call.memory)
+        } else if let Some(signal) = status.signal() {
+            Error::Killed(signal)
+        } else if message.starts_with("unknown flag: ") {
+            // An old helm that reports no version.
+            Error::TooOld(program, message.into())
+        } else if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") {
+            Error::Refused("it redirects to http://, which is not followed".into())
+        } else {
+            Error::Refused(message.into())
+        })
     }
 
     /// Reports whether the program exists.
@@ -379,12 +374,13 @@ fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
 }
 
-/// Waits until the child has ended, by itself or because it was asked to.
-async fn end(child: &mut Child, bounds: Bounds<'_>) -> io::Result<ProcessExit> {
-    let (end, killed_at) = tokio::select! {
-        status = child.wait() => return status.map(ProcessExit::ByItself),
-        () = sleep_until(bounds.asked()) => (ProcessExit::Late, bounds.deadline),
-        () = bounds.stop.cancelled() => (ProcessExit::Stopped, Instant::now() + GRACE),
+/// Waits until the child has ended. It is an error if it had to be asked to. `given` is the time
+/// that the call had at its start.
+async fn end(child: &mut Child, bounds: Bounds<'_>, given: Duration) -> Result<ExitStatus, Error> {
+    let (error, killed_at) = tokio::select! {
+        status = child.wait() => return Ok(status?),
+        () = sleep_until(bounds.asked()) => (Error::Late(given), bounds.deadline),
+        () = bounds.stop.cancelled() => (Error::Stopped, Instant::now() + GRACE),
     };
     if let Some(pid) = pid(child) {
         kill_process(pid, Signal::TERM).ok();
@@ -396,7 +392,7 @@ async fn end(child: &mut Child, bounds: Bounds<'_>) -> io::Result<ProcessExit> {
         }
         child.kill().await?;
     }
-    Ok(end)
+    Err(error)
 }
 
 /// Reads at most `most` bytes of a file.
