@@ -14,8 +14,6 @@ use flate2::read::MultiGzDecoder;
 use serde::Deserialize;
 use tar::{Archive, Entry, EntryType};
 
-use crate::mask::sources::with_wrapped;
-
 /// Largest archive, in bytes. The largest published ones have about 1 MiB, and a release's record
 /// must fit into an object.
 const MAX_ARCHIVE: u64 = 20 * 1024 * 1024;
@@ -66,22 +64,16 @@ pub(crate) enum Error {
     Name(String),
 }
 
-/// Reader that fails after a number of bytes.
+/// Reader that fails with [`io::ErrorKind::FileTooLarge`] after a number of bytes.
 struct Bounded<R> {
     inner: R,
     left: u64,
 }
 
-/// Error of [`Bounded`]. It is found again below whatever wraps it.
-#[derive(Debug, thiserror::Error)]
-#[error("the limit is reached")]
-struct BoundReached;
-
 impl<R: Read> Read for Bounded<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
-        self.left =
-            self.left.checked_sub(read as u64).ok_or_else(|| io::Error::other(BoundReached))?;
+        self.left = self.left.checked_sub(read as u64).ok_or(io::ErrorKind::FileTooLarge)?;
         Ok(read)
     }
 }
@@ -104,11 +96,7 @@ pub(crate) fn check(path: &Path) -> Result<ChartMetadata, Error> {
     }
     let bounded = Bounded { inner: MultiGzDecoder::new(BufReader::new(file)), left: MAX_UNPACKED };
     read(bounded).map_err(|error| match error {
-        Error::Unreadable(error)
-            if with_wrapped(&error).any(|error| error.is::<BoundReached>()) =>
-        {
-            Error::Bomb
-        }
+        Error::Unreadable(error) if error.kind() == io::ErrorKind::FileTooLarge => Error::Bomb,
         error => error,
     })
 }
