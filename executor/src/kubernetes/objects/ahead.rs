@@ -10,7 +10,7 @@ use switchyard_service::budget::{Budget, Share};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Cluster, holdings, lease::LastRun, listing::Kind};
+use super::{Cluster, holdings, lease::LastRun, listing::Kind, lock};
 use crate::{
     kubernetes::client::discovery::Resource,
     policy::proof::{DESIGN_LABEL, schemas},
@@ -80,7 +80,7 @@ pub(crate) async fn list(
 
 impl PrefetchedCrds {
     pub(crate) fn set(&self, list: AbortOnDropHandle<Option<CrdList>>) {
-        *self.list.lock().expect("nothing panics while it holds the lock") = Some(list);
+        *lock(&self.list) = Some(list);
     }
 
     /// Notes that the run has acquired its Lease, and which run had it before.
@@ -100,7 +100,7 @@ impl PrefetchedCrds {
             return None;
         }
 
-        let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
+        let list = lock(&self.list).take()?;
         let list = timeout_at(deadline, list)
             .await
             .ok()?

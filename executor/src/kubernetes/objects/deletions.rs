@@ -7,14 +7,14 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
 };
 
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Cluster,
+    Cluster, lock,
     watch::{self, ObjectEvent, WatchStart},
 };
 use crate::{
@@ -133,10 +133,6 @@ impl ObservedDeletions {
         self.has_ended = true;
         self.waits.clear();
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it holds the lock")
 }
 
 #[cfg(test)]

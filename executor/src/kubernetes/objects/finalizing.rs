@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
-    sync::{Mutex, MutexGuard},
+    sync::Mutex,
 };
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::{
     Cluster, contents,
     listing::{self, Kind, ListError},
+    lock,
 };
 use crate::{
     kubernetes::client::discovery::{Resource, aggregated},
@@ -53,18 +54,14 @@ impl Finalizing {
                 && owned.live().has_finalizer_of_an_operator()
         });
 
-        let mut started = self.lock();
+        let mut started = lock(&self.0);
         started.count += 1;
         started.owned.extend(going.map(FinalizedObject::of));
     }
 
     /// Returns the number of custom resources that the run has deleted.
     pub(crate) fn deletions(&self) -> usize {
-        self.lock().count
-    }
-
-    fn lock(&self) -> MutexGuard<'_, StartedDeletions> {
-        self.0.lock().expect("nothing panics while it holds the lock")
+        lock(&self.0).count
     }
 }
 
@@ -88,7 +85,7 @@ pub(crate) async fn of_deleted_owners(
     deadline: Instant,
 ) -> Result<Option<String>, ReadError> {
     loop {
-        let mut awaited = cluster.finalizing.lock().owned.clone();
+        let mut awaited = lock(&cluster.finalizing.0).owned.clone();
         let Some(FinalizedObject { kind, namespace, .. }) = awaited.last().cloned() else {
             return Ok(None);
         };
@@ -101,7 +98,7 @@ pub(crate) async fn of_deleted_owners(
         }
 
         let gone: HashSet<&str> = awaited.iter().map(|object| &*object.uid).collect();
-        cluster.finalizing.lock().owned.retain(|object| !gone.contains(&*object.uid));
+        lock(&cluster.finalizing.0).owned.retain(|object| !gone.contains(&*object.uid));
     }
 }
 

@@ -14,7 +14,7 @@ pub(crate) mod record;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::SystemTime,
 };
 
@@ -27,7 +27,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use self::record::{DEPLOYMENTS, HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 pub(crate) use self::record::{KindInventory, Kinds, LastRun};
-use super::{Cluster, object};
+use super::{Cluster, lock, object};
 use crate::{
     kubernetes::client::{Deadline, Reply, discovery::Resource},
     policy::{
@@ -139,17 +139,13 @@ pub(crate) struct LeftBehind(Arc<Mutex<BTreeMap<String, Instant>>>);
 impl LeftBehind {
     /// Remembers a holder until its Leases have expired.
     pub(crate) fn add(&self, holder: &str) {
-        self.lock().insert(holder.to_owned(), Instant::now() + TERM);
+        lock(&self.0).insert(holder.to_owned(), Instant::now() + TERM);
     }
 
     fn holds(&self, holder: &str) -> bool {
-        let mut holders = self.lock();
+        let mut holders = lock(&self.0);
         holders.retain(|_, until| Instant::now() < *until);
         holders.contains_key(holder)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.0.lock().expect("nothing panics while it holds the lock")
     }
 }
 

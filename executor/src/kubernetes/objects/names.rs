@@ -11,6 +11,7 @@ use tokio::sync::OnceCell;
 use super::{
     Cluster,
     lease::{self, LeaseClaim},
+    lock,
 };
 use crate::policy::{deployment::describe, responses::failure::capped};
 
@@ -26,14 +27,7 @@ impl Cluster {
     /// Names the deployment of a design that has an object in `namespace`, or only the design if no
     /// Lease records a name.
     pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
-        let once = self
-            .names
-            .by_design
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .entry(design.into())
-            .or_default()
-            .clone();
+        let once = lock(&self.names.by_design).entry(design.into()).or_default().clone();
 
         let named = once.get_or_init(|| {
             Box::pin(async {

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
 };
 
 use serde_json::Value;
@@ -11,7 +11,7 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Cluster,
+    Cluster, lock,
     watch::{self, ObjectEvent, WatchSelector, WatchStart},
 };
 use crate::{
@@ -134,7 +134,7 @@ impl Watches {
     fn has_many(&self, kind: &WatchedKind) -> bool {
         self.open.count(|(watched, namespace)| watched == kind && !namespace.is_empty())
             >= NAMESPACES
-            && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
+            && !lock(&self.narrow).contains(kind)
     }
 }
 
@@ -187,7 +187,7 @@ fn record_event(
         }
         ObjectEvent::Ended => {
             if let Some((narrow, kind)) = refused {
-                narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
+                lock(narrow).insert(kind.clone());
             }
             lock(objects).refuse();
         }
@@ -217,8 +217,4 @@ impl WatchedObjects {
             .entry((namespace.to_owned(), name.to_owned()))
             .or_insert_with(|| Sender::new(first))
     }
-}
-
-fn lock(objects: &Mutex<WatchedObjects>) -> MutexGuard<'_, WatchedObjects> {
-    objects.lock().expect("nothing panics while it holds the lock")
 }

@@ -16,7 +16,7 @@ use crate::{
     kubernetes::{
         client::discovery::Resource,
         objects::{
-            Cluster,
+            Cluster, lock,
             object::{self, ReadResult},
             watch::{self, ObjectEvent, WatchStart, WatchedObject},
         },
@@ -46,14 +46,7 @@ pub(super) async fn hints(
     let plural = &resource.plural;
     let api_version = subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
-    let once = cluster
-        .crd_hints
-        .0
-        .lock()
-        .expect("nothing panics while it holds the lock")
-        .entry(key)
-        .or_default()
-        .clone();
+    let once = lock(&cluster.crd_hints).entry(key).or_default().clone();
 
     once.get_or_init(|| read_hints(cluster, api_version, plural, deadline)).await.clone()
 }

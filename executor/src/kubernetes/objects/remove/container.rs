@@ -11,6 +11,7 @@ use crate::{
     kubernetes::objects::{
         Cluster,
         contents::{self, ContentDeletionRules, Foreign},
+        lock,
     },
     plan::kind,
     policy::{
@@ -105,8 +106,7 @@ async fn list_contents(
             && !what.judge.state.has_removed(what.judge.at, object)
             && !object.is_record_of(what.judge.instance())
         {
-            let mut going = going.lock().expect("nothing panics while it holds the lock");
-            going.insert(object.metadata.uid.clone(), GoingObject::of(object));
+            lock(going).insert(object.metadata.uid.clone(), GoingObject::of(object));
         }
         class
     };
