@@ -40,6 +40,18 @@ pub(crate) struct Resource {
     pub(crate) has_status: bool,
 }
 
+impl Resource {
+    /// Returns a namespaced kind that is known without discovery. It is only good for paths.
+    pub(crate) fn namespaced(plural: &str) -> Self {
+        Self { plural: plural.into(), namespaced: true, has_status: false }
+    }
+
+    /// Like [`Self::namespaced`], for a cluster-scoped kind.
+    pub(crate) fn cluster_scoped(plural: &str) -> Self {
+        Self { namespaced: false, ..Self::namespaced(plural) }
+    }
+}
+
 /// Reason why a kind was not found.
 #[derive(Debug)]
 pub(crate) enum Error {

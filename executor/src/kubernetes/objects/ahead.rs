@@ -56,11 +56,7 @@ pub(crate) async fn list(
         label: (DESIGN_LABEL, design_id),
         api_version: API_VERSION,
         kind: KIND,
-        resource: Resource {
-            plural: "customresourcedefinitions".into(),
-            namespaced: false,
-            has_status: true,
-        },
+        resource: Resource::cluster_scoped("customresourcedefinitions"),
         namespaces: &[].into(),
         metadata_only: false,
     };

@@ -383,11 +383,7 @@ pub(super) async fn fetch_crd(
         "",
         name,
     );
-    let resource = Resource {
-        plural: "customresourcedefinitions".into(),
-        namespaced: false,
-        has_status: true,
-    };
+    let resource = Resource::cluster_scoped("customresourcedefinitions");
 
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(ReadResult::There(crd)) => Ok(Some(crd)),

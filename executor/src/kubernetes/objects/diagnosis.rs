@@ -269,7 +269,7 @@ impl<'a> Reads<'a> {
         [parameter, selector]: [&str; 2],
     ) -> Result<Vec<Value>, Unread> {
         let Self { cluster, namespace, deadline, .. } = *self;
-        let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
+        let resource = Resource::namespaced(plural);
         let collection = object::collection(api_version, &resource, namespace);
         let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
         let path = format!("{collection}?limit={MOST}&{parameter}={selector}");

@@ -4,13 +4,9 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
+    listing::{self, Kind, ListError},
 };
-use crate::{
-    kubernetes::client::discovery::Resource,
-    kubernetes::client::read_error::ReadError,
-    wire::{Bare, List, Metadata},
-};
+use crate::{kubernetes::client::read_error::ReadError, wire::Metadata};
 
 /// Reports whether a namespace has a release with this name that was not uninstalled. Credentials
 /// that may not list a kind could not use helm with it either, so that kind counts as empty.
@@ -21,15 +17,16 @@ pub(crate) async fn has_release(
     deadline: Instant,
 ) -> Result<bool, ReadError> {
     let (in_secrets, in_config_maps) = tokio::try_join!(
-        is_kept_in(cluster, core_kind("Secret", "secrets"), namespace, name, deadline),
-        is_kept_in(cluster, core_kind("ConfigMap", "configmaps"), namespace, name, deadline)
+        is_kept_in(cluster, Kind::built_in("v1", "Secret", "secrets"), namespace, name, deadline),
+        is_kept_in(
+            cluster,
+            Kind::built_in("v1", "ConfigMap", "configmaps"),
+            namespace,
+            name,
+            deadline
+        )
     )?;
     Ok(in_secrets || in_config_maps)
-}
-
-fn core_kind(kind: &str, plural: &str) -> Kind {
-    let resource = Resource { plural: plural.into(), namespaced: true, has_status: false };
-    Kind { api_version: "v1".into(), kind: kind.into(), resource }
 }
 
 async fn is_kept_in(
@@ -39,20 +36,14 @@ async fn is_kept_in(
     name: &str,
     deadline: Instant,
 ) -> Result<bool, ReadError> {
-    let selector = ListSelector::Label(("owner", "helm"));
-    let ask = Ask { accept: METADATA_LIST, selector, whole: true };
-    let listing =
-        listing::pages(cluster, &kind, namespace, ask, deadline, |all: &mut Vec<_>, reply| {
-            let page: List<Bare> = listing::page(&kind, reply)?;
-            all.extend(page.items.iter().filter_map(|item| revision(&item.metadata, name)));
-            Ok(page.next())
-        });
+    let records =
+        match listing::labelled(cluster, &kind, namespace, ("owner", "helm"), deadline).await {
+            Err(ListError::Forbidden(_)) => return Ok(false),
+            listed => listed?,
+        };
 
-    match listing.await {
-        Ok(revisions) => Ok(revisions.iter().max().is_some_and(|(_, is_there)| *is_there)),
-        Err(ListError::Forbidden(_)) => Ok(false),
-        Err(ListError::Failed(why)) => Err(why),
-    }
+    let newest = records.iter().filter_map(|record| revision(record, name)).max();
+    Ok(newest.is_some_and(|(_, is_there)| is_there))
 }
 
 /// Returns the number of a revision of the release `name`, and whether it has left the release in

@@ -595,7 +595,7 @@ impl LeaseClaim {
         body: String,
         deadline: &mut Deadline,
     ) -> Result<Reply, Error> {
-        let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
+        let resource = Resource::namespaced("leases");
         let subject = self.subject(cluster);
         let (method_name, content) = match method {
             Method::PATCH => ("PATCH", "application/json-patch+json"),

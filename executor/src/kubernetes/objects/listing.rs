@@ -431,10 +431,10 @@ pub(crate) async fn labelled(
     namespace: &str,
     label: (&str, &str),
     deadline: Instant,
-) -> Result<Vec<crate::wire::Metadata>, ListError> {
+) -> Result<Vec<Metadata>, ListError> {
     let ask = Ask { accept: METADATA_LIST, selector: ListSelector::Label(label), whole: true };
     pages(cluster, kind, namespace, ask, deadline, |objects: &mut Vec<_>, reply| {
-        let page: List<crate::wire::Bare> = page(kind, reply)?;
+        let page: List<object::Bare> = page(kind, reply)?;
         let next = page.next();
         objects.extend(page.items.into_iter().map(|item| item.metadata));
         Ok(next)

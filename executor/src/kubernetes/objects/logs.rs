@@ -105,7 +105,7 @@ pub(super) async fn read(
     let [namespace, name] =
         ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
     let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
-    let resource = Resource { plural: "pods".into(), namespaced: true, has_status: false };
+    let resource = Resource::namespaced("pods");
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
 

@@ -16,7 +16,7 @@ use crate::{kubernetes::client::discovery::Resource, policy::responses::classify
 /// refuse the request even if the namespace exists.
 pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: Instant) -> bool {
     let subject = Subject::new(&cluster.name, "v1", "Namespace", "", name);
-    let resource = Resource { plural: "namespaces".into(), namespaced: false, has_status: false };
+    let resource = Resource::cluster_scoped("namespaces");
     match object::read::<IgnoredAny>(cluster, &subject, &resource, object::METADATA_ONLY, deadline)
         .await
     {

@@ -56,7 +56,7 @@ pub(super) async fn of(
     let used = references::of("", "Pod", |_| Some(&spec)).references;
 
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
-    let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+    let resource = Resource::namespaced("secrets");
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
         let unknown = |cause| UnknownSecret { name: name.to_owned(), cause };

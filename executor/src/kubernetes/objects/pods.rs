@@ -14,7 +14,6 @@ use super::{
     listing::{self, Kind, ListError},
 };
 use crate::{
-    kubernetes::client::discovery::Resource,
     policy::readiness::{
         containers::Container,
         pod_health::{self, PodHealth},
@@ -50,23 +49,17 @@ impl Cluster {
             return pods.clone();
         }
 
-        let pods = match self.list_pods(namespace, deadline).await {
-            Err(ListError::Failed(_)) => self.list_pods(namespace, deadline).await,
-            pods => pods,
+        let kind = &Kind::built_in("v1", "Pod", "pods");
+        let add = |pods: &mut Vec<ListedPod>, pod: &Value| pods.extend(summarize(pod));
+        let attempt = || listing::each(self, kind, namespace, deadline, add);
+        let listed = match attempt().await {
+            Err(ListError::Failed(_)) => attempt().await,
+            listed => listed,
         };
+
+        let pods = listed.map(Arc::new);
         cache.insert(namespace.to_owned(), (Instant::now(), pods.clone()));
         pods
-    }
-
-    async fn list_pods(&self, namespace: &str, deadline: Instant) -> PodListResult {
-        let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
-        let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
-
-        let pods = listing::each(self, &kind, namespace, deadline, |pods: &mut Vec<_>, pod| {
-            pods.extend(summarize(pod))
-        })
-        .await?;
-        Ok(Arc::new(pods))
     }
 }
 

@@ -70,7 +70,7 @@ impl RevisionContent {
 }
 
 fn secrets() -> Resource {
-    Resource { plural: "secrets".into(), namespaced: true, has_status: false }
+    Resource::namespaced("secrets")
 }
 
 impl RevisionStore<'_> {
@@ -225,7 +225,7 @@ impl RevisionStore<'_> {
     }
 
     async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, ListError> {
-        let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
+        let kind = Kind::built_in("v1", "Secret", "secrets");
         let mut revision_secrets = listing::labelled(
             self.cluster,
             &kind,

@@ -62,8 +62,7 @@ pub(crate) async fn autoscalers(
 ) -> Result<Vec<Value>, Verdict> {
     let subject =
         Subject { api_version: "autoscaling/v1", kind: "HorizontalPodAutoscaler", ..of.clone() };
-    let resource =
-        Resource { plural: "horizontalpodautoscalers".into(), namespaced: true, has_status: true };
+    let resource = Resource::namespaced("horizontalpodautoscalers");
     let request =
         Request::get(object::collection(subject.api_version, &resource, subject.namespace));
     let request = request.body(Body::empty()).map_err(|error| classify::no_path(&error))?;

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     kubernetes::{
-        client::{Reply, discovery::Resource},
+        client::Reply,
         objects::{
             Cluster,
             listing::{self, Ask, Kind, ListError, ListSelector},
@@ -85,8 +85,7 @@ async fn list(
     namespace: &str,
     deadline: Instant,
 ) -> Result<Vec<DesignLease>, ListError> {
-    let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
-    let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
+    let kind = Kind::built_in(API_VERSION, "Lease", "leases");
     let ask = Ask { accept: "application/json", selector, whole: true };
 
     listing::pages(cluster, &kind, namespace, ask, deadline, |leases: &mut Vec<_>, reply| {

@@ -129,6 +129,6 @@ async fn read(
     deadline: Instant,
 ) -> Result<ReadResult<Value>, Verdict> {
     let subject = Subject::new(&cluster.name, api_version, kind, "", name);
-    let resource = Resource { plural: plural.into(), namespaced: false, has_status: false };
+    let resource = Resource::cluster_scoped(plural);
     object::read(cluster, &subject, &resource, "application/json", deadline).await
 }

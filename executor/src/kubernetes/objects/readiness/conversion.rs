@@ -28,7 +28,7 @@ pub(super) async fn failure(cluster: &Cluster, name: &str, deadline: Instant) ->
         return None;
     }
 
-    let resource = Resource { plural: names.plural, namespaced: true, has_status: false };
+    let resource = Resource::namespaced(&names.plural);
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
         let subject = Subject::new(&cluster.name, &api_version, &names.kind, "", "");
