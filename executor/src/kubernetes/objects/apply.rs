@@ -13,10 +13,7 @@ use switchyard_service::message::UserMessage;
 use tokio::time::Instant;
 
 pub(crate) use self::around::{autoscalers, validate_as_new};
-use super::{
-    Change, Cluster, Storing, listing,
-    object::{self, ReadResult},
-};
+use super::{Change, Cluster, Storing, listing, object};
 use crate::{
     kubernetes::client::{Reply, discovery::Resource, warnings},
     policy::{
@@ -267,11 +264,9 @@ async fn basis(
         return Ok(last_seen);
     }
 
-    let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline)
-        .await
-    {
-        Ok(ReadResult::There(object)) => object,
-        Ok(ReadResult::NotThere) => return Ok(None),
+    let read = match object::read_whole::<Value>(cluster, subject, resource, deadline).await {
+        Ok(Some(object)) => object,
+        Ok(None) => return Ok(None),
         Err(verdict) => return last_seen.map(Some).ok_or(verdict),
     };
     if has_version(&read, version) {

@@ -17,17 +17,13 @@ use self::weigh::{ContainedObject, ContentOwnership, Holder};
 use super::{
     Cluster,
     listing::{self, Kind, ListError, ListResult},
-    object::{self, ReadResult},
-    owners,
+    object, owners,
 };
 use crate::{
     kubernetes::client::discovery::Resource,
     kubernetes::client::read_error::ReadError,
     pauses,
-    policy::{
-        deletion::{ContentClass, Contents, Live, data::missing_right},
-        responses::classify::Subject,
-    },
+    policy::deletion::{ContentClass, Contents, Live, data::missing_right},
     wire::crd::{Spec, StoredCrd},
 };
 
@@ -376,23 +372,11 @@ pub(super) async fn fetch_crd(
     name: &str,
     deadline: Instant,
 ) -> Result<Option<StoredCrd>, ReadError> {
-    let subject = Subject::new(
-        &cluster.name,
-        "apiextensions.k8s.io/v1",
-        "CustomResourceDefinition",
-        "",
-        name,
-    );
-    let resource = Resource::cluster_scoped("customresourcedefinitions");
-
-    match object::read(cluster, &subject, &resource, "application/json", deadline).await {
-        Ok(ReadResult::There(crd)) => Ok(Some(crd)),
-        Ok(ReadResult::NotThere) => Ok(None),
-        Err(verdict) => Err(ReadError::Crd {
-            name: name.to_owned(),
-            failure: Box::new(verdict.failure().clone()),
-        }),
-    }
+    let read = object::read_built_in(cluster, object::CRD, "", name, deadline).await;
+    read.map_err(|verdict| ReadError::Crd {
+        name: name.to_owned(),
+        failure: Box::new(verdict.failure().clone()),
+    })
 }
 
 /// Reports whether the owners of these objects are gone. Checks only the first few: one existing

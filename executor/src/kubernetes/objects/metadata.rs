@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{
     Cluster,
     apply::{self, Patch},
-    object::{self, DESIGN_LABEL, ReadResult},
+    object::{self, DESIGN_LABEL},
 };
 use crate::{
     kubernetes::client::{Reply, discovery::Resource},
@@ -45,20 +45,7 @@ pub(crate) struct MetadataPatcher<'a> {
 impl MetadataPatcher<'_> {
     /// Reads the object; `None` if it does not exist.
     pub(crate) async fn read(&self) -> Result<Option<Value>, Verdict> {
-        Ok(
-            match object::read(
-                self.cluster,
-                self.subject,
-                self.resource,
-                "application/json",
-                self.deadline,
-            )
-            .await?
-            {
-                ReadResult::There(object) => Some(object),
-                ReadResult::NotThere => None,
-            },
-        )
+        object::read_whole(self.cluster, self.subject, self.resource, self.deadline).await
     }
 
     /// Sets or removes the record that the instance uses the object. Fails if the object has

@@ -3,6 +3,7 @@
 use http::{Request, StatusCode, header};
 use kube::client::Body;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Cluster;
@@ -24,6 +25,11 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// metadata is read. Aggregated API servers that do not support it return the whole object.
 pub(crate) const METADATA_ONLY: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+
+/// API version, kind and plural, for [`read_built_in`].
+pub(super) const CRD: [&str; 3] =
+    ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
+pub(super) const SECRET: [&str; 3] = ["v1", "Secret", "secrets"];
 
 /// Initial capacity of a path with its query, in bytes. Most paths need no second allocation.
 const PATH: usize = 224;
@@ -60,6 +66,15 @@ pub(crate) enum ReadResult<T> {
     NotThere,
 }
 
+impl<T> ReadResult<T> {
+    fn found(self) -> Option<T> {
+        match self {
+            Self::There(object) => Some(object),
+            Self::NotThere => None,
+        }
+    }
+}
+
 /// Reports whether the response is the API server's 404 for this object. A 404 from a proxy, for a
 /// path that is not served, or about a namespace of the same name does not count.
 pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
@@ -73,7 +88,7 @@ pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
 }
 
 /// Reads the object as `T`.
-pub(crate) async fn read<T: serde::de::DeserializeOwned>(
+pub(crate) async fn read<T: DeserializeOwned>(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
@@ -84,6 +99,29 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
         Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
     let request = request.map_err(|error| classify::no_path(&error))?;
     fetch(cluster, subject, request, &target("GET", subject, resource, 1), deadline).await
+}
+
+/// Reads the whole object; `None` if the API server itself reports that it does not exist.
+pub(super) async fn read_whole<T: DeserializeOwned>(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    deadline: Instant,
+) -> Result<Option<T>, Verdict> {
+    read(cluster, subject, resource, "application/json", deadline).await.map(ReadResult::found)
+}
+
+/// Like [`read_whole`], for a kind that needs no discovery. `namespace` is empty if the kind is
+/// cluster-scoped.
+pub(super) async fn read_built_in<T: DeserializeOwned>(
+    cluster: &Cluster,
+    [api_version, kind, plural]: [&str; 3],
+    namespace: &str,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<T>, Verdict> {
+    let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
+    read_whole(cluster, &subject, &Resource::namespaced(plural), deadline).await
 }
 
 /// Reads the object with the dry run of an empty patch, which needs no right to get it. Returns
@@ -100,14 +138,11 @@ pub(crate) async fn read_by_dry_run(
     let request = request.map_err(|error| classify::no_path(&error))?;
 
     let target = target("PATCH", subject, resource, 1);
-    Ok(match fetch(cluster, subject, request, &target, deadline).await? {
-        ReadResult::There(object) => Some(object),
-        ReadResult::NotThere => None,
-    })
+    fetch(cluster, subject, request, &target, deadline).await.map(ReadResult::found)
 }
 
 /// Sends a request that changes nothing, and whose response is the object.
-async fn fetch<T: serde::de::DeserializeOwned>(
+async fn fetch<T: DeserializeOwned>(
     cluster: &Cluster,
     subject: &Subject<'_>,
     request: Request<Body>,

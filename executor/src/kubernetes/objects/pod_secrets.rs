@@ -6,17 +6,10 @@ use serde_json::Value;
 use switchyard_proto::references::{self, Kind};
 use tokio::time::Instant;
 
-use super::{
-    Cluster,
-    object::{self, ReadResult},
-};
+use super::{Cluster, object};
 use crate::{
-    kubernetes::client::discovery::Resource,
     mask::Secrets,
-    policy::{
-        managed_fields,
-        responses::{classify::Subject, failure::Reason},
-    },
+    policy::{managed_fields, responses::failure::Reason},
 };
 
 /// A Secret whose values are not known, so that they cannot be masked.
@@ -56,25 +49,22 @@ pub(super) async fn of(
     let used = references::of("", "Pod", |_| Some(&spec)).references;
 
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
-    let resource = Resource::namespaced("secrets");
+
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
         let unknown = |cause| UnknownSecret { name: name.to_owned(), cause };
-        let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
-        let present =
-            match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
-                .await
-            {
-                Ok(ReadResult::There(secret)) => secret,
-                Ok(ReadResult::NotThere) if reference.is_optional => continue,
-                Ok(ReadResult::NotThere) => {
-                    return Err(unknown(UnknownSecretCause::Gone));
-                }
-                Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
-                    return Err(unknown(UnknownSecretCause::Forbidden));
-                }
-                Err(_) => return Err(unknown(UnknownSecretCause::Unreadable)),
-            };
+        let read =
+            object::read_built_in::<Value>(cluster, object::SECRET, namespace, name, deadline)
+                .await;
+        let present = match read {
+            Ok(Some(secret)) => secret,
+            Ok(None) if reference.is_optional => continue,
+            Ok(None) => return Err(unknown("no longer exists")),
+            Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
+                return Err(unknown("the credentials may not read"));
+            }
+            Err(_) => return Err(unknown("could not be read")),
+        };
 
         let versions: Vec<_> =
             cluster.former_secret(namespace, name).into_iter().chain([present]).collect();

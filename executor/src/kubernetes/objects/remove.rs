@@ -557,17 +557,11 @@ async fn delete(
 /// cluster. The latter may be from an earlier version of the design, and a webhook may quote them.
 async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Secrets {
     let of_design = cluster.secrets_around(what.manifest);
-    let live = object::read::<serde_json::Value>(
-        cluster,
-        &what.subject,
-        what.resource,
-        "application/json",
-        deadline,
-    )
-    .await;
-    match live {
-        Ok(ReadResult::There(live)) => of_design.and(Secrets::of_value(&live)),
-        Ok(ReadResult::NotThere) | Err(_) => of_design,
+    match object::read_whole::<serde_json::Value>(cluster, &what.subject, what.resource, deadline)
+        .await
+    {
+        Ok(Some(live)) => of_design.and(Secrets::of_value(&live)),
+        Ok(None) | Err(_) => of_design,
     }
 }
 

@@ -132,16 +132,15 @@ impl RevisionStore<'_> {
         let mut header = None;
         let mut steps = Vec::new();
         for name in self.names(place) {
-            let subject = self.subject(place.namespace, &name);
-            let read = object::read::<Value>(
+            let read = object::read_built_in::<Value>(
                 self.cluster,
-                &subject,
-                &secrets(),
-                "application/json",
+                object::SECRET,
+                place.namespace,
+                &name,
                 self.deadline,
             )
             .await;
-            let ReadResult::There(secret) = read.map_err(failure)? else { return Ok(None) };
+            let Some(secret) = read.map_err(failure)? else { return Ok(None) };
 
             let Some(part) = decode_data(&secret, "steps") else { return Ok(None) };
             steps.extend(part);

@@ -16,8 +16,7 @@ use crate::{
     kubernetes::{
         client::discovery::Resource,
         objects::{
-            Cluster, lock,
-            object::{self, ReadResult},
+            Cluster, lock, object,
             watch::{self, ObjectEvent, WatchStart, WatchedObject},
         },
     },
@@ -58,11 +57,13 @@ async fn read_hints(
     deadline: Instant,
 ) -> Arc<Hints> {
     let (group, version) = api_version.split_once('/').unwrap_or_default();
-    let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
-    Arc::new(match read(cluster, kind, &format!("{plural}.{group}"), deadline).await {
-        Ok(ReadResult::There(crd)) => Hints::of(&crd, version),
-        Ok(ReadResult::NotThere) | Err(_) => Hints::default(),
-    })
+    let name = format!("{plural}.{group}");
+    Arc::new(
+        match object::read_built_in::<Value>(cluster, object::CRD, "", &name, deadline).await {
+            Ok(Some(crd)) => Hints::of(&crd, version),
+            Ok(None) | Err(_) => Hints::default(),
+        },
+    )
 }
 
 /// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for
@@ -87,12 +88,11 @@ pub(super) async fn is_bound_later(
     }
 
     let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
-    match read(cluster, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline)
-        .await
-    {
-        Ok(ReadResult::There(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
+    let kind = ["storage.k8s.io/v1", "StorageClass", "storageclasses"];
+    match object::read_built_in::<Value>(cluster, kind, "", name, deadline).await {
+        Ok(Some(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
         Err(Verdict::Refused(_)) => Some(false),
-        Ok(ReadResult::NotThere) | Err(_) => None,
+        Ok(None) | Err(_) => None,
     }
 }
 
@@ -119,16 +119,4 @@ pub(super) async fn last_state(
             }
         });
     timeout(READ_TIMEOUT, receiver).await.ok()?.ok()
-}
-
-/// Reads a cluster-scoped object.
-async fn read(
-    cluster: &Cluster,
-    [api_version, kind, plural]: [&str; 3],
-    name: &str,
-    deadline: Instant,
-) -> Result<ReadResult<Value>, Verdict> {
-    let subject = Subject::new(&cluster.name, api_version, kind, "", name);
-    let resource = Resource::cluster_scoped(plural);
-    object::read(cluster, &subject, &resource, "application/json", deadline).await
 }

@@ -16,7 +16,7 @@ use crate::{
     kubernetes::objects::{
         Cluster,
         diagnosis::{self, Diagnosis},
-        object::{self, ReadResult},
+        object,
         states::{Looks, WatchedObjectState},
         watch::WatchSelector,
     },
@@ -273,19 +273,14 @@ impl<'a> ReadinessWaiter<'a> {
 
     async fn read(&mut self) -> ReadOutcome {
         let ReadinessTarget { subject, resource, .. } = self.what;
-        let read = object::read(
-            self.cluster,
-            subject,
-            resource,
-            "application/json",
-            Instant::now() + LONGEST_READ,
-        );
+        let read =
+            object::read_whole(self.cluster, subject, resource, Instant::now() + LONGEST_READ);
         match self.stop.run_until_cancelled(read).await {
-            Some(Ok(ReadResult::There(object))) => {
+            Some(Ok(Some(object))) => {
                 self.see(Arc::new(object));
                 ReadOutcome::Seen
             }
-            Some(Ok(ReadResult::NotThere)) => ReadOutcome::Gone(self.deleted().await),
+            Some(Ok(None)) => ReadOutcome::Gone(self.deleted().await),
             Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
                 ReadOutcome::Forbidden(failure.message.text)
             }
