@@ -52,7 +52,9 @@ use self::{
 };
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
-    policy::responses::classify::{ErrorResponse, NoResponse, Obstacle},
+    policy::responses::classify::{
+        ErrorResponse, NoResponse, Obstacle, Subject, Verdict, classify_response,
+    },
     telemetry::{attributes, errors, metrics},
     wire::{ApiStatus, List, discovery::ServerVersion},
 };
@@ -182,25 +184,20 @@ impl Reply {
             && String::from_utf8_lossy(&self.body).contains("conversion webhook")
     }
 
-    /// Returns the parts of the response that are used to classify it.
-    pub(crate) fn error_response(&self) -> ErrorResponse<'_> {
-        ErrorResponse {
+    /// Classifies an unsuccessful response about `subject`, with `secrets` redacted.
+    pub(crate) fn classify(&self, subject: &Subject<'_>, secrets: &Secrets) -> Verdict {
+        let response = ErrorResponse {
             status: self.status,
             retry_after: throttle::retry_after(&self.headers),
             priority_level: uid(&self.headers, PRIORITY_LEVEL),
             body: &self.body,
-        }
+        };
+        classify_response(subject, &response, secrets)
     }
 
     /// Returns the time of the response by the server's clock.
     pub(crate) fn date(&self) -> Option<SystemTime> {
         parse_date(&self.headers)
-    }
-
-    /// Reports whether a 404 names the missing object, as the API server does for paths that it
-    /// serves.
-    pub(crate) fn names_an_object(&self) -> bool {
-        ApiStatus::subject_of(&self.body).is_some()
     }
 }
 
@@ -632,9 +629,10 @@ impl Connection {
         if let Ok(reply) = &result
             && reply.status == StatusCode::NOT_FOUND
             && !target.kind.is_empty()
-            && !reply.names_an_object()
+            && ApiStatus::subject_of(&reply.body).is_none()
         {
-            // The path is not served, so the cached discovery of this kind is out of date.
+            // For a path that it serves, the API server names the missing object. So the cached
+            // discovery of this kind is out of date.
             self.discovery.forget(target.api_version);
         }
 

@@ -317,11 +317,7 @@ async fn send(
     match reply.status {
         StatusCode::OK | StatusCode::CREATED => Ok(reply),
         status if status.is_success() => Err(classify::unproven(subject, status)),
-        _ => Err(classify::classify_response(
-            subject,
-            &reply.error_response(),
-            &cluster.secrets_around(&what.manifest),
-        )),
+        _ => Err(reply.classify(subject, &cluster.secrets_around(&what.manifest))),
     }
 }
 

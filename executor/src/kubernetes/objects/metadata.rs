@@ -235,11 +235,7 @@ impl MetadataPatcher<'_> {
             _ => {
                 // A webhook may quote the object's values.
                 let live = self.read().await.ok().flatten().unwrap_or_default().to_string();
-                Err(classify::classify_response(
-                    subject,
-                    &reply.error_response(),
-                    &cluster.secrets_around(live.as_bytes()),
-                ))
+                Err(reply.classify(subject, &cluster.secrets_around(live.as_bytes())))
             }
         }
     }

@@ -158,11 +158,7 @@ async fn fetch<T: DeserializeOwned>(
         return Ok(ReadResult::NotThere);
     }
     if reply.status != StatusCode::OK {
-        return Err(classify::classify_response(
-            subject,
-            &reply.error_response(),
-            &cluster.secrets_around(b""),
-        ));
+        return Err(reply.classify(subject, &cluster.secrets_around(b"")));
     }
 
     serde_json::from_slice(&reply.body)

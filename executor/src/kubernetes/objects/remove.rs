@@ -535,7 +535,7 @@ async fn delete(
         return Ok(done);
     }
 
-    let refused = classify::classify_response(subject, &reply.error_response(), &secrets);
+    let refused = reply.classify(subject, &secrets);
     if reply.status != StatusCode::CONFLICT {
         return Err(refused);
     }

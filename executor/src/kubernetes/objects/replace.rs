@@ -24,11 +24,9 @@ impl MetadataPatcher<'_> {
             StatusCode::OK => serde_json::from_slice(&reply.body)
                 .map_err(|_| classify::unexpected_response(subject, "it is not an object")),
             StatusCode::CONFLICT => Ok(None),
-            _ => Err(classify::classify_response(
-                subject,
-                &reply.error_response(),
-                &cluster.secrets_around(target.to_string().as_bytes()),
-            )),
+            _ => {
+                Err(reply.classify(subject, &cluster.secrets_around(target.to_string().as_bytes())))
+            }
         }
     }
 }

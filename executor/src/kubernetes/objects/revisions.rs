@@ -279,7 +279,7 @@ impl RevisionStore<'_> {
         }
         // A webhook may quote the Secret.
         let secrets = self.cluster.secrets_around(body.to_string().as_bytes());
-        Err(failure(classify::classify_response(subject, &reply.error_response(), &secrets)))
+        Err(failure(reply.classify(subject, &secrets)))
     }
 }
 

@@ -46,11 +46,7 @@ pub(crate) async fn validate_as_new(
     if is_taken || reply.status == StatusCode::CREATED {
         return Ok(());
     }
-    Err(classify::classify_response(
-        subject,
-        &reply.error_response(),
-        &cluster.secrets_around(&what.manifest),
-    ))
+    Err(reply.classify(subject, &cluster.secrets_around(&what.manifest)))
 }
 
 /// Returns the HorizontalPodAutoscalers in the object's namespace; none if the credentials may not
@@ -78,10 +74,6 @@ pub(crate) async fn autoscalers(
                 classify::unexpected_response(of, "the autoscalers of its namespace are not a list")
             }),
         StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => Ok(Vec::new()),
-        _ => Err(classify::classify_response(
-            of,
-            &reply.error_response(),
-            &cluster.secrets_around(b""),
-        )),
+        _ => Err(reply.classify(of, &cluster.secrets_around(b""))),
     }
 }
