@@ -33,6 +33,7 @@ use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use opentelemetry::{KeyValue, StringValue};
 use serde::de::IgnoredAny;
+use serde_json::Value;
 pub(crate) use switchyard_service::cluster::throttle::Deadline;
 use switchyard_service::{
     attributes as common,
@@ -372,7 +373,7 @@ impl Connection {
 
     /// Returns a Secret of the design as the run has found it on this cluster, if it may have
     /// changed since.
-    pub(crate) fn former_secret(&self, namespace: &str, name: &str) -> Option<serde_json::Value> {
+    pub(crate) fn former_secret(&self, namespace: &str, name: &str) -> Option<Value> {
         self.secrets.design.former_secret([&self.name, namespace, name])
     }
 
@@ -494,6 +495,20 @@ impl Connection {
     ) -> Result<Reply, NoResponse> {
         self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, |_| ())
             .await
+    }
+
+    /// Sends a review, which is a question about the credentials, to `path`. Returns `None` if
+    /// there is no response.
+    pub(crate) async fn review(
+        &self,
+        path: &str,
+        review: &Value,
+        target: RequestTarget<'_>,
+        deadline: Instant,
+    ) -> Option<Reply> {
+        let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
+        let request = request.body(Body::from(review.to_string().into_bytes())).ok()?;
+        self.send(request, &target, deadline).await.ok()
     }
 
     /// Like [`Self::send`], but returns a 429. This is for a step's own write, which the scheduler

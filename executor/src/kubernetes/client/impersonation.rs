@@ -2,9 +2,7 @@
 //! working executor, and then refuse every run.
 
 use futures::{StreamExt as _, stream};
-use http::{Request, header};
 use k8s_openapi::api::authorization::v1::{SelfSubjectRulesReview, SubjectRulesReviewStatus};
-use kube::client::Body;
 use serde_json::json;
 use tokio::time::{Duration, Instant, timeout_at};
 
@@ -48,14 +46,11 @@ async fn own_rules(
     let resource = "selfsubjectrulesreviews";
     // Users and groups are cluster-scoped, so their rules are the same in every namespace.
     let review = json!({"apiVersion": api_version, "kind": kind, "spec": {"namespace": "default"}});
-    let request = Request::post(format!("/apis/{api_version}/{resource}"))
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Body::from(review.to_string().into_bytes()))
-        .ok()?;
+    let path = format!("/apis/{api_version}/{resource}");
 
     let target =
         RequestTarget { method: "POST", resource, api_version, kind, ..RequestTarget::default() };
-    let reply = cluster.send(request, &target, deadline).await.ok()?;
+    let reply = cluster.review(&path, &review, target, deadline).await?;
     serde_json::from_slice::<SelfSubjectRulesReview>(&reply.body).ok()?.status
 }
 

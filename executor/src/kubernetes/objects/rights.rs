@@ -1,8 +1,6 @@
 //! Asks the API server what the credentials of a run may do.
 
-use http::{Request, header};
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
-use kube::client::Body;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -20,16 +18,13 @@ pub(crate) async fn allow(
         "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": request},
     });
-    let request = Request::post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews")
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Body::from(review.to_string().into_bytes()))
-        .ok()?;
+    let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 
     let target = RequestTarget {
         method: "POST",
         resource: "selfsubjectaccessreviews",
         ..RequestTarget::default()
     };
-    let reply = cluster.send(request, &target, deadline).await.ok()?;
+    let reply = cluster.review(path, &review, target, deadline).await?;
     serde_json::from_slice::<Value>(&reply.body).ok()?["status"]["allowed"].as_bool()
 }

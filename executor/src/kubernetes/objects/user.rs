@@ -1,7 +1,5 @@
 //! Asks an API server which user the run is, as `kubectl auth whoami` does.
 
-use http::{Request, header};
-use kube::client::Body;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::{Duration, Instant};
@@ -29,10 +27,8 @@ impl Cluster {
         let api_version = "authentication.k8s.io/v1";
         let kind = "SelfSubjectReview";
         let resource = "selfsubjectreviews";
-        let body =
-            Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
-        let request = Request::post(format!("/apis/{api_version}/{resource}"));
-        let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
+        let review = json!({"apiVersion": api_version, "kind": kind});
+        let path = format!("/apis/{api_version}/{resource}");
 
         let target = RequestTarget {
             method: "POST",
@@ -41,7 +37,7 @@ impl Cluster {
             kind,
             ..RequestTarget::default()
         };
-        let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
+        let reply = self.review(&path, &review, target, Instant::now() + TIMEOUT).await?;
         if !reply.status.is_success() {
             return None;
         }
