@@ -186,6 +186,11 @@ impl<T> List<T> {
     }
 }
 
+/// Returns a text field of an object's metadata; empty if the field is missing.
+pub(crate) fn metadata_field<'a>(object: &'a serde_json::Value, key: &str) -> &'a str {
+    object["metadata"][key].as_str().unwrap_or_default()
+}
+
 /// Reads null as the default value. API servers write an empty list as null if the field is not
 /// optional.
 fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>

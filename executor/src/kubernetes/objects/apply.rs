@@ -22,7 +22,7 @@ use crate::{
         ownership::{is_of_a_design, without_ownership_metadata},
         responses::classify::{self, RequestEffect, Subject, Verdict},
     },
-    wire::{List, Metadata, borrowed::BorrowedObject},
+    wire::{List, Metadata, borrowed::BorrowedObject, metadata_field},
 };
 
 /// An object to apply.
@@ -227,12 +227,12 @@ pub(crate) async fn dry_run(
                 (Some(_), true) => Change::Unchanged,
             };
 
-            let namespace = after["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
+            let current = before.as_ref().unwrap_or(&Value::Null);
             let applied = AppliedObject {
                 change,
-                namespace,
-                uid: metadata_field(before.as_ref(), "uid"),
-                resource_version: metadata_field(before.as_ref(), "resourceVersion"),
+                namespace: metadata_field(&after, "namespace").to_owned(),
+                uid: metadata_field(current, "uid").to_owned(),
+                resource_version: metadata_field(current, "resourceVersion").to_owned(),
                 ..AppliedObject::default()
             };
             Ok(DryRunApplied { applied, diff, diff_left_out, before, after: Some(after) })
@@ -241,11 +241,6 @@ pub(crate) async fn dry_run(
     };
 
     PatchOutcome { result, warnings: masked_warnings(cluster, &reply, what) }
-}
-
-/// Returns a text field of an object's metadata; empty if the object or the field is missing.
-fn metadata_field(object: Option<&Value>, key: &str) -> String {
-    object.and_then(|object| object["metadata"][key].as_str()).unwrap_or_default().to_owned()
 }
 
 /// Returns the object that a dry run was applied to, which has the same resource version as the dry

@@ -20,6 +20,7 @@ use crate::{
         pods::{self, Culprit, PodRole, WorkloadPods},
         restarts::{self, Stability, Unstable, Waited},
     },
+    wire::metadata_field,
 };
 
 /// Time limit for the reads of one diagnosis. A wait does not look at its object meanwhile.
@@ -159,7 +160,7 @@ impl<'a> Reads<'a> {
     }
 
     pub(super) fn until(cluster: &'a Cluster, workload: &'a Value, deadline: Instant) -> Self {
-        let namespace = workload["metadata"]["namespace"].as_str().unwrap_or_default();
+        let namespace = metadata_field(workload, "namespace");
         Self { cluster, workload, namespace, deadline }
     }
 
@@ -168,7 +169,7 @@ impl<'a> Reads<'a> {
         let (parameter, selector) = match pods::selector(self.workload) {
             Some(labels) => ("labelSelector", labels),
             None => {
-                let name = self.workload["metadata"]["name"].as_str().unwrap_or_default();
+                let name = metadata_field(self.workload, "name");
                 ("fieldSelector", format!("metadata.name={name}"))
             }
         };
@@ -185,7 +186,7 @@ impl<'a> Reads<'a> {
         let state =
             self.text_of(&PodProblem::of(culprit, container, &events), pod, container).await;
 
-        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        let name = metadata_field(pod, "name");
         let cause = match role {
             PodRole::Stuck => Some(format!(
                 "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not \
@@ -255,10 +256,7 @@ impl<'a> Reads<'a> {
 
     /// Returns the events of an object that match `more`, which continues a field selector.
     async fn events(&self, object: &Value, more: &str) -> Vec<Value> {
-        let selector = format!(
-            "involvedObject.uid={}{more}",
-            object["metadata"]["uid"].as_str().unwrap_or_default()
-        );
+        let selector = format!("involvedObject.uid={}{more}", metadata_field(object, "uid"));
         self.list(["v1", "Event", "events"], ["fieldSelector", &selector]).await.unwrap_or_default()
     }
 

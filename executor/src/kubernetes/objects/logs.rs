@@ -20,6 +20,7 @@ use crate::{
         },
         responses::{classify::Subject, failure::FailureCause},
     },
+    wire::metadata_field,
 };
 
 const LINES: usize = 20;
@@ -102,8 +103,7 @@ pub(super) async fn read(
     query: &str,
     deadline: Instant,
 ) -> Result<String, Unread> {
-    let [namespace, name] =
-        ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
+    let [namespace, name] = ["namespace", "name"].map(|field| metadata_field(pod, field));
     let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
     let resource = Resource::namespaced("pods");
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);

@@ -21,6 +21,7 @@ use crate::{
         log,
         output::{LogPosition, MOST_OF_OBJECT},
     },
+    wire::metadata_field,
 };
 
 /// Maximum size of one response, in bytes. A response is larger than what is shown: it has
@@ -82,15 +83,15 @@ impl<'a> OutputReader<'a> {
             for container in Container::all(pod).filter(|container| container.has_run()) {
                 let log = self
                     .logs
-                    .entry((metadata_field(pod, "uid"), container.name().to_owned()))
+                    .entry((metadata_field(pod, "uid").to_owned(), container.name().to_owned()))
                     .or_default();
                 let Some(next) = log.next(cluster, pod, container, turn, deadline, secrets).await
                 else {
                     continue;
                 };
                 show(ContainerOutput {
-                    namespace: metadata_field(pod, "namespace"),
-                    pod: metadata_field(pod, "name"),
+                    namespace: metadata_field(pod, "namespace").to_owned(),
+                    pod: metadata_field(pod, "name").to_owned(),
                     container: container.name().to_owned(),
                     ..next
                 });
@@ -98,10 +99,6 @@ impl<'a> OutputReader<'a> {
         }
         Ok(())
     }
-}
-
-fn metadata_field(pod: &Value, field: &str) -> String {
-    pod["metadata"][field].as_str().unwrap_or_default().to_owned()
 }
 
 impl LogCursor {

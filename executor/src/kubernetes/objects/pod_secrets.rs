@@ -10,6 +10,7 @@ use super::{Cluster, object};
 use crate::{
     mask::Secrets,
     policy::{managed_fields, responses::failure::Reason},
+    wire::metadata_field,
 };
 
 /// A Secret whose values are not known, so that they cannot be masked.
@@ -48,7 +49,7 @@ pub(super) async fn of(
     spec.as_object_mut().and_then(|spec| spec.shift_remove("imagePullSecrets"));
     let used = references::of("", "Pod", |_| Some(&spec)).references;
 
-    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
+    let namespace = metadata_field(pod, "namespace");
 
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
@@ -82,6 +83,6 @@ pub(super) async fn of(
 fn written(secret: &Value) -> Option<SystemTime> {
     let of_values = managed_fields::entries(secret)
         .filter(|entry| entry.has(&["data"]) || entry.has(&["stringData"]));
-    let created = secret["metadata"]["creationTimestamp"].as_str().unwrap_or_default();
+    let created = metadata_field(secret, "creationTimestamp");
     humantime::parse_rfc3339(of_values.map(|entry| entry.time).fold(created, Ord::max)).ok()
 }

@@ -17,7 +17,7 @@ use super::{Cluster, listing::encode, object};
 use crate::{
     kubernetes::client::{RequestTarget, discovery::Resource},
     policy::responses::classify::Subject,
-    wire::IdentityItem,
+    wire::{IdentityItem, metadata_field},
 };
 
 /// Minimum time between two openings of a watch, so that a server that closes each one is not
@@ -71,7 +71,7 @@ impl WatchedObject for Value {
     const ACCEPT: &'static str = "application/json";
 
     fn resource_version(&self) -> &str {
-        self["metadata"]["resourceVersion"].as_str().unwrap_or_default()
+        metadata_field(self, "resourceVersion")
     }
 }
 
