@@ -114,13 +114,11 @@ pub(crate) async fn apply(
 
     // A write by an earlier attempt whose response was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
-    let response_info =
-        ResponseSummary { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
+
     let warnings = masked_warnings(cluster, &reply, what);
     let result = serde_json::from_slice(&reply.body)
         .map_err(|_| classify::unexpected_response(&what.subject, "it is not an object"))
-        .and_then(|object| proof(cluster, what, object, &response_info))
-        .map(|applied| AppliedObject { body: reply.body.clone(), ..applied });
+        .and_then(|object| proof(cluster, what, object, &reply, took));
 
     let result = match result {
         Ok(applied)
@@ -348,20 +346,14 @@ fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Erro
         .body(Body::from(what.manifest.clone()))
 }
 
-struct ResponseSummary {
-    created: bool,
-    /// Time of the response by the server's clock.
-    date: Option<SystemTime>,
-    /// Time from the first request that may have written the object to this response.
-    took: Duration,
-}
-
-/// Checks that the response shows the object that was sent, and determines what changed.
+/// Checks that the response shows the object that was sent, and determines what changed. `took` is
+/// the time from the first request that may have written the object to this response.
 fn proof(
     cluster: &Cluster,
     what: &Patch<'_>,
     object: BorrowedObject<'_>,
-    response_info: &ResponseSummary,
+    reply: &Reply,
+    took: Duration,
 ) -> Result<AppliedObject, Verdict> {
     let subject = &what.subject;
     let metadata = object.metadata;
@@ -378,7 +370,7 @@ fn proof(
 
     let entries = &metadata.managed_fields;
     let mut unsure = false;
-    let change = if response_info.created {
+    let change = if reply.status == StatusCode::CREATED {
         Change::Created
     } else {
         let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
@@ -394,7 +386,7 @@ fn proof(
         let is_known = what.known_version == Some(&*metadata.resource_version);
         let wrote = !is_known
             && (ours.is_none()
-                || may_be_of_this_request(entry_time, response_info)
+                || may_be_of_this_request(entry_time, reply.date(), took)
                     && cluster.is_since_baseline(&metadata.resource_version).unwrap_or(true));
         if !wrote {
             Change::Unchanged
@@ -419,7 +411,7 @@ fn proof(
         resource_version: metadata.resource_version,
         unsure: unsure && change == Change::Configured,
         only_records: false,
-        body: Bytes::new(),
+        body: reply.body.clone(),
     })
 }
 
@@ -553,10 +545,10 @@ async fn at_revision<T: serde::de::DeserializeOwned>(
 /// Reports whether this request may have written the field manager's entry. Both times are the
 /// server's, in whole seconds, and the entry was written at some time between the request and the
 /// response.
-fn may_be_of_this_request(entry: Option<&str>, response_info: &ResponseSummary) -> bool {
+fn may_be_of_this_request(entry: Option<&str>, date: Option<SystemTime>, took: Duration) -> bool {
     let entry = entry.and_then(|time| humantime::parse_rfc3339(time).ok());
-    let (Some(entry), Some(date)) = (entry, response_info.date) else { return true };
-    date.duration_since(entry).map_or(true, |age| age.as_secs() <= response_info.took.as_secs() + 1)
+    let (Some(entry), Some(date)) = (entry, date) else { return true };
+    date.duration_since(entry).map_or(true, |age| age.as_secs() <= took.as_secs() + 1)
 }
 
 #[cfg(test)]
@@ -565,20 +557,17 @@ mod tests {
 
     use super::*;
 
-    fn response_info(date: &str) -> ResponseSummary {
-        ResponseSummary {
-            created: false,
-            date: httpdate::parse_http_date(date).ok(),
-            took: Duration::from_millis(5),
-        }
+    fn at(date: &str) -> Option<SystemTime> {
+        httpdate::parse_http_date(date).ok()
     }
 
     #[test]
     fn clearly_older_entry_is_of_an_earlier_request() {
-        let response_info = response_info("Sun, 29 Nov 2026 10:00:05 GMT");
-        assert!(!may_be_of_this_request(Some("2026-11-29T10:00:03Z"), &response_info));
-        assert!(may_be_of_this_request(Some("2026-11-29T10:00:04Z"), &response_info));
-        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &response_info));
+        let date = at("Sun, 29 Nov 2026 10:00:05 GMT");
+        let took = Duration::from_millis(5);
+        assert!(!may_be_of_this_request(Some("2026-11-29T10:00:03Z"), date, took));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:04Z"), date, took));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), date, took));
     }
 
     #[test]
@@ -614,10 +603,8 @@ mod tests {
 
     #[test]
     fn slow_response_widens_what_may_be_of_this_request() {
-        let slow = ResponseSummary {
-            took: Duration::from_secs(10),
-            ..response_info("Sun, 29 Nov 2026 10:00:15 GMT")
-        };
-        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &slow));
+        let date = at("Sun, 29 Nov 2026 10:00:15 GMT");
+        let took = Duration::from_secs(10);
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), date, took));
     }
 }
