@@ -5,9 +5,8 @@ mod around;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, header};
+use http::{Request, StatusCode, header};
 use kube::client::Body;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use switchyard_service::message::UserMessage;
 use tokio::time::Instant;
@@ -92,6 +91,15 @@ pub(crate) enum OwnershipDiff {
 pub(crate) struct PatchOutcome<T> {
     pub(crate) result: Result<T, Verdict>,
     pub(crate) warnings: Vec<UserMessage>,
+}
+
+impl AppliedObject {
+    /// Resource versions are revisions of the whole store
+    /// (<https://kubernetes.io/docs/reference/using-api/api-concepts/>, "Resource versions"), so
+    /// the previous revision shows the object without this write.
+    fn previous_revision(&self) -> Option<u64> {
+        self.resource_version.parse::<u64>().ok()?.checked_sub(1)
+    }
 }
 
 impl<T> PatchOutcome<T> {
@@ -209,14 +217,13 @@ pub(crate) async fn dry_run(
 
     let result = match after {
         Ok(after) if after["metadata"]["name"] == what.subject.name => {
+            let secrets = || cluster.secrets_around(&what.manifest);
             let (diff, diff_left_out) = match ownership_diff {
-                OwnershipDiff::Count => changes::diff(before.as_ref(), &after, || {
-                    cluster.secrets_around(&what.manifest)
-                }),
+                OwnershipDiff::Count => changes::diff(before.as_ref(), &after, secrets),
                 OwnershipDiff::Aside => changes::diff(
                     before.clone().map(without_ownership_metadata).as_ref(),
                     &without_ownership_metadata(after.clone()),
-                    || cluster.secrets_around(&what.manifest),
+                    secrets,
                 ),
             };
             let change = match (&before, diff.is_empty()) {
@@ -338,9 +345,7 @@ fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Erro
         path.push_str("&dryRun=All");
     }
 
-    Request::builder()
-        .method(Method::PATCH)
-        .uri(path)
+    Request::patch(path)
         .header(header::CONTENT_TYPE, "application/apply-patch+yaml")
         .header(header::ACCEPT, "application/json")
         .body(Body::from(what.manifest.clone()))
@@ -470,31 +475,16 @@ pub(crate) async fn before(
     applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Metadata> {
-    let items = revision_before::<object::Bare>(
+    let revision = applied.previous_revision()?;
+    let items = at_revision::<object::Bare>(
         cluster,
         subject,
         resource,
-        applied,
+        revision,
         listing::METADATA_LIST,
         deadline,
     );
     items.await?.into_iter().map(|item| item.metadata).find(|metadata| metadata.uid == applied.uid)
-}
-
-/// Returns the objects with this name in the revision before the write.
-async fn revision_before<T: serde::de::DeserializeOwned>(
-    cluster: &Cluster,
-    subject: &Subject<'_>,
-    resource: &Resource,
-    applied: &AppliedObject,
-    accept: &'static str,
-    deadline: Instant,
-) -> Option<Vec<T>> {
-    // Resource versions are revisions of the whole store
-    // (https://kubernetes.io/docs/reference/using-api/api-concepts/, "Resource versions"), so the
-    // previous revision shows the object without this write.
-    let revision = applied.resource_version.parse::<u64>().ok()?.checked_sub(1)?;
-    at_revision(cluster, subject, resource, revision, accept, deadline).await
 }
 
 /// Returns the object right before the write that `applied` describes; `None` if it cannot be
@@ -505,11 +495,12 @@ pub(crate) async fn whole_before(
     applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Value> {
-    let items = revision_before::<Value>(
+    let revision = applied.previous_revision()?;
+    let items = at_revision::<Value>(
         cluster,
         &what.subject,
         what.resource,
-        applied,
+        revision,
         "application/json",
         deadline,
     );
@@ -525,10 +516,12 @@ async fn at_revision<T: serde::de::DeserializeOwned>(
     accept: &'static str,
     deadline: Instant,
 ) -> Option<Vec<T>> {
-    let mut path = object::collection(subject.api_version, resource, subject.namespace);
-    path.push_str("?fieldSelector=metadata.name%3D");
-    path.extend(utf8_percent_encode(subject.name, NON_ALPHANUMERIC));
-    path.push_str(&format!("&resourceVersion={revision}&resourceVersionMatch=Exact"));
+    let collection = object::collection(subject.api_version, resource, subject.namespace);
+    let path = format!(
+        "{collection}?fieldSelector=metadata.name%3D{}&resourceVersion={revision}\
+         &resourceVersionMatch=Exact",
+        listing::encode(subject.name)
+    );
 
     let request = Request::get(&path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
     let reply = cluster

@@ -6,11 +6,10 @@ mod custom;
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use kube::client::Body;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::{Duration, Instant};
 
-use super::{Cluster, object, pod_secrets};
+use super::{Cluster, listing::encode, object, pod_secrets};
 use crate::{
     kubernetes::client::{RequestTarget, discovery::Resource},
     policy::readiness::{
@@ -269,7 +268,7 @@ impl<'a> Reads<'a> {
         let Self { cluster, namespace, deadline, .. } = *self;
         let resource = Resource::namespaced(plural);
         let collection = object::collection(api_version, &resource, namespace);
-        let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
+        let selector = encode(selector);
         let path = format!("{collection}?limit={MOST}&{parameter}={selector}");
 
         let target = RequestTarget {

@@ -1,13 +1,13 @@
 //! The end of the log of the container that has made a hook fail, or keeps a workload from being
 //! ready.
 
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::{Duration, Instant};
 
 use super::{
     Cluster,
     diagnosis::{Blamed, Unread, get},
+    listing::encode,
     object, pod_secrets,
 };
 use crate::{
@@ -106,7 +106,7 @@ pub(super) async fn read(
     let [namespace, name] = ["namespace", "name"].map(|field| metadata_field(pod, field));
     let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
     let resource = Resource::namespaced("pods");
-    let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
+    let container = encode(container);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
 
     let body =

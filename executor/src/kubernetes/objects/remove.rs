@@ -13,7 +13,7 @@ mod response;
 
 use std::sync::OnceLock;
 
-use http::{Method, Request, StatusCode, header};
+use http::{Request, StatusCode, header};
 use kube::client::Body;
 use switchyard_proto::v1::ObjectRef;
 use switchyard_service::{message, message::UserMessage};
@@ -498,9 +498,7 @@ async fn delete(
         options["dryRun"] = serde_json::json!(["All"]);
     }
 
-    let request = Request::builder()
-        .method(Method::DELETE)
-        .uri(path)
+    let request = Request::delete(path)
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, METADATA_ONLY)
         .body(Body::from(options.to_string().into_bytes()))

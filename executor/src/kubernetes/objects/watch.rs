@@ -87,12 +87,12 @@ impl WatchStart {
     fn query(&self) -> String {
         let start = match self {
             Self::Current(WatchSelector::Design(id)) => {
-                format!("labelSelector={}%3D{}", encode(object::DESIGN_LABEL), encode(id.as_str()))
+                format!("labelSelector={}%3D{}", encode(object::DESIGN_LABEL), encode(id))
             }
             Self::Current(WatchSelector::Name(name)) => {
-                format!("fieldSelector=metadata.name%3D{}", encode(name.as_str()))
+                format!("fieldSelector=metadata.name%3D{}", encode(name))
             }
-            Self::After(version) => format!("resourceVersion={}", encode(version.as_str())),
+            Self::After(version) => format!("resourceVersion={}", encode(version)),
         };
         format!("watch=1&allowWatchBookmarks=true&{start}")
     }
