@@ -20,6 +20,7 @@ use std::{
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
+use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use switchyard_proto::v1;
@@ -238,17 +239,14 @@ impl LeaseClaim {
         deadline: &mut Deadline,
     ) -> Result<Reply, Error> {
         let mut changes = vec![match seen {
-            None => json!({"op": "test", "path": "/spec/holderIdentity", "value": ""}),
-            Some(seen) => {
-                let version = &seen.metadata.resource_version;
-                json!({"op": "test", "path": "/metadata/resourceVersion", "value": version})
-            }
+            None => test("/spec/holderIdentity", ""),
+            Some(seen) => test("/metadata/resourceVersion", &seen.metadata.resource_version),
         }];
 
         if let Some(record) = &self.record {
             let annotations = seen.map(|seen| &seen.metadata.annotations);
             if annotations.is_some_and(BTreeMap::is_empty) {
-                changes.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
+                changes.push(add("/metadata/annotations", json!({})));
             }
             // The copy keeps the previous run in the response, although the next operation
             // overwrites `LAST_RUN`.
@@ -261,7 +259,7 @@ impl LeaseClaim {
             }
             changes.push(set(LAST_RUN, &record.run));
         }
-        changes.push(json!({"op": "add", "path": "/spec", "value": self.spec()}));
+        changes.push(add("/spec", self.spec()));
 
         let reply = self.patch(cluster, &changes, deadline).await?;
         if !object::is_not_found(&reply, &self.subject(cluster)) {
@@ -377,11 +375,7 @@ impl LeaseClaim {
             }
 
             let changes = [
-                json!({
-                    "op": "test",
-                    "path": "/metadata/resourceVersion",
-                    "value": lease.resource_version,
-                }),
+                test("/metadata/resourceVersion", &lease.resource_version),
                 set(DEPLOYMENTS, &deployment::text(&lease.deployments)),
             ];
             let reply = self.patch(cluster, &changes, deadline).await?;
@@ -426,11 +420,8 @@ impl LeaseClaim {
         taken: &HeldLease,
         deadline: &mut Deadline,
     ) -> Result<HeldLease, Error> {
-        let changes = [
-            json!({"op": "test", "path": "/metadata/uid", "value": taken.uid}),
-            self.is_ours(),
-            json!({"op": "add", "path": "/spec/renewTime", "value": now()}),
-        ];
+        let changes =
+            [test("/metadata/uid", &taken.uid), self.is_ours(), add("/spec/renewTime", now())];
         let reply = self.patch(cluster, &changes, deadline).await?;
 
         match reply.status {
@@ -476,17 +467,13 @@ impl LeaseClaim {
                 },
             };
 
-            let reply = match (&self.record, end) {
-                (None, _) | (_, ReleaseReason::AllGone) => {
-                    self.remove(cluster, &taken, deadline).await?
-                }
-                // This run created the Lease.
-                (_, ReleaseReason::NotBegun) if taken.before.is_none() => {
-                    self.remove(cluster, &taken, deadline).await?
-                }
-                (Some(record), end) => {
+            // This run created the Lease, and has done nothing.
+            let is_unused = end == ReleaseReason::NotBegun && taken.before.is_none();
+            let reply = match &self.record {
+                Some(record) if end != ReleaseReason::AllGone && !is_unused => {
                     self.patch(cluster, &self.release_patch(record, end), deadline).await?
                 }
+                _ => self.remove(cluster, &taken, deadline).await?,
             };
 
             match reply.status {
@@ -525,7 +512,7 @@ impl LeaseClaim {
             }
             ReleaseReason::Unknown | ReleaseReason::AllGone => {}
         }
-        changes.push(json!({"op": "add", "path": "/spec/holderIdentity", "value": ""}));
+        changes.push(add("/spec/holderIdentity", ""));
         changes
     }
 
@@ -544,7 +531,7 @@ impl LeaseClaim {
     }
 
     fn is_ours(&self) -> Value {
-        json!({"op": "test", "path": "/spec/holderIdentity", "value": self.holder})
+        test("/spec/holderIdentity", &self.holder)
     }
 
     /// Applies a JSON patch (RFC 6902), which is atomic.
@@ -643,8 +630,17 @@ fn annotation(key: &str) -> String {
     format!("/metadata/annotations/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
+/// Returns the operation that makes a JSON patch fail unless a field has this value.
+fn test(path: &str, value: &str) -> Value {
+    json!({"op": "test", "path": path, "value": value})
+}
+
+fn add(path: &str, value: impl Serialize) -> Value {
+    json!({"op": "add", "path": path, "value": value})
+}
+
 fn set(key: &str, value: &impl ToString) -> Value {
-    json!({"op": "add", "path": annotation(key), "value": value.to_string()})
+    add(&annotation(key), value.to_string())
 }
 
 fn now() -> String {
@@ -748,7 +744,7 @@ fn refusal(reply: &Reply) -> Error {
 
 /// Returns the name of the quota that is exceeded, or whose usage is not counted yet.
 fn quota(body: &[u8]) -> Option<String> {
-    let status: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let status: Value = serde_json::from_slice(body).ok()?;
     let (_, rest) = status["message"].as_str()?.split_once(" quota: ")?;
     Some(
         rest.chars()
@@ -760,7 +756,7 @@ fn quota(body: &[u8]) -> Option<String> {
 
 /// Returns the name of the webhook that could not be called.
 fn webhook(body: &[u8]) -> Option<String> {
-    let status: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let status: Value = serde_json::from_slice(body).ok()?;
     let (_, rest) = status["message"].as_str()?.split_once("failed calling webhook \"")?;
     rest.split_once('"').map(|(name, _)| name.to_owned())
 }
