@@ -325,14 +325,18 @@ impl Locking {
         let read = clusters.iter().zip(runs).zip(kinds).map(async |((cluster, run), of_plan)| {
             let claim = &self.to_read(&run.design, "");
             self.lend_names(cluster);
-            let read = async |claim: &LeaseClaim| claim.read(cluster, &mut lease::deadline()).await;
+
             let beside = async |home: &str| {
-                if home == claim.namespace { None } else { read(&claim.beside(home)).await.ok() }
+                if home == claim.namespace {
+                    None
+                } else {
+                    claim.beside(home).read(cluster).await.ok()
+                }
             };
             let (first, beside) = if is_whole {
-                tokio::join!(read(claim), beside(&run.namespace))
+                tokio::join!(claim.read(cluster), beside(&run.namespace))
             } else {
-                let first = read(claim).await;
+                let first = claim.read(cluster).await;
                 let beside =
                     beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
                 (first, beside)
@@ -364,7 +368,7 @@ impl Locking {
         // namespace says nothing, since many teams may never read it.
         let mut is_forbidden = false;
         for claim in self.leases_of(run, "") {
-            let read = claim.read(cluster, &mut lease::deadline()).await;
+            let read = claim.read(cluster).await;
             is_forbidden = read.is_err();
             match read {
                 Ok(Some(lease)) if all.is_empty() => {
@@ -396,7 +400,7 @@ impl Locking {
     ) -> Result<(), RecordError> {
         let verify = |all: &mut [Deployment]| all.iter_mut().any(|recorded| recorded.verify(run));
         for claim in self.leases_of(deployment, run) {
-            let written = claim.amend(cluster, verify, &mut lease::deadline()).await;
+            let written = claim.amend(cluster, verify).await;
             // The other errors are of a Lease that is absent, or that the credentials may not
             // write. It has not got the revision either.
             if let Err(
@@ -432,7 +436,7 @@ impl Locking {
         run: &str,
         cluster: &Cluster,
     ) -> Option<LastRun> {
-        self.to_read(design, run).last_run(cluster, &mut lease::deadline()).await
+        self.to_read(design, run).last_run(cluster).await
     }
 
     fn to_read(&self, design: &str, holder: &str) -> LeaseClaim {

@@ -150,7 +150,7 @@ impl LeasePair {
                 return (first, None);
             }
 
-            let read = claim.read(cluster, &mut lease::deadline()).await.ok().flatten();
+            let read = claim.read(cluster).await.ok().flatten();
             let last = read.as_ref().and_then(|lease| lease.before.as_ref());
             let is_still_held = last
                 .is_some_and(|last_run| last_run.run == run_of(holder) && !last_run.has_ended());

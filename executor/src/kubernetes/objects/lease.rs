@@ -349,15 +349,9 @@ impl LeaseClaim {
     }
 
     /// Returns what the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn read(
-        &self,
-        cluster: &Cluster,
-        deadline: &mut Deadline,
-    ) -> Result<Option<HeldLease>, Error> {
-        Ok(self
-            .holder_now(cluster, deadline)
-            .await?
-            .map(|(lease, _)| HeldLease::with_run_in(LAST_RUN, lease)))
+    pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Option<HeldLease>, Error> {
+        let found = self.holder_now(cluster, &mut deadline()).await?;
+        Ok(found.map(|(lease, _)| HeldLease::with_run_in(LAST_RUN, lease)))
     }
 
     /// Changes the recorded deployments without acquiring the Lease. `change` reports whether there
@@ -366,10 +360,11 @@ impl LeaseClaim {
         &self,
         cluster: &Cluster,
         change: impl Fn(&mut [Deployment]) -> bool,
-        deadline: &mut Deadline,
     ) -> Result<(), Error> {
+        let deadline = &mut deadline();
         for attempt in 1..=TRIES {
-            let Some(mut lease) = self.read(cluster, deadline).await? else { return Ok(()) };
+            let Some((lease, _)) = self.holder_now(cluster, deadline).await? else { return Ok(()) };
+            let mut lease = HeldLease::with_run_in(LAST_RUN, lease);
             if !change(&mut lease.deployments) {
                 return Ok(());
             }
@@ -394,12 +389,9 @@ impl LeaseClaim {
 
     /// Returns the last run other than the holder's own; `None` if the Lease cannot be read, or
     /// another run holds it.
-    pub(crate) async fn last_run(
-        &self,
-        cluster: &Cluster,
-        deadline: &mut Deadline,
-    ) -> Option<LastRun> {
-        let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;
+    pub(crate) async fn last_run(&self, cluster: &Cluster) -> Option<LastRun> {
+        let (Lease { metadata, spec }, _) =
+            self.holder_now(cluster, &mut deadline()).await.ok()??;
         let key = match spec.holder_identity.as_str() {
             "" => LAST_RUN,
             holder if holder.split('.').next() == Some(&self.holder) => RUN_BEFORE,

@@ -44,7 +44,7 @@ impl Cluster {
             .iter()
             .filter(|claim| !claim.namespace.is_empty())
         {
-            let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else {
+            let Ok(Some(lease)) = claim.read(self).await else {
                 continue;
             };
             if let Some(deployment) = lease
