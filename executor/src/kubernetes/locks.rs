@@ -174,7 +174,7 @@ pub(crate) enum DesignHistory {
 
 /// The Leases of one run.
 pub(crate) struct Locks {
-    held: Arc<Vec<Held>>,
+    held: Vec<Arc<Held>>,
     /// History of the design, by cluster.
     pub(crate) design_history: Vec<DesignHistory>,
     /// What is recorded of its deployments, by cluster; `None` where the run cannot add to that.
@@ -185,17 +185,6 @@ pub(crate) struct Locks {
     tasks: TaskTracker,
     /// Whether the run has begun: until then it has done nothing.
     has_begun: AtomicBool,
-}
-
-/// The results of all clusters so far.
-#[derive(Default)]
-struct Taking {
-    held: Vec<Held>,
-    design_history: Vec<DesignHistory>,
-    records: Vec<Option<ClusterDeploymentRecord>>,
-    warnings: Vec<UserMessage>,
-    /// By the name of the cluster.
-    errors: Vec<(String, lease::Error)>,
 }
 
 /// The record of a deployment in its Lease cannot be read or changed.
@@ -251,7 +240,7 @@ impl Locking {
             ));
             deployments.push(deployment);
         }
-        let tasks = self.tasks.clone();
+        let mut locks = Locks::none(self.tasks.clone(), Vec::new());
         let taking = async move {
             let lock_request = |deployment| LockRequest {
                 deployment,
@@ -261,29 +250,19 @@ impl Locking {
                 stop: &stop,
             };
             let lock_requests: Vec<_> = deployments.iter().map(lock_request).collect();
-            let mut taking = Taking::default();
+            let mut errors = Vec::new();
             for (pair, &lock_request) in
                 acquire::all(claims, &lock_requests).await.into_iter().zip(&lock_requests)
             {
-                taking.add(pair, lock_request);
+                errors.extend(locks.add(pair, lock_request));
             }
-            let Taking { held, design_history, records, warnings, errors } = taking;
+
             let mut reads = Vec::new();
-            for own in records.iter().flatten() {
+            for own in locks.records.iter().flatten() {
                 reads.push(record::mask_former_values(&own.cluster, own.former.as_ref()));
             }
             join_all(reads).await;
-            (
-                Locks {
-                    held: Arc::new(held),
-                    design_history,
-                    records,
-                    warnings,
-                    tasks,
-                    has_begun: AtomicBool::new(false),
-                },
-                errors,
-            )
+            (locks, errors)
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
         let taking = self.tasks.spawn(taking.in_current_span());
@@ -494,12 +473,14 @@ impl Locking {
     }
 }
 
-impl Taking {
+impl Locks {
+    /// Adds the result of one cluster. Returns the cluster's name and the error if it cannot be
+    /// locked.
     fn add(
         &mut self,
         LeasePair { first, beside, passed }: LeasePair,
         lock_request: LockRequest<'_>,
-    ) {
+    ) -> Option<(String, lease::Error)> {
         let lock_namespace = first.claim.namespace.clone();
         let (lock, second) = match beside {
             Some(only) if passed.is_some() || first.taken == Err(lease::Error::Forbidden) => {
@@ -569,16 +550,14 @@ impl Taking {
         });
         let mut in_the_way = of_second
             .filter(|error| matches!(error, lease::Error::Held { .. } | lease::Error::Failed(_)));
-        self.errors.extend(
-            error.or_else(|| in_the_way.next().cloned()).map(|error| (name.clone(), error)),
-        );
+        let error = error.or_else(|| in_the_way.next().cloned());
+
         if let Some(warning) = warning {
             tracing::warn!(cluster = name, namespace = claim.namespace, "{warning}");
             self.warnings.push(warning.into());
         }
-        self.held.extend(
-            held.into_iter().chain(second.as_ref().and_then(|acquired| Held::of(acquired, true))),
-        );
+        let second_held = second.as_ref().and_then(|acquired| Held::of(acquired, true));
+        self.held.extend(held.into_iter().chain(second_held).map(Arc::new));
         self.records.push(ClusterDeploymentRecord::of(
             &lock,
             second.as_ref(),
@@ -586,20 +565,17 @@ impl Taking {
             lock_request.deployment,
         ));
         self.design_history.push(design_history);
+        error.map(|error| (name.clone(), error))
     }
-}
 
-impl Locks {
     /// No Leases: for a run that writes nothing, or that other executors need not be kept off.
     /// `design_history` is the design's history on each cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, design_history: Vec<DesignHistory>) -> Self {
-        let held = Arc::default();
-        let warnings = Vec::new();
         Self {
-            held,
+            held: Vec::new(),
             design_history,
             records: Vec::new(),
-            warnings,
+            warnings: Vec::new(),
             tasks,
             has_begun: AtomicBool::new(false),
         }
@@ -622,22 +598,20 @@ impl Locks {
         creates_namespaces: bool,
     ) -> Vec<(&Cluster, Closed)> {
         let mut found = Vec::new();
-        let mut rest = &self.held[..];
-        while let [Held { cluster, .. }, ..] = rest {
-            let its = rest.iter().take_while(|next| Arc::ptr_eq(&next.cluster, cluster)).count();
+        for of_cluster in self.held.chunk_by(|a, b| Arc::ptr_eq(&a.cluster, &b.cluster)) {
+            let cluster = &of_cluster[0].cluster;
             let mut leases = [None, None];
-            for Held { claim, lease, .. } in &rest[..its] {
+            for held in of_cluster {
                 if cluster.given_up().is_none()
-                    && let LeaseState::Ours(taken) = &*lease.lock().await
+                    && let LeaseState::Ours(taken) = &*held.lease.lock().await
                 {
-                    leases[usize::from(claim.is_beside())] = Some(taken.clone());
+                    leases[usize::from(held.claim.is_beside())] = Some(taken.clone());
                 }
             }
             let run = runs[cluster.name.as_str()];
             let closed =
                 witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces);
             found.extend(closed.map(|closed| (&**cluster, closed)));
-            rest = &rest[its..];
         }
         found
     }
@@ -646,14 +620,11 @@ impl Locks {
     /// since the cluster may not respond.
     pub(crate) fn give_up(&self, cluster: &Cluster, why: String) {
         cluster.give_up(why);
-        for position in
-            (0..self.held.len()).filter(|ix| self.held[*ix].cluster.name == cluster.name)
-        {
-            let held = self.held.clone();
-            held[position].fence.shut();
-            let release = async move {
-                held[position].release(ReleaseReason::NotBegun, lease::deadline()).await
-            };
+        for held in self.held.iter().filter(|held| held.cluster.name == cluster.name) {
+            held.fence.shut();
+            let held = held.clone();
+            let release =
+                async move { held.release(ReleaseReason::NotBegun, lease::deadline()).await };
             self.tasks.spawn(release.in_current_span());
         }
     }
@@ -681,7 +652,8 @@ impl Locks {
         inventories: &BTreeMap<String, KindInventory>,
         within: Duration,
     ) {
-        let notes = self.held.iter().filter_map(|Held { cluster, claim, .. }| {
+        let notes = self.held.iter().filter_map(|held| {
+            let Held { cluster, claim, .. } = &**held;
             let inventory = inventories.get(&cluster.name)?;
             Some(async move {
                 claim
@@ -701,7 +673,7 @@ impl Locks {
             .iter()
             .flatten()
             .map(|record| record.finish(end, lease::deadline().at_most(within)));
-        for held in self.held.iter() {
+        for held in &self.held {
             let mut records = self
                 .records
                 .iter()
@@ -745,7 +717,7 @@ fn run_of(holder: &str) -> &str {
         .map_or(holder, |(run_id, _)| run_id)
 }
 
-async fn release(held: &[Held], within: Duration, end: ReleaseReason) {
+async fn release(held: &[Arc<Held>], within: Duration, end: ReleaseReason) {
     let deadline = lease::deadline().at_most(within);
     let kept = held.iter().filter(|held| held.cluster.given_up().is_none());
     join_all(kept.map(|held| held.release(end, deadline))).await;

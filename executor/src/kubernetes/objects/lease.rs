@@ -702,7 +702,7 @@ impl HeldLease {
 
 /// Classifies an unsuccessful response. Only missing rights are [`Error::Forbidden`]: then the run
 /// continues without a lock, since no run could take one. Any other failure stops the run, apart
-/// from the exceptions in `Taking::add`.
+/// from the exceptions in `Locks::add`.
 fn refusal(reply: &Reply) -> Error {
     let text = String::from_utf8_lossy(&reply.body);
     match reply.status {

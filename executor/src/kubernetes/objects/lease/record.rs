@@ -47,11 +47,7 @@ pub(crate) struct KindInventory {
 
 impl KindInventory {
     pub(crate) fn and(&self, kinds: &Kinds) -> Self {
-        Self {
-            kinds: self.kinds.and(kinds),
-            is_complete: self.is_complete,
-            hooks: self.hooks.clone(),
-        }
+        Self { kinds: self.kinds.and(kinds), ..self.clone() }
     }
 }
 
@@ -85,8 +81,7 @@ impl Kinds {
     }
 
     pub(super) fn parse(text: &str) -> Self {
-        let kinds = text.split(',').filter_map(|kind| kind.trim().rsplit_once('/'));
-        Self(kinds.map(|(api_version, kind)| (api_version.into(), kind.into())).collect())
+        text.split(',').filter_map(|kind| kind.trim().rsplit_once('/')).collect()
     }
 }
 
@@ -147,7 +142,6 @@ impl LastRun {
             operation: operation.as_str_name().trim_start_matches("OPERATION_").into(),
             verdict: GOING_ON.into(),
             start: now(),
-            end: String::new(),
             executor,
             ..Self::default()
         }
