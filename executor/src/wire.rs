@@ -179,6 +179,15 @@ impl Metadata {
     }
 }
 
+impl Conditions {
+    /// Returns the condition of this type if it has this status.
+    pub(crate) fn find(&self, kind: &str, status: &str) -> Option<&Condition> {
+        self.conditions
+            .iter()
+            .find(|condition| condition.kind == kind && condition.status == status)
+    }
+}
+
 impl<T> List<T> {
     /// Returns the token for the next page; `None` if this is the last one.
     pub(crate) fn next(&self) -> Option<String> {

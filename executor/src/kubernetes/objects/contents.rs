@@ -75,9 +75,7 @@ impl ContentDeletionRules<'_> {
         listed: Result<ListResult<ContainedObject>, ListError>,
     ) -> Result<ListResult<ContainedObject>, ReadError> {
         match listed {
-            Err(ListError::Forbidden(_)) if self.deletes_foreign => {
-                Ok(ListResult { items: Vec::new(), more: false })
-            }
+            Err(ListError::Forbidden(_)) if self.deletes_foreign => Ok(ListResult::default()),
             listed => Ok(listed?),
         }
     }
@@ -265,7 +263,7 @@ async fn look_into_namespace(
             && (rules.deletes_crd)(&crd)
             && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None))
         {
-            return Ok(ListResult { items: Vec::new(), more: false });
+            return Ok(ListResult::default());
         }
         match listed {
             Err(ListError::Forbidden(_)) if kind.kind == "PersistentVolumeClaim" => {
@@ -296,15 +294,6 @@ async fn look_into_crds(
 }
 
 impl StoredCrd {
-    /// Reports whether the kind was ever served. `Established` never becomes false again, so
-    /// without it there are no objects.
-    fn was_ever_served(&self) -> bool {
-        self.status
-            .conditions
-            .iter()
-            .any(|condition| condition.kind == "Established" && condition.status == "True")
-    }
-
     /// Returns the kind in a served version, preferably the stored one, which needs no conversion.
     fn kind(self) -> Option<Kind> {
         let Spec { group, names, scope, versions, .. } = self.spec;
@@ -333,7 +322,8 @@ async fn of_crd(
     let Some(crd) = fetch_crd(cluster, name, deadline).await? else {
         return Ok(Foreign::default());
     };
-    if !crd.was_ever_served() {
+    // `Established` never becomes false again, so without it there are no objects.
+    if crd.status.find("Established", "True").is_none() {
         return Ok(Foreign::default());
     }
     let Some(kind) = crd.kind() else {

@@ -19,10 +19,7 @@ use crate::{
         classify::{NoResponse, Verdict},
         failure::{Failure, Reason},
     },
-    wire::{
-        Condition,
-        crd::{WrittenCrd, WrittenCrdSpec},
-    },
+    wire::crd::{WrittenCrd, WrittenCrdSpec},
 };
 
 /// Pauses between reads. Most CRDs are served within 100 ms.
@@ -40,8 +37,8 @@ impl WrittenCrd {
     /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled
     /// in yet.
     fn why_not_established(&self, render: impl Fn(&Unmasked) -> String) -> String {
-        let reasons = self.condition("Established", "False").into_iter();
-        let reasons = reasons.chain(self.condition("NonStructuralSchema", "True"));
+        let reasons = self.status.find("Established", "False").into_iter();
+        let reasons = reasons.chain(self.status.find("NonStructuralSchema", "True"));
         let reasons = reasons.filter(|condition| !condition.message.is(""));
         let reasons: Vec<_> = reasons
             .map(|condition| {
@@ -54,13 +51,6 @@ impl WrittenCrd {
         } else {
             format!("it is not established ({})", reasons.join("; "))
         }
-    }
-
-    fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
-        self.status
-            .conditions
-            .iter()
-            .find(|condition| condition.kind == kind && condition.status == status)
     }
 }
 
@@ -188,14 +178,14 @@ async fn look(
         );
         return Err(Failure::new(Reason::BeingDeleted, text));
     }
-    if let Some(condition) = crd.condition("NamesAccepted", "False") {
+    if let Some(condition) = crd.status.find("NamesAccepted", "False") {
         let text = format!(
             "cluster {name} stored the definition but will not serve it: {}",
             cluster.render(&condition.message)
         );
         return Err(Failure::new(Reason::DefinitionRejected, text));
     }
-    if crd.condition("Established", "True").is_none() {
+    if crd.status.find("Established", "True").is_none() {
         return Ok(Some(crd.why_not_established(|text| cluster.render(text))));
     }
 
@@ -238,7 +228,7 @@ mod tests {
         let text = r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},
             "status":{"conditions":null}}"#;
         let crd: WrittenCrd = serde_json::from_str(text).unwrap();
-        assert!(crd.condition("Established", "True").is_none());
+        assert!(crd.status.find("Established", "True").is_none());
         assert!(crd.spec.versions.is_empty());
     }
 }

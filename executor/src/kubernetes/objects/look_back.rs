@@ -46,10 +46,10 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
 
     let Some((metadata, date)) = with_date(&reply) else { return LookBack::Unknown };
     let Some(ours) = entry_of(&metadata, what.manager) else { return LookBack::NotDone };
-    let Ok(written) = humantime::parse_rfc3339(&ours.time) else { return LookBack::Unknown };
+    let Some(age) = age(&ours.time, date) else { return LookBack::Unknown };
 
     // Both times come from the server, in whole seconds. So `elapsed` is in whole seconds too.
-    let age = date.duration_since(written).unwrap_or_default().as_secs();
+    let age = age.as_secs();
     let elapsed = since.elapsed().as_secs();
     let since_the_run_began = cluster.is_since_baseline(&metadata.resource_version);
     // If another manager wrote last, the resource version does not date our write.

@@ -615,11 +615,7 @@ async fn until_gone(
                     Err(why) => Err(format!("{}; {why}", failure.message.text)),
                 }
             }
-            Err(
-                Verdict::Again { failure, .. }
-                | Verdict::Refused(failure)
-                | Verdict::Unknown(failure),
-            ) => Err(failure.message.text),
+            Err(verdict) => Err(verdict.failure().message.text.clone()),
         };
 
         // While a watch is open, waiting for it replaces the pause.
