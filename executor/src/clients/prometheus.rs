@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -114,7 +114,7 @@ impl Servers {
         if self.unlisted == UnlistedUrlPolicy::Refused {
             return Err(ServerError::Unlisted(url.to_owned()));
         }
-        let mut others = self.others();
+        let mut others = self.others.lock().expect("nothing panics while it holds the lock");
         if !others.contains_key(url) {
             let server = PrometheusServer::new(
                 PrometheusSettings { url: url.to_owned(), ..PrometheusSettings::default() },
@@ -123,10 +123,6 @@ impl Servers {
             others.insert(url.to_owned(), Arc::new(server));
         }
         Ok(others[url].clone())
-    }
-
-    fn others(&self) -> MutexGuard<'_, BTreeMap<String, Arc<PrometheusServer>>> {
-        self.others.lock().expect("nothing panics while it holds the lock")
     }
 }
 

@@ -106,12 +106,6 @@ pub(crate) struct FailedAttempt {
     pub(crate) why: String,
 }
 
-impl FailedAttempt {
-    fn without_response(why: String) -> Self {
-        Self { status: None, retry_after: None, why }
-    }
-}
-
 /// A mistake in an item of the file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WebhookSettingError {
@@ -248,21 +242,19 @@ impl Webhook {
     /// Sends one event. Only a 2xx status accepts it.
     pub(crate) async fn post(&self, id: &str, body: String) -> Result<(), FailedAttempt> {
         let request = self.request(id, body, SystemTime::now());
-        match timeout(LIMIT, self.endpoint.send(request)).await {
-            Ok(Ok(response)) if response.status().is_success() => Ok(()),
-            Ok(Ok(response)) => Err(self.explain(response).await),
+        let why = match timeout(LIMIT, self.endpoint.send(request)).await {
+            Ok(Ok(response)) if response.status().is_success() => return Ok(()),
+            Ok(Ok(response)) => return Err(self.explain(response).await),
             Ok(Err(error)) => {
                 // An error may name the host, which is the secret part of some URLs.
                 let cause = handshake::explain(&error, "--webhooks").unwrap_or_else(|| {
                     self.endpoint.cause(&error, &Secrets::of_values(self.url.host()))
                 });
-                Err(FailedAttempt::without_response(format!("there was no response: {cause}")))
+                format!("there was no response: {cause}")
             }
-            Err(_) => {
-                let why = format!("there was no response within {LIMIT:?}");
-                Err(FailedAttempt::without_response(why))
-            }
-        }
+            Err(_) => format!("there was no response within {LIMIT:?}"),
+        };
+        Err(FailedAttempt { status: None, retry_after: None, why })
     }
 
     async fn explain(&self, response: Response<Body>) -> FailedAttempt {

@@ -15,7 +15,8 @@ const ANNOTATIONS: [(&str, &str); 3] = [
 pub(crate) fn component(declaration: &str) -> Result<String, serde_json::Error> {
     let declaration: Value = serde_json::from_str(declaration)?;
     let (name, kind, api_version) = identity(&declaration);
-    let (model, model_version) = model(&declaration);
+    let model = model_field(&declaration, "/name");
+    let model_version = model_field(&declaration, "/model/version");
     let configuration = &declaration["configuration"];
     let metadata = &configuration["metadata"];
 
@@ -82,10 +83,6 @@ pub(crate) fn identity(declaration: &Value) -> (&str, &str, &str) {
         declaration["component"]["kind"].as_str().unwrap_or_default(),
         declaration["component"]["version"].as_str().unwrap_or_default(),
     )
-}
-
-fn model(declaration: &Value) -> (&str, &str) {
-    (model_field(declaration, "/name"), model_field(declaration, "/model/version"))
 }
 
 /// Returns the text at `path` in the component's `model`, or else in its `modelReference`.

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Request, Response, StatusCode, header::AUTHORIZATION};
 use hyper::body::Incoming;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -25,7 +26,7 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
-    process::{Child, Command},
+    process::Command,
     time::{Instant, timeout},
 };
 use tower::{BoxError, Service};
@@ -134,8 +135,8 @@ struct ExecCredentialStatus {
 }
 
 impl PluginCredential {
-    fn is_fresh(&self) -> bool {
-        self.expires.is_none_or(|expires| SystemTime::now() + MARGIN < expires)
+    fn lasts(&self, time: Duration) -> bool {
+        self.expires.is_none_or(|expires| SystemTime::now() + time < expires)
     }
 
     /// Writes the credential into a user entry of a kubeconfig.
@@ -143,8 +144,8 @@ impl PluginCredential {
         user.token = self.token.clone();
         if let Some((certificate, key)) = &self.certificate {
             // kube expects base64 here; plugins return PEM.
-            user.client_certificate_data = Some(encoded(certificate));
-            user.client_key_data = Some(encoded(key.expose_secret()).into());
+            user.client_certificate_data = Some(BASE64_STANDARD.encode(certificate));
+            user.client_key_data = Some(BASE64_STANDARD.encode(key.expose_secret()).into());
         }
     }
 
@@ -178,10 +179,6 @@ impl PluginCredential {
     }
 }
 
-fn encoded(text: &str) -> String {
-    base64::Engine::encode(&base64::prelude::BASE64_STANDARD, text)
-}
-
 impl Plugin {
     /// Creates the plugin without running it. `cluster` is passed to it if `exec` sets
     /// `provideClusterInfo`.
@@ -212,7 +209,7 @@ impl Plugin {
         self: &Arc<Self>,
     ) -> Result<Arc<PluginCredential>, Error> {
         let credential = self.credential().await?;
-        if credential.expires.is_none_or(|expires| SystemTime::now() + LASTING < expires) {
+        if credential.lasts(LASTING) {
             return Ok(credential);
         }
 
@@ -231,12 +228,9 @@ impl Plugin {
 
     /// Returns the secrets of the current credential, to redact them.
     pub(crate) fn secrets(&self) -> Secrets {
-        let credential = self.state().credential.clone();
-        let key = credential
-            .iter()
-            .filter_map(|credential| credential.certificate.as_ref().map(|(_, key)| key));
-        let token = credential.iter().filter_map(|credential| credential.token.as_ref());
-        Secrets::of_values(token.chain(key).map(|secret| secret.expose_secret()))
+        let Some(credential) = self.state().credential.clone() else { return Secrets::default() };
+        let key = credential.certificate.as_ref().map(|(_, key)| key);
+        Secrets::of_values(credential.token.iter().chain(key).map(|secret| secret.expose_secret()))
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, PluginState> {
@@ -244,7 +238,7 @@ impl Plugin {
     }
 
     fn fresh(&self) -> Option<Arc<PluginCredential>> {
-        self.state().credential.clone().filter(|credential| credential.is_fresh())
+        self.state().credential.clone().filter(|credential| credential.lasts(MARGIN))
     }
 
     /// Drops a credential that an API server rejected, unless it has been replaced already.
@@ -335,7 +329,10 @@ impl Plugin {
         let longest = if at_terminal { LONGEST_LOGIN } else { LONGEST };
         let ended = timeout(longest, async { tokio::join!(gather(out), child.wait()) }).await;
         let Ok((out, status)) = ended else {
-            end(group, &mut child).await;
+            if let Some(group) = group {
+                kill_process_group(group, Signal::KILL).ok();
+            }
+            child.kill().await.ok();
             return Err(Error::Late(longest));
         };
 
@@ -365,13 +362,6 @@ impl Plugin {
         }
         Error::NotInstalled { command: command.to_owned(), hint }
     }
-}
-
-async fn end(group: Option<Pid>, child: &mut Child) {
-    if let Some(group) = group {
-        kill_process_group(group, Signal::KILL).ok();
-    }
-    child.kill().await.ok();
 }
 
 /// Reads the whole output but keeps only the first [`MAX_OUTPUT`] bytes.
@@ -601,6 +591,6 @@ mod tests {
         let mut user = AuthInfo::default();
         parsed.fill(&mut user);
         assert_eq!(user.client_certificate_data.as_deref(), Some("Q0VSVA=="));
-        assert!(user.token.is_none() && parsed.is_fresh());
+        assert!(user.token.is_none() && parsed.lasts(MARGIN));
     }
 }
