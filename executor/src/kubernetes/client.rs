@@ -37,10 +37,10 @@ use serde_json::Value;
 pub(crate) use switchyard_service::cluster::throttle::Deadline;
 use switchyard_service::{
     attributes as common,
-    cluster::token,
     cluster::{
         Version,
         throttle::{self, Repeats},
+        token,
     },
     telemetry,
 };

@@ -7,7 +7,7 @@
 mod entries;
 mod error;
 mod export;
-pub(crate) mod impersonate;
+mod impersonate;
 mod own;
 mod request;
 #[cfg(test)]

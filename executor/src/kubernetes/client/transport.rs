@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// Timeout for connecting, TLS included. A cluster on another continent needs about one second.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Client for one cluster, with its credentials.
 #[derive(Clone)]

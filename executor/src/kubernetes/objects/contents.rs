@@ -7,8 +7,7 @@
 mod default_objects;
 mod weigh;
 
-pub(crate) use self::default_objects::DefaultObjects;
-pub(crate) use self::default_objects::Place;
+pub(crate) use self::default_objects::{DefaultObjects, Place};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Duration, Instant, sleep};
@@ -20,8 +19,7 @@ use super::{
     object, owners,
 };
 use crate::{
-    kubernetes::client::discovery::Resource,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{discovery::Resource, read_error::ReadError},
     pauses,
     policy::deletion::{ContentClass, Contents, Live, data::missing_right},
     wire::crd::{Spec, StoredCrd},

@@ -18,8 +18,7 @@ use super::{
     recent::{self, RecentSearches},
 };
 use crate::{
-    kubernetes::client::discovery::aggregated,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{discovery::aggregated, read_error::ReadError},
     plan::relations::is_custom,
     policy::deletion::{
         Live,

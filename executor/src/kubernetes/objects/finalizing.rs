@@ -15,8 +15,10 @@ use super::{
     lock,
 };
 use crate::{
-    kubernetes::client::discovery::{Resource, aggregated},
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{
+        discovery::{Resource, aggregated},
+        read_error::ReadError,
+    },
     plan::{kind::group, relations::is_custom},
     policy::deletion::{Live, owned::OwnedObject},
     wire::{Metadata, OwnerReference},

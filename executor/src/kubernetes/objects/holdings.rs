@@ -11,7 +11,8 @@ use super::{
     listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
 };
 use crate::{
-    kubernetes::client::discovery::Resource, kubernetes::client::read_error::ReadError, wire::List,
+    kubernetes::client::{discovery::Resource, read_error::ReadError},
+    wire::List,
 };
 
 /// Objects to list.

@@ -13,8 +13,10 @@ use super::{
     object::{self, Bare, METADATA_ONLY, ReadResult},
 };
 use crate::{
-    kubernetes::client::discovery::{self, Resource},
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{
+        discovery::{self, Resource},
+        read_error::ReadError,
+    },
     policy::{deletion::Live, responses::classify::Subject},
     wire::{Metadata, OwnerReference},
 };

@@ -21,8 +21,7 @@ use super::{
     recent::{self, RecentSearches},
 };
 use crate::{
-    kubernetes::client::discovery,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{discovery, read_error::ReadError},
     plan::relations::{Name, Relations, claim_ordinal, claim_prefixes},
     policy::{
         deletion::{

@@ -5,8 +5,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::get;
 use crate::{
-    kubernetes::client::Connection,
-    kubernetes::client::read_error::ReadError,
+    kubernetes::client::{Connection, read_error::ReadError},
     plan::kind::group,
     wire::discovery::{CoreVersions, GroupList, NamedGroup},
 };

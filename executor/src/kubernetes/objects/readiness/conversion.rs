@@ -7,9 +7,8 @@ use kube::client::Body;
 use tokio::time::{Duration, Instant};
 
 use crate::{
-    kubernetes::client::read_error::ReadError,
     kubernetes::{
-        client::{RequestTarget, discovery::Resource},
+        client::{RequestTarget, discovery::Resource, read_error::ReadError},
         objects::{Cluster, contents, object},
     },
     policy::responses::classify::{NoResponse, Subject},
