@@ -3,7 +3,10 @@
 use switchyard_service::{message, message::UserMessage};
 
 use super::{Subject, Verdict};
-use crate::policy::responses::failure::{Failure, Reason};
+use crate::{
+    plan::outcome::PredecessorState,
+    policy::responses::failure::{Failure, Reason},
+};
 
 /// A component of the design that another component needs, because it defines the kind, creates the
 /// namespace, or is referred to by name.
@@ -14,16 +17,7 @@ pub(crate) struct Provider<'a> {
 }
 
 /// State of a provider on the cluster in question.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProviderState {
-    /// The provider succeeded, or may still succeed.
-    Sound,
-    /// The provider failed, or would fail.
-    Failed,
-    /// The provider ended without success and without a failure of its own: withheld, cancelled, or
-    /// with an unknown outcome.
-    Missing,
-}
+pub(crate) type ProviderState = PredecessorState;
 
 /// An object that a component refers to by name, and the component that creates it.
 #[derive(Clone, Debug)]
