@@ -87,10 +87,10 @@ impl Unmasked {
 /// Secret values, which are masked in texts.
 #[derive(Clone, Default)]
 pub(crate) struct Secrets {
-    plain: Vec<LazyDictionary>,
+    plain: Vec<Arc<LazyDictionary>>,
     /// Values that the user has declared to be secret, by encrypting them. They are masked in names
     /// and images too.
-    encrypted: Vec<LazyDictionary>,
+    encrypted: Vec<Arc<LazyDictionary>>,
     /// Whether the texts are about a Secret, of which a diff shows no value at all.
     is_about_a_secret: bool,
 }
@@ -202,7 +202,7 @@ impl Secrets {
         for (own, more) in [(&mut self.plain, other.plain), (&mut self.encrypted, other.encrypted)]
         {
             for dictionary in more {
-                if !own.iter().any(|known| known.is(&dictionary)) {
+                if !own.iter().any(|known| Arc::ptr_eq(known, &dictionary)) {
                     own.push(dictionary);
                 }
             }
@@ -257,14 +257,14 @@ impl Secrets {
         replace(text, self.all(), mask_in_each_line)
     }
 
-    fn all(&self) -> impl Iterator<Item = &LazyDictionary> {
+    fn all(&self) -> impl Iterator<Item = &Arc<LazyDictionary>> {
         self.plain.iter().chain(&self.encrypted)
     }
 }
 
 fn replace<'a>(
     text: &str,
-    dictionaries: impl Iterator<Item = &'a LazyDictionary>,
+    dictionaries: impl Iterator<Item = &'a Arc<LazyDictionary>>,
     by: impl Fn(&str) -> String,
 ) -> String {
     let places = match text.len() {
@@ -285,9 +285,9 @@ fn replace<'a>(
 
 fn places<'a>(
     text: &str,
-    dictionaries: impl Iterator<Item = &'a LazyDictionary>,
+    dictionaries: impl Iterator<Item = &'a Arc<LazyDictionary>>,
 ) -> Vec<SecretSpan> {
-    let built = dictionaries.map(LazyDictionary::get);
+    let built = dictionaries.map(|dictionary| dictionary.get());
     let dictionaries: Vec<_> = built.filter(|dictionary| !dictionary.is_empty()).collect();
     let mut places = Vec::<SecretSpan>::new();
     if dictionaries.is_empty() {

@@ -9,37 +9,30 @@ use super::{
     values::SecretValues,
 };
 
-/// A dictionary that is built on first use. Clones share it.
-#[derive(Clone)]
-pub(super) struct LazyDictionary(Arc<Shared<Gather>>);
-
 type Gather = dyn Fn(&mut SecretValues) + Send + Sync;
 
-struct Shared<F: ?Sized> {
+/// A dictionary that is built on first use.
+pub(super) struct LazyDictionary {
     built: OnceLock<Dictionary>,
     short_values: ShortValues,
-    gather: F,
+    gather: Box<Gather>,
 }
 
 impl LazyDictionary {
     pub(super) fn new(
         short_values: ShortValues,
         gather: impl Fn(&mut SecretValues) + Send + Sync + 'static,
-    ) -> Self {
-        Self(Arc::new(Shared { built: OnceLock::new(), short_values, gather }))
-    }
-
-    pub(super) fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+    ) -> Arc<Self> {
+        Arc::new(Self { built: OnceLock::new(), short_values, gather: Box::new(gather) })
     }
 
     pub(super) fn get(&self) -> &Dictionary {
         let build = || {
             let mut values = SecretValues::default();
-            (self.0.gather)(&mut values);
-            Dictionary::new(values.into_inner(), self.0.short_values)
+            (self.gather)(&mut values);
+            Dictionary::new(values.into_inner(), self.short_values)
         };
-        self.0.built.get().unwrap_or_else(|| off_the_worker(|| self.0.built.get_or_init(build)))
+        self.built.get().unwrap_or_else(|| off_the_worker(|| self.built.get_or_init(build)))
     }
 }
 
