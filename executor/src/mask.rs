@@ -229,7 +229,7 @@ impl Secrets {
     /// Masks secret values in `text` and cuts it to at most `most` bytes.
     pub(crate) fn mask_within(&self, text: &str, most: usize) -> String {
         let window =
-            &text[..char_boundary_before(text, most.saturating_mul(2).saturating_add(2 * MARGIN))];
+            &text[..text.floor_char_boundary(most.saturating_mul(2).saturating_add(2 * MARGIN))];
         let masked = self.mask(window);
         if window.len() == text.len() {
             return switchyard_service::status::capped(&masked, most);
@@ -237,7 +237,7 @@ impl Secrets {
 
         // The text continues, so a secret value may begin at the end of the window.
         let kept =
-            &masked[..char_boundary_before(&masked, masked.len().saturating_sub(MARGIN).min(most))];
+            &masked[..masked.floor_char_boundary(masked.len().saturating_sub(MARGIN).min(most))];
         format!("{kept}…")
     }
 
@@ -339,11 +339,6 @@ impl SecretSpan {
     }
 }
 
-/// Returns the last character boundary at or before `at`.
-fn char_boundary_before(text: &str, at: usize) -> usize {
-    (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or_default()
-}
-
 /// Returns the ranges to mask, in order. Spans that overlap share a range. Text that only begins
 /// like a secret value is masked to the end of its word, since it may be an earlier token of the
 /// same issuer.
@@ -352,7 +347,7 @@ fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut places = places.into_iter().peekable();
     while let Some(mut place) = places.next() {
-        place.start = char_boundary_before(text, place.start);
+        place.start = text.floor_char_boundary(place.start);
         loop {
             while places.next_if(|next| place.absorb(*next)).is_some() {}
             let end = text.ceil_char_boundary(place.end);

@@ -218,7 +218,7 @@ proptest! {
     fn any_text_comes_through_where_nothing_is_secret(text in "\\PC{0,200}", value in value()) {
         prop_assert_eq!(Secrets::default().mask(&text), text.clone());
         // Only the value is masked, whatever the text contains.
-        if !text.contains(&value[..char_boundary_before(&value, 8)]) {
+        if !text.contains(&value[..value.floor_char_boundary(8)]) {
             prop_assert_eq!(Secrets::of_value(&secret(&value)).mask(&text), text);
         }
     }
