@@ -313,7 +313,8 @@ fn places<'a>(
     places
 }
 
-fn mask_in_each_line(secret: &str) -> String {
+/// Replaces each line of a secret value that is not empty with the mask.
+pub(crate) fn mask_in_each_line(secret: &str) -> String {
     let lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -6,7 +6,7 @@ use switchyard_service::status::capped;
 
 use super::lines::Lines;
 use crate::{
-    mask::{MASK, Secrets},
+    mask::{MASK, Secrets, mask_in_each_line},
     policy::proof::APPLIED,
 };
 
@@ -112,11 +112,9 @@ impl Masking<'_> {
                 self.secrets.mask_encrypted(text)
             }
             // Values this short are masked only in quotes.
-            1..4 if self.secrets.mask(&Value::from(text).to_string()).contains(MASK) => text
-                .split('\n')
-                .map(|line| if line.is_empty() { "" } else { MASK })
-                .collect::<Vec<_>>()
-                .join("\n"),
+            1..4 if self.secrets.mask(&Value::from(text).to_string()).contains(MASK) => {
+                mask_in_each_line(text)
+            }
             _ => self.secrets.mask_by_line(text),
         }
     }
