@@ -154,12 +154,11 @@ impl SecretValues {
     /// Adds the credentials in a URL: the user information, and the values of the query, which may
     /// be a signature.
     pub(super) fn url(&mut self, url: &str) {
-        for part in userinfo(url)
-            .into_iter()
-            .flat_map(|userinfo| [Some(userinfo), password(userinfo)])
-            .flatten()
-        {
-            self.value(part);
+        if let Some(userinfo) = userinfo(url) {
+            self.value(userinfo);
+            if let Some(password) = password(userinfo) {
+                self.value(password);
+            }
         }
         self.query(url);
     }
