@@ -313,31 +313,26 @@ impl DeletionJudge<'_> {
     /// If a decision keeps an object, records what the object needs. An object that was not the
     /// instance's needs none of the instance's objects.
     pub(crate) fn record(&self, object: Live<'_>, decision: &DeletionDecision) {
-        match decision {
-            DeletionDecision::Keep(kept) if kept.is_for_data() => self.stays_for_data(object),
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::InUse, .. }) => {
-                self.stays(object, Stay::InUse, "which is in use")
-            }
+        let kept = match decision {
+            DeletionDecision::Keep(kept) => kept,
             DeletionDecision::Leave(Exit::PassTo(_), _) => {
-                self.stays(object, Stay::Passed, "which another deployment uses")
+                return self.stays(object, Stay::Passed, "which another deployment uses");
             }
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::KeepAnnotation, .. }) => {
+            DeletionDecision::Leave(..) | DeletionDecision::Delete => return,
+        };
+
+        match kept.reason {
+            _ if kept.is_for_data() => self.stays_for_data(object),
+            KeepReason::InUse => self.stays(object, Stay::InUse, "which is in use"),
+            KeepReason::KeepAnnotation => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
             }
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Spared, .. }) => {
-                self.stays(object, Stay::Kept, "which is spared")
-            }
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::HelmRelease, .. }) => {
+            KeepReason::Spared => self.stays(object, Stay::Kept, "which is spared"),
+            KeepReason::HelmRelease => {
                 self.stays(object, Stay::Kept, "which a Helm release has too")
             }
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Paused, .. }) => {
-                self.paused(object)
-            }
-            DeletionDecision::Keep(KeepDecision {
-                reason: KeepReason::StillNeeded,
-                failure: None,
-                ..
-            }) if !self.is_withheld() => {
+            KeepReason::Paused => self.paused(object),
+            KeepReason::StillNeeded if kept.failure.is_none() && !self.is_withheld() => {
                 self.stays(object, Stay::Kept, "which is kept");
             }
             _ => {}
