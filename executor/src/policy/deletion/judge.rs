@@ -400,7 +400,8 @@ impl DeletionJudge<'_> {
             None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
 
-        self.record_need(
+        self.state.record_need(
+            self.at,
             keys,
             DependentObject { by: message!("{}, {}", object.label(), why), stay },
         );
@@ -415,12 +416,11 @@ impl DeletionJudge<'_> {
 
         let why = if object.holds_data() { "which holds data" } else { "which a volume needs" };
         let by = format!("{}, {why}", object.label());
-        self.record_need(keys.collect(), DependentObject { by: by.into(), stay: Stay::Data });
-    }
-
-    fn record_need(&self, keys: Vec<DeletionKey>, need: DependentObject) {
-        self.state.note_needed(self.at, &keys, &need);
-        self.state.lock()[self.at].need(keys, &need);
+        self.state.record_need(
+            self.at,
+            keys.collect(),
+            DependentObject { by: by.into(), stay: Stay::Data },
+        );
     }
 
     /// Returns what an object used when it was listed, or else what its manifest uses.

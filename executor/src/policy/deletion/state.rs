@@ -237,18 +237,18 @@ impl DeletionState {
         let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
-        let need = DependentObject { by: by.into(), stay: Stay::Failed };
-
-        self.note_needed(at, &keys, &need);
-        self.lock()[at].need(keys, &need);
+        self.record_need(at, keys, DependentObject { by: by.into(), stay: Stay::Failed });
     }
 
     /// Records that an object still needs its operator, so that whatever may be that operator
     /// stays. `by` names the object, and says what to do.
     pub(crate) fn needs_operator(&self, at: ClusterIx, by: String) {
-        let need = DependentObject { by: by.into(), stay: Stay::Failed };
-        let keys = [DeletionKey::Operators, DeletionKey::OwnRights];
+        let keys = vec![DeletionKey::Operators, DeletionKey::OwnRights];
+        self.record_need(at, keys, DependentObject { by: by.into(), stay: Stay::Failed });
+    }
 
+    /// Records that an object needs these `keys`, also for the run's next owner.
+    pub(super) fn record_need(&self, at: ClusterIx, keys: Vec<DeletionKey>, need: DependentObject) {
         self.note_needed(at, &keys, &need);
         self.lock()[at].need(keys, &need);
     }
