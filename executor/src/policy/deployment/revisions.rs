@@ -112,7 +112,11 @@ impl Deployment {
     }
 
     pub(crate) fn applied(&self) -> Option<&Revision> {
-        self.revisions.iter().find(|revision| revision.number == self.revision)
+        self.numbered(self.revision)
+    }
+
+    fn numbered(&self, number: u32) -> Option<&Revision> {
+        self.revisions.iter().find(|revision| revision.number == number)
     }
 
     /// Returns the record without the revisions and sources whose Secrets are gone, as after the
@@ -154,9 +158,7 @@ impl Deployment {
     /// rollback that has failed, it is that rollback's target again, because the newest good
     /// revision is then what the user wants to leave.
     pub(crate) fn last_good(&self) -> Option<&Revision> {
-        if let Some(target) =
-            self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target)
-        {
+        if let Some(target) = self.rollback_target.and_then(|number| self.numbered(number)) {
             return Some(target);
         }
 
@@ -195,20 +197,18 @@ pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
 
 /// Returns the number of the newest good revision that deploys the same as revision `number`, or
 /// else `number` itself.
-pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32) -> Option<u32> {
-    let copy = revisions.iter().find(|revision| revision.number == number)?;
-    Some(
-        revisions
-            .iter()
-            .rfind(|revision| revision.is_good() && revision.digest == copy.digest)
-            .unwrap_or(copy)
-            .number,
-    )
+pub(super) fn original_of(record: &Deployment, number: u32) -> Option<u32> {
+    let copy = record.numbered(number)?;
+    let original = record
+        .revisions
+        .iter()
+        .rfind(|revision| revision.is_good() && revision.digest == copy.digest);
+    Some(original.unwrap_or(copy).number)
 }
 
 /// Marks the current revision as rolled back, unless the attempted one has the same content.
 pub(super) fn reject_current(record: &mut Deployment) {
-    let attempted = record.revisions.iter().find(|revision| revision.number == record.attempted);
+    let attempted = record.numbered(record.attempted);
     let Some(digest) = attempted.map(|revision| revision.digest.clone()) else { return };
 
     for revision in &mut record.revisions {
