@@ -57,6 +57,20 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    fn refused(reason: Reason, message: impl Into<UserMessage>) -> Self {
+        Self::Refused(Failure::new(reason, message))
+    }
+
+    /// Returns the verdict that retries after the usual pause, if no response was lost.
+    fn again(failure: Failure, retry_policy: RetryPolicy) -> Self {
+        Self::Again { failure, after: None, retry_policy, lost: false }
+    }
+
+    /// Like [`Self::again`], without a pause.
+    fn again_at_once(failure: Failure, retry_policy: RetryPolicy) -> Self {
+        Self::Again { failure, after: Some(Duration::ZERO), retry_policy, lost: false }
+    }
+
     /// Returns the reason why success was not proven.
     pub(crate) fn failure(&self) -> &Failure {
         match self {
@@ -175,16 +189,16 @@ pub(crate) fn indeterminate(refused: Failure) -> Verdict {
 
 /// Returns the verdict on an object whose name does not form a URL path.
 pub(crate) fn no_path(error: &http::Error) -> Verdict {
-    Verdict::Refused(Failure::new(
+    Verdict::refused(
         Reason::ManifestInvalid,
         format!("cannot build a URL path for the object: {error}"),
-    ))
+    )
 }
 
 /// Returns the verdict on a successful response with something other than the object.
 pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict {
     let text = format!("unexpected answer for {}: {what}", name(subject));
-    Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
+    Verdict::refused(Reason::UnexpectedAnswer, text)
 }
 
 /// Returns the verdict on a CRD or namespace whose contents cannot be checked. It is not deleted,
@@ -195,7 +209,7 @@ pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
         name(subject),
         capped(why)
     );
-    Verdict::Refused(Failure::new(Reason::ApiUnavailable, text))
+    Verdict::refused(Reason::ApiUnavailable, text)
 }
 
 /// Returns the verdict on an object whose dependents cannot be checked. It is not deleted, since
@@ -204,7 +218,7 @@ pub(crate) fn owned_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
     let text =
         format!("{} was not deleted: cannot check what it owns: {}", name(subject), capped(why));
     let failure = Failure::new(Reason::ApiUnavailable, text);
-    Verdict::Again { failure, after: None, retry_policy: UNREACHABLE, lost: false }
+    Verdict::again(failure, UNREACHABLE)
 }
 
 /// Returns the name of an object for messages.
@@ -219,12 +233,7 @@ pub(crate) fn name(subject: &Subject<'_>) -> String {
 
 /// Returns the verdict on a conflict over an object that no longer exists.
 pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
-    Verdict::Again {
-        failure: conflict,
-        after: Some(Duration::ZERO),
-        retry_policy: UNKNOWN_DURATION,
-        lost: false,
-    }
+    Verdict::again_at_once(conflict, UNKNOWN_DURATION)
 }
 
 /// Returns the verdict on a Service once the `pruned` Services that held its node port or address
@@ -238,7 +247,7 @@ pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) 
     );
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
     let retry_policy = RetryPolicy { budget: timeout, ..UNKNOWN_DURATION };
-    Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy, lost: false }
+    Verdict::again_at_once(failure, retry_policy)
 }
 
 /// Returns the verdict on a Service that was refused as invalid. If its node port or address is
@@ -251,12 +260,7 @@ pub(crate) fn invalid_service(refused: Failure, timeout: Duration) -> Verdict {
     if !refused.message.contains("is already allocated") {
         return Verdict::Refused(refused);
     }
-    Verdict::Again {
-        failure: refused,
-        after: None,
-        retry_policy: RetryPolicy { budget: timeout, tries: 8 },
-        lost: false,
-    }
+    Verdict::again(refused, RetryPolicy { budget: timeout, tries: 8 })
 }
 
 /// Returns the verdict on a conditional write to an object that somebody else has written since it
@@ -265,7 +269,7 @@ pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
     let text =
         format!("{} keeps changing between the read and the write; run again", name(subject));
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
-    Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy: CONTROLLER, lost: false }
+    Verdict::again_at_once(failure, CONTROLLER)
 }
 
 /// Returns the verdict on an object of another design, which `design` names in words. `differs` has
@@ -305,13 +309,13 @@ pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
         name(subject),
         ADOPT
     );
-    Verdict::Refused(Failure::new(Reason::NotOurs, text))
+    Verdict::refused(Reason::NotOurs, text)
 }
 
 /// Returns the refusal of an object that did not exist in the approved preview.
 pub(crate) fn created_meanwhile(subject: &Subject<'_>) -> Verdict {
     let text = format!("{} was created in the meantime", name(subject));
-    Verdict::Refused(Failure::new(Reason::Stale, text))
+    Verdict::refused(Reason::Stale, text)
 }
 
 /// Returns the verdict on an object that was applied while it is being deleted. Such an apply is no
@@ -325,7 +329,7 @@ pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
              deploy again"
         ),
     );
-    Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
+    Verdict::again(failure, OVERLOAD)
 }
 
 /// Reports whether a refusal is about the credentials, and not about the object as that of a quota
@@ -344,12 +348,12 @@ pub(crate) fn has_unknown_field(failure: &Failure) -> bool {
 /// Returns the verdict on an invalid custom resource whose CRD the run has updated. The API server
 /// may have validated it against the former schema.
 pub(crate) fn invalid_after_crd_update(failure: Failure) -> Verdict {
-    Verdict::Again { failure, after: None, retry_policy: CACHED_CRD, lost: false }
+    Verdict::again(failure, CACHED_CRD)
 }
 
 /// Returns the verdict on an object whose namespace does not exist.
 pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
-    Verdict::Refused(Failure::new(Reason::NamespaceNotFound, no_namespace(subject)))
+    Verdict::refused(Reason::NamespaceNotFound, no_namespace(subject))
 }
 
 fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> UserMessage {
@@ -362,12 +366,7 @@ fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> UserMessage
 
 /// Returns the verdict on an object whose missing namespace has been created in the meantime.
 pub(crate) fn namespace_created(missing: Failure) -> Verdict {
-    Verdict::Again {
-        failure: missing,
-        after: Some(Duration::ZERO),
-        retry_policy: UNKNOWN_DURATION,
-        lost: false,
-    }
+    Verdict::again_at_once(missing, UNKNOWN_DURATION)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
     let reason = match error {
         Error::Busy { .. } => {
             let failure = Failure::new(Reason::Throttled, error.to_string());
-            return Verdict::Again { failure, after: None, retry_policy: BUSY, lost: false };
+            return Verdict::again(failure, BUSY);
         }
         Error::Unreachable { .. } => Reason::AdapterUnreachable,
         Error::TooLarge { .. } => Reason::TooLarge,
@@ -27,7 +27,7 @@ pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
         | Error::Lost { .. }
         | Error::Late { .. } => Reason::AdapterFailed,
     };
-    Verdict::Refused(Failure::new(reason, error.to_string()))
+    Verdict::refused(reason, error.to_string())
 }
 
 /// Returns the verdict on a call that was made, if the state of the clusters does not show its
@@ -36,7 +36,7 @@ pub(crate) fn adapter_did_not_finish(error: &Error, text: String) -> Verdict {
     match error {
         Error::Lost { .. } => Verdict::Unknown(Failure::new(Reason::AnswerLost, text)),
         Error::Late { .. } => Verdict::Unknown(Failure::new(Reason::AdapterTimeout, text)),
-        _ => Verdict::Refused(Failure::new(Reason::AdapterFailed, text)),
+        _ => Verdict::refused(Reason::AdapterFailed, text),
     }
 }
 

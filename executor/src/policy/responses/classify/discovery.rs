@@ -38,7 +38,7 @@ pub(crate) fn kind_unknown(
     if elsewhere.is_some() || removal.is_some() {
         return Verdict::Refused(failure);
     }
-    Verdict::Again { failure, after: None, retry_policy: kind_retry_policy(subject), lost: false }
+    Verdict::again(failure, kind_retry_policy(subject))
 }
 
 /// Returns the verdict on an object whose apiVersion is invalid.
@@ -48,7 +48,7 @@ pub(crate) fn no_version(subject: &Subject<'_>) -> Verdict {
         "{kind} cannot be sent: {api_version:?} is not a valid apiVersion, such as `v1` or \
          `apps/v1`"
     );
-    Verdict::Refused(Failure::new(Reason::ManifestInvalid, text))
+    Verdict::refused(Reason::ManifestInvalid, text)
 }
 
 /// Returns the verdict on a group that cannot be discovered.
@@ -58,7 +58,7 @@ pub(crate) fn discovery_failed(subject: &Subject<'_>, why: &str) -> Verdict {
         Reason::ApiUnavailable,
         format!("cannot discover the kinds of {api_version} on cluster {cluster}: {}", capped(why)),
     );
-    Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
+    Verdict::again(failure, OVERLOAD)
 }
 
 /// Returns how long to wait for a kind that is not served.

@@ -102,12 +102,12 @@ pub(crate) fn classify_no_response(
 
     let (reason, message, retry_policy, lost) = match what {
         NoResponse::Fenced => {
-            return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster)));
+            return Verdict::refused(Reason::Cancelled, lock_lost(cluster));
         }
         NoResponse::NotSent(obstacle, why) => {
             let text = format!("cluster {cluster} cannot be reached: {why}; nothing was sent");
             if obstacle.is_final() {
-                return Verdict::Refused(Failure::new(Reason::Unreachable, text));
+                return Verdict::refused(Reason::Unreachable, text);
             }
             (Reason::Unreachable, text, UNREACHABLE, false)
         }
@@ -144,7 +144,7 @@ pub(crate) fn unread(subject: &Subject<'_>, why: &NoResponse) -> Verdict {
         NoResponse::Lost(..) | NoResponse::Silent(_) => (Reason::Timeout, UNKNOWN_DURATION),
     };
     let text = format!("cannot read {}: {why}", name(subject));
-    Verdict::Again { failure: Failure::new(reason, text), after: None, retry_policy, lost: false }
+    Verdict::again(Failure::new(reason, text), retry_policy)
 }
 
 #[cfg(test)]
