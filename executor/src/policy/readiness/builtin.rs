@@ -59,7 +59,7 @@ pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
         "numberAvailable",
         "succeeded",
     ];
-    FIELDS.map(|field| count(workload, "status", field, 0))
+    FIELDS.map(|field| count(workload, field))
 }
 
 /// Why a workload that is ready has no pod of its present version.
@@ -78,10 +78,10 @@ pub(crate) fn idleness(object: &Value) -> Option<Idle> {
     }
 
     let is_not_updated = match (text(&object["apiVersion"]), text(&object["kind"])) {
-        ("apps/v1", "StatefulSet") => count(object, "status", "updatedReplicas", 0) == 0,
+        ("apps/v1", "StatefulSet") => count(object, "updatedReplicas") == 0,
         ("apps/v1", "DaemonSet") => {
-            count(object, "status", "updatedNumberScheduled", 0) == 0
-                && count(object, "status", "desiredNumberScheduled", 0) != 0
+            count(object, "updatedNumberScheduled") == 0
+                && count(object, "desiredNumberScheduled") != 0
         }
         _ => false,
     };
@@ -98,10 +98,10 @@ fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<Readiness
 }
 
 fn deployment(object: &Value) -> ReadinessState {
-    let wanted = count(object, "spec", "replicas", 1);
-    let updated = count(object, "status", "updatedReplicas", 0);
-    let all = count(object, "status", "replicas", 0);
-    let available = count(object, "status", "availableReplicas", 0);
+    let wanted = wanted_replicas(object);
+    let updated = count(object, "updatedReplicas");
+    let all = count(object, "replicas");
+    let available = count(object, "availableReplicas");
 
     let waits = if updated < wanted {
         format!("{updated} of {wanted} replicas are updated")
@@ -127,8 +127,8 @@ fn deployment(object: &Value) -> ReadinessState {
 
 /// Returns the reason to wait while a workload is being scaled down.
 fn surplus(object: &Value) -> Option<String> {
-    let all = count(object, "status", "replicas", 0);
-    let wanted = count(object, "spec", "replicas", 1);
+    let all = count(object, "replicas");
+    let wanted = wanted_replicas(object);
     (all > wanted).then(|| format!("it is being scaled down from {all} to {wanted} replicas"))
 }
 
@@ -141,14 +141,14 @@ fn with_replica_failure(object: &Value, text: String) -> String {
 }
 
 fn stateful_set(object: &Value) -> ReadinessState {
-    let wanted = count(object, "spec", "replicas", 1);
-    let ready = count(object, "status", "readyReplicas", 0);
+    let wanted = wanted_replicas(object);
+    let ready = count(object, "readyReplicas");
     if ready < wanted {
         return ReadinessState::Progressing(format!("{ready} of {wanted} replicas are ready"));
     }
 
     // A pod is available once it has been ready for `minReadySeconds`.
-    let available = count(object, "status", "availableReplicas", 0);
+    let available = count(object, "availableReplicas");
     if available < wanted {
         return ReadinessState::Progressing(format!(
             "{available} of {wanted} replicas are available"
@@ -166,7 +166,7 @@ fn stateful_set(object: &Value) -> ReadinessState {
     }
 
     let kept = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
-    let updated = count(object, "status", "updatedReplicas", 0);
+    let updated = count(object, "updatedReplicas");
     let due = (wanted - kept).max(0);
     // The pods are counted, because after a rollback the current revision is already the wanted
     // revision, while pods may still be on another.
@@ -177,9 +177,9 @@ fn stateful_set(object: &Value) -> ReadinessState {
 }
 
 fn daemon_set(object: &Value) -> ReadinessState {
-    let wanted = count(object, "status", "desiredNumberScheduled", 0);
-    let updated = count(object, "status", "updatedNumberScheduled", 0);
-    let available = count(object, "status", "numberAvailable", 0);
+    let wanted = count(object, "desiredNumberScheduled");
+    let updated = count(object, "updatedNumberScheduled");
+    let available = count(object, "numberAvailable");
     if object["spec"]["updateStrategy"]["type"] != "OnDelete" && updated < wanted {
         ReadinessState::Progressing(format!("its pods are updated on {updated} of {wanted} nodes"))
     } else if available < wanted {
@@ -192,8 +192,8 @@ fn daemon_set(object: &Value) -> ReadinessState {
 }
 
 fn replicas(object: &Value) -> ReadinessState {
-    let wanted = count(object, "spec", "replicas", 1);
-    let available = count(object, "status", "availableReplicas", 0);
+    let wanted = wanted_replicas(object);
+    let available = count(object, "availableReplicas");
     if available < wanted {
         ReadinessState::Progressing(with_replica_failure(
             object,
@@ -217,9 +217,9 @@ fn job(object: &Value) -> ReadinessState {
         return ReadinessState::Stalled(describe(why));
     }
 
-    let wanted = count(object, "spec", "completions", 1);
-    let done = count(object, "status", "succeeded", 0);
-    let failed = count(object, "status", "failed", 0);
+    let wanted = object["spec"]["completions"].as_i64().unwrap_or(1);
+    let done = count(object, "succeeded");
+    let failed = count(object, "failed");
     ReadinessState::Progressing(format!(
         "{done} of {wanted} pods have succeeded, {failed} have failed"
     ))
@@ -227,7 +227,7 @@ fn job(object: &Value) -> ReadinessState {
 
 fn pod(object: &Value) -> ReadinessState {
     let status = &object["status"];
-    match status["phase"].as_str().unwrap_or_default() {
+    match text(&status["phase"]) {
         "Succeeded" => ReadinessState::Ready,
         "Failed" => ReadinessState::Stalled(match status["message"].as_str() {
             Some(message) => format!("the pod failed: {message}"),
@@ -271,7 +271,7 @@ fn crd(object: &Value) -> ReadinessState {
 }
 
 fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> ReadinessState {
-    let phase = object["status"]["phase"].as_str().unwrap_or_default();
+    let phase = text(&object["status"]["phase"]);
     if ready.contains(&phase) {
         ReadinessState::Ready
     } else if lost.contains(&phase) {
@@ -293,8 +293,13 @@ fn once_observed(object: &Value, judge: fn(&Value) -> ReadinessState) -> Readine
     }
 }
 
-fn count(object: &Value, part: &str, field: &str, default: i64) -> i64 {
-    object[part][field].as_i64().unwrap_or(default)
+/// Returns a count in the status, which omits the counts that are zero.
+fn count(object: &Value, field: &str) -> i64 {
+    object["status"][field].as_i64().unwrap_or(0)
+}
+
+fn wanted_replicas(object: &Value) -> i64 {
+    object["spec"]["replicas"].as_i64().unwrap_or(1)
 }
 
 #[cfg(test)]
