@@ -154,10 +154,13 @@ impl Stamp {
         let tracking = tracking
             .map(|tracking| format!("\"{TRACKING}\":{}", Value::from(tracking)))
             .unwrap_or_default();
-        let entries =
-            [&applied, &self.depends_on, &tracking].into_iter().filter(|entry| !entry.is_empty());
-        let parts: Vec<&str> = entries.flat_map(|entry| [",", entry]).skip(1).collect();
-        let manifest = if parts.is_empty() { self.manifest.clone() } else { self.insert(&parts) };
+        let mut entries = vec![applied.as_str(), &self.depends_on, &tracking];
+        entries.retain(|entry| !entry.is_empty());
+        let manifest = if entries.is_empty() {
+            self.manifest.clone()
+        } else {
+            self.insert(&entries.join(","))
+        };
         Stamped { manifest, digest: digest.unwrap_or_default() }
     }
 
@@ -169,16 +172,10 @@ impl Stamp {
     }
 
     /// Inserts annotations into the manifest.
-    fn insert(&self, annotations: &[&str]) -> Bytes {
+    fn insert(&self, annotations: &str) -> Bytes {
         let (head, tail) = self.manifest.split_at(self.at);
         let (before, after) = self.around;
-        let mut whole = Vec::with_capacity(self.manifest.len() + 256);
-        whole.extend_from_slice(head);
-        for text in std::iter::once(&before).chain(annotations).chain([&after]) {
-            whole.extend_from_slice(text.as_bytes());
-        }
-        whole.extend_from_slice(tail);
-        whole.into()
+        [head, before.as_bytes(), annotations.as_bytes(), after.as_bytes(), tail].concat().into()
     }
 }
 
