@@ -20,7 +20,9 @@ use super::filled;
 use crate::policy::{
     managed_fields::{
         BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
-        as_stored, entries, member, path, set,
+        as_stored, entries,
+        member::{self, Item},
+        path, set,
     },
     ownership::{is_of_a_design, meshery},
 };
@@ -170,17 +172,13 @@ struct ForeignFieldWalk<'a> {
 impl ForeignFieldWalk<'_> {
     /// Reports whether the field at the present path is one of those that identify a list item.
     fn is_key_of_item(&self, field: &str) -> bool {
-        let item = self.path.iter().rev().nth(1).and_then(|member| member.strip_prefix("k:"));
-        item.and_then(|keys| serde_json::from_str::<Value>(keys).ok())
-            .is_some_and(|keys| keys.get(field).is_some())
+        let item = self.path.iter().rev().nth(1).and_then(|member| Item::read(member));
+        matches!(item, Some(Item::Key(key)) if key.contains_key(field))
     }
 
     fn below(&mut self, theirs: &Fields, ours: Option<&Fields>, parent: &Value) {
-        for (member, theirs) in member::all(theirs) {
-            let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member))
-            else {
-                continue;
-            };
+        for (member, theirs) in member::with_fields(theirs) {
+            let Some(value) = path::child(parent, member) else { continue };
             let ours = ours.and_then(|ours| ours.get(member)?.as_object());
             self.path.push(member.clone());
             match (member::key(member), ours) {

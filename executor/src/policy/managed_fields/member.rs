@@ -79,6 +79,11 @@ pub(crate) fn all(fields: &Fields) -> impl Iterator<Item = (&String, &Value)> {
     fields.iter().filter(|(member, _)| *member != ITSELF)
 }
 
+/// Like [`all`], with the fields below each member. Members in an unknown format are skipped.
+pub(crate) fn with_fields(fields: &Fields) -> impl Iterator<Item = (&String, &Fields)> {
+    all(fields).filter_map(|(member, below)| Some((member, below.as_object()?)))
+}
+
 /// Reports whether the value is owned as a whole, and not by its fields or items.
 pub(crate) fn is_leaf(fields: &Fields) -> bool {
     all(fields).next().is_none()

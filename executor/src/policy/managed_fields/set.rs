@@ -51,8 +51,7 @@ pub(crate) fn release_map(fields: &mut Fields, keys: &[&str]) {
 /// Returns the leaves of `ours` that none of the others have.
 pub(crate) fn sole(ours: &Fields, others: &[&Fields]) -> Fields {
     let mut sole = Fields::new();
-    for (member, below) in member::all(ours) {
-        let Some(below) = below.as_object() else { continue };
+    for (member, below) in member::with_fields(ours) {
         let others = self::below(others, member);
         let rest = self::sole(below, &others);
         if !rest.is_empty() || (below.is_empty() && others.is_empty()) {

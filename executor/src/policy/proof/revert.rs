@@ -138,8 +138,7 @@ fn brought_back(fields: &Fields, before: &Value, written: Option<&Value>, now: &
         return returned;
     }
 
-    for (name, below) in member::all(fields) {
-        let Some(below) = below.as_object() else { continue };
+    for (name, below) in member::with_fields(fields) {
         let Some(before) = path::child(before, name) else { continue };
         let Some(now) = path::child(now, name) else { continue };
         let written = written.and_then(|written| path::child(written, name));

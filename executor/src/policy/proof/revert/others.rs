@@ -52,7 +52,7 @@ impl Sides<'_> {
         path: &mut Vec<String>,
         changed: &mut Vec<Vec<String>>,
     ) {
-        for (member, below) in members(ours) {
+        for (member, below) in member::with_fields(ours) {
             path.push(member.clone());
             let planned = planned.and_then(|planned| declared(planned, member));
             match (path::value(self.before, path), path::value(self.found, path)) {
@@ -94,10 +94,6 @@ fn is_scale(path: &[String]) -> bool {
     path.iter().map(|name| member::key(name)).eq([Some("spec"), Some("replicas")])
 }
 
-fn members(fields: &Fields) -> impl Iterator<Item = (&String, &Fields)> {
-    member::all(fields).filter_map(|(member, below)| Some((member, below.as_object()?)))
-}
-
 /// Returns the part of a manifest that a member stands for. An item may lack a key that has a
 /// default, as a port lacks its protocol.
 fn declared<'a>(parent: &'a Value, name: &str) -> Option<&'a Value> {
@@ -121,7 +117,7 @@ fn is_declared_as_before(fields: &Fields, planned: Option<&Value>, before: &Valu
             .is_some_and(|(one, other)| one.len() != other.len());
         return holds(planned, before) && (is_empty(planned) || !has_other_keys);
     }
-    members(fields).all(|(member, below)| {
+    member::with_fields(fields).all(|(member, below)| {
         declared(before, member)
             .is_none_or(|before| is_declared_as_before(below, declared(planned, member), before))
     })
