@@ -218,8 +218,13 @@ impl Step {
 
     /// Reports whether the step is in the sync phase, and has a variant in a later wave.
     fn is_after_wave(&self, wave: i32) -> bool {
+        self.is_synced() && *self.waves().end() > wave
+    }
+
+    /// Reports whether the step runs among the ordinary objects, and not as a hook before or after
+    /// them.
+    pub(super) fn is_synced(&self) -> bool {
         self.first().hook().is_none_or(|hook| hook.phase() == hooks::Phase::Sync)
-            && *self.waves().end() > wave
     }
 
     /// Reports whether `later` has to wait until this step's API is served. An operator needs all

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use switchyard_proto::{hooks::Phase, v1::Readiness};
+use switchyard_proto::v1::Readiness;
 
 use super::{Plan, Step, relations::is_custom, target::StepIx};
 
@@ -18,7 +18,7 @@ impl Plan {
         let waves: Vec<_> = self.steps.iter().map(Step::waves).collect();
         let mut last_wave = i32::MIN;
         let mut named = HashSet::<StepIx>::new();
-        for (step, waves) in self.steps.iter().zip(&waves).filter(|(step, _)| is_synced(step)) {
+        for (step, waves) in self.steps.iter().zip(&waves).filter(|(step, _)| step.is_synced()) {
             last_wave = last_wave.max(*waves.end());
             named.extend(&step.depends_on);
         }
@@ -47,9 +47,4 @@ impl Plan {
             _ => self.prerequisites.contains(&step),
         }
     }
-}
-
-/// Reports whether a step runs among the ordinary objects, and not as a hook before or after them.
-fn is_synced(step: &Step) -> bool {
-    step.first().hook().is_none_or(|hook| hook.phase() == Phase::Sync)
 }
