@@ -113,7 +113,6 @@ pub(crate) fn stale_strategy(declared: &Value, live: &Value) -> Option<Value> {
 /// Reports whether the API server would give a field of `parent` this value anyway. Helm 3 and
 /// client-side kubectl own such defaults, and naming them would bury the fields that matter.
 pub(super) fn is_default(parent: &Value, key: &str, value: &Value) -> bool {
-    let is_any = |texts: &[&str]| texts.iter().any(|text| value == text);
     match key {
         "apiVersion" => parent.get("fieldPath").is_some() && value == "v1",
         "backoffLimit" => value == 6,
@@ -153,7 +152,7 @@ pub(super) fn is_default(parent: &Value, key: &str, value: &Value) -> bool {
         "terminationGracePeriodSeconds" => value == 30,
         "terminationMessagePath" => value == "/dev/termination-log",
         "terminationMessagePolicy" => value == "File",
-        "type" => is_any(&["RollingUpdate", "ClusterIP", "Opaque"]),
+        "type" => matches!(value.as_str(), Some("RollingUpdate" | "ClusterIP" | "Opaque")),
         "volumeMode" => value == "Filesystem",
         "whenDeleted" | "whenScaled" => value == "Retain",
         _ => false,
