@@ -166,7 +166,6 @@ impl FinishedUnit {
     }
 }
 
-/// Reports whether a result has a readiness, and it is other than ready.
 /// Resolves the names and positions in a record.
 struct NameResolver<'a> {
     plan: &'a Plan,
