@@ -304,10 +304,8 @@ pub(crate) fn read<'t>(
         problems.push(not_a_design(&root));
         return None;
     };
-    let stated = map
-        .get("schemaVersion")
-        .and_then(Node::as_str)
-        .is_some_and(|v| v.starts_with("designs.meshery.io/"));
+    let stated =
+        map.str_at(&["schemaVersion"]).is_some_and(|v| v.starts_with("designs.meshery.io/"));
     let components = map.get("components");
     let services = map.get("services").filter(|services| !services.is_null());
     let listed = components.is_some_and(|components| components.as_list().is_some());

@@ -48,7 +48,7 @@ fn docker<'a>(files: &Files<'a>) -> Result<Option<Vec<Layer<'a>>>, Error> {
 
 fn oci<'a>(files: &Files<'a>, folder: &str) -> Result<Vec<Layer<'a>>, Error> {
     let blob = |descriptor: &Node<'_>| {
-        let digest = descriptor.get(&["digest"]).and_then(Node::as_str).unwrap_or_default();
+        let digest = descriptor.str_at(&["digest"]).unwrap_or_default();
         format!("blobs/{}", digest.replacen(':', "/", 1))
     };
     let mut path = String::from("index.json");
@@ -59,9 +59,7 @@ fn oci<'a>(files: &Files<'a>, folder: &str) -> Result<Vec<Layer<'a>>, Error> {
             let layers = descriptors.iter().map(|descriptor| {
                 let path = blob(descriptor);
                 let content = file(files, &format!("{folder}{path}"))?;
-                let title = descriptor
-                    .get(&["annotations", "org.opencontainers.image.title"])
-                    .and_then(Node::as_str);
+                let title = descriptor.str_at(&["annotations", "org.opencontainers.image.title"]);
                 Ok(Layer { name: title.map_or(path, str::to_owned), content })
             });
             return layers.collect();

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{ComponentReader, Context, find, scalar};
+use super::fields::{ComponentReader, Context, scalar};
 use super::reference::References;
 use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{Map, Node, Text, Value};
@@ -86,7 +86,7 @@ pub(super) fn component<'t>(
     let name = reader.text(&map, &["displayName"]);
     reader.check_map(&map, &["metadata"]);
     let annotation = reader.flag(&map, &["metadata", "isAnnotation"]);
-    let depends_on = reader.depends_on(find(&map, LAYOUT.depends_on), LAYOUT.depends_on);
+    let depends_on = reader.depends_on(map.find(LAYOUT.depends_on), LAYOUT.depends_on);
     reader.is_lenient = annotation;
     reader.check_map(&map, &["component"]);
     let kind = reader.text(&map, &["component", "kind"]);
@@ -129,10 +129,9 @@ pub(super) fn component<'t>(
 
 /// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found.
 fn forget_registrant(map: &mut Map<'_>, model: &str) {
-    let model = map.get_mut(model).map(|node| &mut node.value);
-    if let Some(Value::Map(model)) = model {
+    if let Some(model) = map.get_mut(model).and_then(Node::as_map_mut) {
         for key in ["registrant", "connection"] {
-            if let Some(Node { value: Value::Map(registrant), .. }) = model.get_mut(key) {
+            if let Some(registrant) = model.get_mut(key).and_then(Node::as_map_mut) {
                 registrant.remove("metadata");
             }
         }

@@ -196,7 +196,7 @@ impl<'t> ComponentReader<'_, 't> {
     /// Reads a string and resolves references. A number or boolean is read as its text, as
     /// Meshery's YAML reader does.
     pub(super) fn text(&mut self, map: &Map<'t>, keys: Keys) -> Field<'t> {
-        self.text_of(find(map, keys), keys)
+        self.text_of(map.find(keys), keys)
     }
 
     fn text_of(&mut self, node: Option<&Node<'t>>, keys: Keys) -> Field<'t> {
@@ -221,7 +221,7 @@ impl<'t> ComponentReader<'_, 't> {
     /// Reads the first of two fields that is not empty.
     pub(super) fn first(&mut self, map: &Map<'t>, [one, other]: [Keys; 2]) -> Field<'t> {
         let given =
-            |keys| find(map, keys).filter(|node| !node.is_null() && node.as_str() != Some(""));
+            |keys| map.find(keys).filter(|node| !node.is_null() && node.as_str() != Some(""));
         if let Some(node) = given(one) {
             return self.text_of(Some(node), one);
         }
@@ -230,7 +230,7 @@ impl<'t> ComponentReader<'_, 't> {
         }
         // Problems refer to the one whose map is there.
         let is_there =
-            |keys: Keys| find(map, &keys[..1]).is_some_and(|node| node.as_map().is_some());
+            |keys: Keys| map.find(&keys[..1]).is_some_and(|node| node.as_map().is_some());
         let keys = if !is_there(one) && is_there(other) { other } else { one };
         Field { location: keys.into(), text: FieldText::Missing }
     }
@@ -258,7 +258,7 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Reads a boolean. Missing and `null` mean false.
     pub(super) fn flag(&mut self, map: &Map<'t>, keys: Keys) -> bool {
-        match find(map, keys).map(|node| (&node.value, node)) {
+        match map.find(keys).map(|node| (&node.value, node)) {
             None | Some((Value::Null, _)) => false,
             Some((Value::Bool(value), _)) => *value,
             Some((_, node)) => {
@@ -278,8 +278,7 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Reports a value that is neither a map nor `null`.
     pub(super) fn check_map(&mut self, map: &Map<'t>, keys: Keys) {
-        let node =
-            find(map, keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
+        let node = map.find(keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
         if let Some(node) = node.filter(|_| !self.is_lenient) {
             self.wrong_type(node, self.position.field(keys), "a map");
         }
@@ -435,12 +434,6 @@ impl<'t> ComponentReader<'_, 't> {
         }
         names
     }
-}
-
-/// Returns the value under nested `keys`.
-pub(super) fn find<'n, 't>(map: &'n Map<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
-    let (first, below) = keys.split_first()?;
-    map.get(first)?.get(below)
 }
 
 /// Returns a scalar as text; `null` is empty. Where a string is expected, `0777` and `True` keep

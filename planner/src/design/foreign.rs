@@ -20,7 +20,7 @@ pub(super) const COMPOSE: &str = "this is a Docker Compose file; convert it to K
 
 /// Reports whether a document has the keys of a Meshery design, or of a response that contains one.
 pub(crate) fn is_design(node: &Node<'_>) -> bool {
-    let stated = node.get(&["schemaVersion"]).and_then(Node::as_str);
+    let stated = node.str_at(&["schemaVersion"]);
     let mut keys = [["components"].as_slice(), &["services"]].into_iter().chain(WRAPPERS);
     keys.any(|keys| node.get(keys).is_some())
         || stated.is_some_and(|version| version.starts_with("designs.meshery.io/"))
@@ -41,15 +41,14 @@ pub(super) fn is_compose(node: &Node<'_>) -> bool {
 }
 
 pub(super) fn is_kustomization(node: &Node<'_>) -> bool {
-    match node.get(&["apiVersion"]).and_then(Node::as_str) {
+    match node.str_at(&["apiVersion"]) {
         Some(version) => version.starts_with("kustomize.config.k8s.io/"),
-        None => node.get(&["kind"]).and_then(Node::as_str) == Some("Kustomization"),
+        None => node.str_at(&["kind"]) == Some("Kustomization"),
     }
 }
 
 fn is_kubeconfig(node: &Node<'_>) -> bool {
-    let text = |key| node.get(&[key]).and_then(Node::as_str);
-    text("kind") == Some("Config") && text("apiVersion") == Some("v1")
+    node.str_at(&["kind"]) == Some("Config") && node.str_at(&["apiVersion"]) == Some("v1")
 }
 
 pub(crate) fn is_project(node: &Node<'_>) -> bool {
@@ -64,7 +63,7 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<UserMessage> 
     let stem = name.split('.').next().unwrap_or(name);
     let has = |key| node.get(&[key]).is_some();
     let is_object = has("apiVersion") && has("kind");
-    let is_chart = matches!(node.get(&["apiVersion"]).and_then(Node::as_str), Some("v1" | "v2"))
+    let is_chart = matches!(node.str_at(&["apiVersion"]), Some("v1" | "v2"))
         && (has("name") && has("version") && !has("kind"));
     if is_kustomization(node) || (!is_object && stem.eq_ignore_ascii_case("kustomization")) {
         Some(

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use super::Component;
-use crate::document::{Node, Value};
+use crate::document::Value;
 
 /// Identity of an object. It does not include the API version, nor the namespace of kinds known to
 /// be cluster-scoped.
@@ -31,9 +31,9 @@ impl Scopes {
                 return None;
             }
             let spec = configuration.get("spec")?;
-            let text = |keys: &[&str]| spec.get(keys).and_then(Node::as_str);
-            (text(&["scope"])? == "Cluster")
-                .then_some((text(&["group"])?.to_owned(), text(&["names", "kind"])?.to_owned()))
+            let group = spec.str_at(&["group"])?;
+            let kind = spec.str_at(&["names", "kind"])?;
+            (spec.str_at(&["scope"])? == "Cluster").then(|| (group.to_owned(), kind.to_owned()))
         };
         let mut kinds: HashMap<String, HashSet<String>> = HashMap::new();
         for (group, kind) in components.filter_map(defined) {
@@ -54,7 +54,7 @@ pub(crate) fn group(api_version: &str) -> &str {
 
 /// Returns the namespace in a component's configuration, if there is one.
 pub(crate) fn namespace<'t>(component: &Component<'t>) -> Option<Cow<'t, str>> {
-    match &component.configuration.get("metadata")?.get(&["namespace"])?.value {
+    match &component.configuration.find(&["metadata", "namespace"])?.value {
         Value::String(namespace) if !namespace.is_empty() => Some(namespace.clone()),
         _ => None,
     }

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{ComponentReader, Context, Field, find, scalar};
+use super::fields::{ComponentReader, Context, Field, scalar};
 use super::reference::References;
 use super::{
     Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group,
@@ -75,7 +75,7 @@ pub(super) fn component<'t>(
         problems.push(Problem::new(ProblemCode::WrongType, path, at, message).of(subject));
         return None;
     };
-    let drawn_id = find(&map, &["traits", "meshmap", "id"]).and_then(Node::as_str);
+    let drawn_id = map.str_at(&["traits", "meshmap", "id"]);
     let drawn_id =
         drawn_id.filter(|id| uuid::Uuid::try_parse(id).is_ok() && !is_no_id(id)).map(str::to_owned);
     let given_id = drawn_id.map_or_else(|| context.plain(map.get("id")), Cow::Owned);

@@ -203,7 +203,7 @@ impl<'t> ManifestReader<'_, 't> {
         for mut item in items {
             // API servers omit both in the items of a typed list.
             if let (Value::Map(object), false) = (&mut item.value, item_kind.is_empty()) {
-                let version = map.get("apiVersion").and_then(Node::as_str).unwrap_or_default();
+                let version = map.str_at(&["apiVersion"]).unwrap_or_default();
                 for (key, text) in [("kind", item_kind.as_str()), ("apiVersion", version)] {
                     if object
                         .get(key)
@@ -238,7 +238,7 @@ impl<'t> ManifestReader<'_, 't> {
                 return None;
             }
         }
-        let name = map.get("metadata").and_then(|metadata| metadata.get(&["name"]));
+        let name = map.find(&["metadata", "name"]);
         let name = match name.filter(|name| !name.is_null() && name.as_str().is_none()) {
             // Its type is reported with the other fields of `metadata`.
             Some(node) => {
@@ -288,7 +288,7 @@ impl<'t> ManifestReader<'_, 't> {
         ids: &HashMap<Cow<'t, str>, bool>,
     ) -> Result<Vec<Dependency<'t>>, Spent> {
         let mut found = Vec::new();
-        let Some(node) = super::fields::find(&object.configuration, LAYOUT.depends_on) else {
+        let Some(node) = object.configuration.find(LAYOUT.depends_on) else {
             return Ok(found);
         };
         let problem = |code, message: String| {
@@ -357,15 +357,15 @@ impl<'t> ManifestReader<'_, 't> {
 fn item_kind(map: &Map<'_>) -> Option<String> {
     let kind = map.get("kind")?.as_str()?;
     let item = kind.strip_suffix("List")?;
-    let group = identity::group(map.get("apiVersion").and_then(Node::as_str).unwrap_or_default());
-    let is_named = map.get("metadata").and_then(|metadata| metadata.get(&["name"])).is_some();
+    let group = identity::group(map.str_at(&["apiVersion"]).unwrap_or_default());
+    let is_named = map.find(&["metadata", "name"]).is_some();
     (map.get("items").is_some() && (!is_named || kinds::is_list(group, kind)))
         .then(|| item.to_owned())
 }
 
 /// Returns an annotation of an object, if it is a string.
 pub(crate) fn annotation<'c>(object: &'c Component<'_>, key: &str) -> Option<&'c str> {
-    super::fields::find(&object.configuration, &["metadata", "annotations", key])?.as_str()
+    object.configuration.str_at(&["metadata", "annotations", key])
 }
 
 /// Returns whether an object is a hook. The components of a Meshery design never are, as in
@@ -382,9 +382,7 @@ fn add_metadata(object: &mut Component<'_>, map: &'static str, key: &'static str
     };
     let lacks_key = |entries: &Node<'_>| {
         entries.is_null()
-            || entries
-                .as_map()
-                .is_some_and(|entries| entries.get(key).and_then(Node::as_str).is_none())
+            || entries.as_map().is_some_and(|entries| entries.str_at(&[key]).is_none())
     };
     if metadata.get(map).is_none_or(lacks_key) {
         object
@@ -402,8 +400,7 @@ fn name_if_generated(object: &mut Component<'_>) {
         return;
     }
     let metadata = object.configuration.map_mut("metadata");
-    let Some(prefix) =
-        metadata.get("generateName").and_then(Node::as_str).filter(|prefix| !prefix.is_empty())
+    let Some(prefix) = metadata.str_at(&["generateName"]).filter(|prefix| !prefix.is_empty())
     else {
         return;
     };

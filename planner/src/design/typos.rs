@@ -7,7 +7,6 @@
 use switchyard_proto::hooks::{ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
 
 use super::Keys;
-use super::fields::find;
 use super::manifests::DEPENDS_ON;
 use crate::document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space};
 use crate::problem::quoted;
@@ -258,7 +257,7 @@ pub(super) fn of_component(
     for rules in all {
         let map = match rules.within {
             [] => Some(component),
-            keys => find(component, keys).and_then(Node::as_map),
+            keys => component.find(keys).and_then(Node::as_map),
         };
         let entries = map.into_iter().flat_map(Map::iter);
         let found = entries.filter_map(|entry| {
@@ -319,7 +318,7 @@ impl Rules {
             }
         };
         let (right, parent) = place.split_last()?;
-        let there = find(component, &place);
+        let there = component.find(&place);
         let is_single =
             matches!(*right, "id" | "name" | "displayName" | "kind" | "type" | "model" | "version");
         if there.is_some_and(|there| there.same_as(node)) || (is_single && !is_empty(there)) {

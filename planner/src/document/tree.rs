@@ -101,6 +101,14 @@ impl<'t> Node<'t> {
         }
     }
 
+    /// Returns the map for modification, if it is one.
+    pub(crate) fn as_map_mut(&mut self) -> Option<&mut Map<'t>> {
+        match &mut self.value {
+            Value::Map(map) => Some(map),
+            _ => None,
+        }
+    }
+
     /// Returns the list, if it is one.
     pub fn as_list(&self) -> Option<&[Node<'t>]> {
         match &self.value {
@@ -138,6 +146,11 @@ impl<'t> Node<'t> {
     pub fn get(&self, keys: &[&str]) -> Option<&Node<'t>> {
         keys.iter().try_fold(self, |node, key| node.as_map()?.get(key))
     }
+
+    /// Returns the string under nested `keys`.
+    pub(crate) fn str_at(&self, keys: &[&str]) -> Option<&str> {
+        self.get(keys)?.as_str()
+    }
 }
 
 impl Value<'_> {
@@ -163,6 +176,17 @@ impl<'t> Map<'t> {
     /// Returns the value of `key`.
     pub fn get(&self, key: &str) -> Option<&Node<'t>> {
         self.0.iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+    }
+
+    /// Returns the value under nested `keys`.
+    pub(crate) fn find(&self, keys: &[&str]) -> Option<&Node<'t>> {
+        let (first, below) = keys.split_first()?;
+        self.get(first)?.get(below)
+    }
+
+    /// Returns the string under nested `keys`.
+    pub(crate) fn str_at(&self, keys: &[&str]) -> Option<&str> {
+        self.find(keys)?.as_str()
     }
 
     /// Returns the value of `key` for modification.

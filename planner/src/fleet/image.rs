@@ -154,11 +154,8 @@ fn in_item<'t>(item: &mut Node<'t>, keys: &[&str], visit: &mut impl FnMut(&str, 
         return;
     }
 
-    let name = map.get("name").and_then(Node::as_str).unwrap_or_default().to_owned();
-    let image = keys.iter().try_fold(item, |node, key| match &mut node.value {
-        Value::Map(map) => map.get_mut(key),
-        _ => None,
-    });
+    let name = map.str_at(&["name"]).unwrap_or_default().to_owned();
+    let image = keys.iter().try_fold(item, |node, key| node.as_map_mut()?.get_mut(key));
     if let Some(image) = image.filter(|image| image.as_str().is_some()) {
         visit(&name, image);
     }

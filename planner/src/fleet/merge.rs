@@ -78,7 +78,7 @@ fn is_directive(key: &str) -> bool {
 }
 
 fn deletes(patch: &Node<'_>) -> bool {
-    patch.get(&[DIRECTIVE]).and_then(Node::as_str) == Some("delete")
+    patch.str_at(&[DIRECTIVE]) == Some("delete")
 }
 
 fn items_of<'n>(

@@ -60,7 +60,7 @@ impl PatchTarget {
     /// Returns the object that a patch names itself; `None` if it lacks the kind or the name.
     pub(super) fn of_head(patch: &Node<'_>) -> Option<Self> {
         let [api_version, kind, name, namespace] =
-            HEAD.map(|keys| patch.get(keys)?.as_str().map(str::to_owned));
+            HEAD.map(|keys| patch.str_at(keys).map(str::to_owned));
         let group = api_version.map(|api_version| manifest::group(&api_version).to_owned());
         Some(Self { kind: Some(kind?), group, namespace, name: Some(name?), labels: None })
     }
@@ -70,9 +70,7 @@ impl PatchTarget {
     }
 
     pub(super) fn hits(&self, object: &PatchObject<'_, '_>) -> bool {
-        let label = |key: &str| {
-            object.component.configuration.get("metadata")?.get(&["labels", key])?.as_str()
-        };
+        let label = |key: &str| object.component.configuration.str_at(&["metadata", "labels", key]);
         self.is_of_kind(object)
             && self.name.as_ref().is_none_or(|name| name == object.name)
             && self
@@ -133,7 +131,7 @@ impl PatchObject<'_, '_> {
 
 impl Patch {
     pub(super) fn new(target: PatchTarget, mut merge: Map<'static>) -> Result<Self, PatchError> {
-        let drops = merge.get(DIRECTIVE).and_then(Node::as_str) == Some("delete");
+        let drops = merge.str_at(&[DIRECTIVE]) == Some("delete");
         if drops {
             merge.remove(DIRECTIVE);
         }
@@ -181,7 +179,7 @@ impl Patch {
 fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str; 2]) {
     for (of_patch, of_object) in [(one, other), (other, one)] {
         let Some(patched) = patch.get(of_patch).and_then(Node::as_map) else { continue };
-        let Some(Node { value: Value::Map(values), .. }) = object.get_mut(of_object) else {
+        let Some(values) = object.get_mut(of_object).and_then(Node::as_map_mut) else {
             continue;
         };
         let keys: HashSet<_> = patched.iter().map(|entry| &*entry.key).collect();

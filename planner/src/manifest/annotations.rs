@@ -40,8 +40,7 @@ const NOT_IGNORABLE: [&str; 8] = [
 pub(crate) fn wrong(configuration: &Map<'_>) -> Vec<(String, At, String)> {
     const MOST: usize = 20;
 
-    let metadata = configuration.get("metadata");
-    let annotations = metadata.and_then(|metadata| metadata.get(&["annotations"])?.as_map());
+    let annotations = configuration.find(&["metadata", "annotations"]).and_then(Node::as_map);
     let found = annotations.into_iter().flat_map(Map::iter).filter_map(|Entry { key, node }| {
         let why = unknown_key(key).or_else(|| wrong_value(key, node))?;
         Some((key.to_string(), node.at, why))

@@ -96,9 +96,7 @@ pub(crate) fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) 
     if configuration.remove("status").is_some() {
         cleaned.server_fields.push("status".into());
     }
-    if let Some(Value::Map(metadata)) =
-        configuration.get_mut("metadata").map(|node| &mut node.value)
-    {
+    if let Some(metadata) = configuration.get_mut("metadata").and_then(Node::as_map_mut) {
         cleaned.generate_name =
             metadata.remove("generateName").is_some_and(|node| node.as_str() != Some(""));
         metadata_fields(metadata, &mut cleaned);
@@ -117,7 +115,7 @@ pub(crate) fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) 
     }
 
     // Meshery reads the namespace of a chart here. Objects have no such field.
-    let namespace = configuration.get("metadata").and_then(|metadata| metadata.get(&["namespace"]));
+    let namespace = configuration.find(&["metadata", "namespace"]);
     let same = match (configuration.get("namespace"), namespace) {
         (Some(top), Some(inner)) => top.value == inner.value,
         (top, _) => top.is_none_or(Node::is_null),
@@ -144,9 +142,7 @@ pub(crate) fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) 
 /// that a person might have chosen.
 pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
     let mut cleaned = Cleaned::default();
-    let metadata = object.get("metadata");
-    let uid = metadata.and_then(|metadata| metadata.get(&["uid"]));
-    let is_exported = uid.and_then(Node::as_str).is_some_and(|uid| !uid.is_empty());
+    let is_exported = object.str_at(&["metadata", "uid"]).is_some_and(|uid| !uid.is_empty());
 
     object.remove("status");
     for (within, ownership_key) in
@@ -154,7 +150,7 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
     {
         exported::remove(object, &["metadata", within], ownership_key);
     }
-    if let Some(Value::Map(metadata)) = object.get_mut("metadata").map(|node| &mut node.value) {
+    if let Some(metadata) = object.get_mut("metadata").and_then(Node::as_map_mut) {
         metadata_fields(metadata, &mut cleaned);
     }
     cleaned.server_fields =
@@ -180,8 +176,7 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
         }
     }
 
-    let annotations = metadata.get_mut("annotations").map(|node| &mut node.value);
-    if let Some(Value::Map(annotations)) = annotations {
+    if let Some(annotations) = metadata.get_mut("annotations").and_then(Node::as_map_mut) {
         for key in OF_APPLIERS {
             if annotations.remove(key).is_some() {
                 cleaned
@@ -192,7 +187,7 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
     }
 
     for field in ["labels", "annotations"] {
-        let Some(Value::Map(map)) = metadata.get(field).map(|node| &node.value) else { continue };
+        let Some(map) = metadata.get(field).and_then(Node::as_map) else { continue };
         for entry in map.iter() {
             let path = || Path::root().keys(&["metadata", field, &entry.key]);
             let is_ownership_key =
@@ -236,7 +231,7 @@ fn way_out(kind: &str) -> &'static str {
 /// because the API server owns the `data` it made from it.
 fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
     for field in ["data", "stringData", "binaryData"] {
-        let Some(Value::Map(map)) = configuration.get(field).map(|node| &node.value) else {
+        let Some(map) = configuration.get(field).and_then(Node::as_map) else {
             continue;
         };
         for entry in map.iter() {
@@ -265,12 +260,10 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
     if kind != "Secret" {
         return;
     }
-    let has_only_strings = match configuration.get("stringData").map(|node| &node.value) {
-        Some(Value::Map(map)) => {
-            map.iter().all(|entry| matches!(entry.node.value, Value::String(_)))
-        }
-        _ => false,
-    };
+    let has_only_strings = configuration
+        .get("stringData")
+        .and_then(Node::as_map)
+        .is_some_and(|map| map.iter().all(|entry| entry.node.as_str().is_some()));
     let can_add_to_data =
         configuration.get("data").is_none_or(|data| data.is_null() || data.as_map().is_some());
     if !has_only_strings || !can_add_to_data {

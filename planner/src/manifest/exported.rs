@@ -22,13 +22,11 @@ const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<String> {
     let mut assigned: &[&str] = &[];
     match (api_version, kind) {
-        ("v1", "Service")
-            if find(object, &["spec", "clusterIP"]).and_then(Node::as_str) != Some("None") =>
-        {
+        ("v1", "Service") if object.str_at(&["spec", "clusterIP"]) != Some("None") => {
             assigned = &["clusterIP", "clusterIPs"];
         }
         ("v1", "PersistentVolumeClaim")
-            if find(object, &["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() =>
+            if object.find(&["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() =>
         {
             assigned = &["volumeName"];
         }
@@ -54,19 +52,11 @@ pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<
 }
 
 fn has_manual_selector(job: &Map<'_>) -> bool {
-    find(job, &["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true))
-}
-
-/// Returns the value under nested keys.
-fn find<'n, 't>(object: &'n Map<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
-    object.get(keys[0])?.get(&keys[1..])
+    job.find(&["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true))
 }
 
 /// Removes a key from the map under `within`, and reports whether it was there.
 pub(super) fn remove(map: &mut Map<'_>, within: &[&str], key: &str) -> bool {
     let Some((first, rest)) = within.split_first() else { return map.remove(key).is_some() };
-    match map.get_mut(first).map(|node| &mut node.value) {
-        Some(Value::Map(inner)) => remove(inner, rest, key),
-        _ => false,
-    }
+    map.get_mut(first).and_then(Node::as_map_mut).is_some_and(|inner| remove(inner, rest, key))
 }

@@ -32,7 +32,7 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
     };
 
     let mut findings = Findings(Vec::new());
-    let Some(spec) = pod.iter().try_fold(object, |map, key| map_of(map.get_mut(key)?)) else {
+    let Some(spec) = pod.iter().try_fold(object, |map, key| map.get_mut(key)?.as_map_mut()) else {
         return findings.0;
     };
 
@@ -45,17 +45,13 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
             continue;
         };
         for (index, container) in containers.iter_mut().enumerate() {
-            if let Some(container) = map_of(container) {
+            if let Some(container) = container.as_map_mut() {
                 findings.container(container, &|| here().key(list).index(index));
             }
         }
     }
 
     findings.0
-}
-
-fn map_of<'n, 't>(node: &'n mut Node<'t>) -> Option<&'n mut Map<'t>> {
-    if let Value::Map(map) = &mut node.value { Some(map) } else { None }
 }
 
 struct Findings(Vec<RepairFinding>);
@@ -91,8 +87,8 @@ impl Findings {
         for field in ["limits", "requests"] {
             let amounts = container
                 .get_mut("resources")
-                .and_then(map_of)
-                .and_then(|resources| map_of(resources.get_mut(field)?));
+                .and_then(Node::as_map_mut)
+                .and_then(|resources| resources.get_mut(field)?.as_map_mut());
             for entry in amounts
                 .into_iter()
                 .flat_map(|quantities| quantities.0.extract_if(.., |entry| entry.node.is_null()))
@@ -168,8 +164,5 @@ fn read_key_part<'n>(item: &'n Node<'_>, keys: &[&str], index: usize) -> Option<
 
 /// Reports whether the value of an environment variable refers to the variable `name`.
 fn refers_to(variable: &Node<'_>, name: &str) -> bool {
-    variable
-        .get(&["value"])
-        .and_then(Node::as_str)
-        .is_some_and(|text| text.contains(&format!("$({name})")))
+    variable.str_at(&["value"]).is_some_and(|text| text.contains(&format!("$({name})")))
 }

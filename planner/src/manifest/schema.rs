@@ -87,7 +87,7 @@ impl<'d, 't> Schemas<'d, 't> {
     pub(crate) fn add(&mut self, crd: &'d Map<'t>) {
         if let Some(spec) = crd.get("spec")
             && let Some(group) = text(spec, "group")
-            && let Some(kind) = spec.get(&["names", "kind"]).and_then(Node::as_str)
+            && let Some(kind) = spec.str_at(&["names", "kind"])
             && let Some(versions) = spec.get(&["versions"]).and_then(Node::as_list)
         {
             self.0.insert((group, kind), versions);
@@ -354,7 +354,7 @@ fn resolved<'s, 't>(schema: &'s Node<'t>) -> &'s Node<'t> {
 }
 
 fn text<'n>(node: &'n Node<'_>, key: &str) -> Option<&'n str> {
-    node.get(&[key])?.as_str()
+    node.str_at(&[key])
 }
 
 fn is_set(node: &Node<'_>, key: &str) -> bool {

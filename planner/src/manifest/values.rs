@@ -62,7 +62,7 @@ fn check_for(api_version: &str, kind: &str) -> Option<ValueCheck> {
             "Job" => Finder::template,
             "CronJob" => |finder, here, object| {
                 let keys = ["spec", "jobTemplate", "spec", "template", "spec"];
-                finder.pod(here, at(object, &keys), &keys);
+                finder.pod(here, object.find(&keys), &keys);
             },
             _ => return None,
         },
@@ -121,12 +121,6 @@ impl<'a> ValueCursor<'a> {
     }
 }
 
-/// Returns the value under nested keys.
-fn at<'n, 't>(map: &'n Map<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
-    let (first, rest) = keys.split_first()?;
-    map.get(first)?.get(rest)
-}
-
 /// Collects invalid values.
 #[derive(Default)]
 struct Finder {
@@ -149,7 +143,7 @@ impl Finder {
         keys: &[&str],
         check: impl FnOnce(&mut Self, &ValueCursor<'_>, &Map<'t>),
     ) {
-        if let Some(inner) = at(map, keys).and_then(Node::as_map) {
+        if let Some(inner) = map.find(keys).and_then(Node::as_map) {
             check(self, &here.step(ValuePathSegment::Keys(keys)), inner);
         }
     }
@@ -162,7 +156,7 @@ impl Finder {
         keys: &[&str],
         mut check: impl FnMut(&mut Self, &ValueCursor<'_>, &Map<'t>),
     ) {
-        let Some(list) = at(map, keys).and_then(Node::as_list) else { return };
+        let Some(list) = map.find(keys).and_then(Node::as_list) else { return };
         let list_at = here.step(ValuePathSegment::Keys(keys));
         for (index, item) in list.iter().enumerate() {
             if let Some(item) = item.as_map() {
@@ -174,7 +168,7 @@ impl Finder {
     /// Checks an object with a pod template.
     fn template(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         const KEYS: [&str; 3] = ["spec", "template", "spec"];
-        self.pod(here, at(object, &KEYS), &KEYS);
+        self.pod(here, object.find(&KEYS), &KEYS);
     }
 
     fn stateful_set(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
@@ -288,7 +282,7 @@ impl Finder {
 
     /// Checks the port number under `keys`, if there is one.
     fn backend_port(&mut self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]) {
-        if let Some(node) = at(holder, keys)
+        if let Some(node) = holder.find(keys)
             && let Some(what) = number_of_a_port(node, 1)
         {
             self.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
@@ -364,7 +358,7 @@ impl Finder {
 
     /// Checks bytes, which JSON contains as base64.
     fn bytes(&mut self, here: &ValueCursor<'_>, map: &Map<'_>, keys: &[&str]) {
-        if let Some(node) = at(map, keys)
+        if let Some(node) = map.find(keys)
             && node.as_str().is_some_and(|text| !is_base64(text))
         {
             self.wrong(

@@ -47,7 +47,7 @@ pub(crate) fn to_objects(
 }
 
 fn field_of<'n, 't>(node: &'n mut Node<'t>, key: &str) -> Option<&'n mut Node<'t>> {
-    if let Value::Map(map) = &mut node.value { map.get_mut(key) } else { None }
+    node.as_map_mut()?.get_mut(key)
 }
 
 /// Reads a text by the rules of Go's YAML library, which Meshery and kubectl share. All values get

@@ -6,7 +6,6 @@ use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 use super::draft::Draft;
 use super::search::{self, TextPlace};
 use crate::design::Component;
-use crate::document::Node;
 use crate::files::Origins;
 use crate::problem::{Problem, ProblemCode, Problems};
 
@@ -39,11 +38,9 @@ fn message() -> String {
 
 fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
     let object = &component.configuration;
-    let metadata = object.get("metadata");
-    let annotation = metadata.and_then(|metadata| metadata.get(&["annotations", ALLOW_CIPHERTEXT]));
+    let annotation = object.str_at(&["metadata", "annotations", ALLOW_CIPHERTEXT]);
     let has_sops_section = object.get("sops").is_some();
-    if ciphertext::is_intended(&component.kind, has_sops_section, annotation.and_then(Node::as_str))
-    {
+    if ciphertext::is_intended(&component.kind, has_sops_section, annotation) {
         return None;
     }
 

@@ -19,7 +19,7 @@ use crate::design::{
     Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
     same::is_same_object,
 };
-use crate::document::{At, Map, Node, Path, Value};
+use crate::document::{At, Map, Path, Value};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
 use crate::fleet::patch::PatchObject;
@@ -565,15 +565,14 @@ impl<'t> Component<'t> {
 
     /// Returns the name in its configuration, and the rule for the names of its kind.
     fn naming(&self) -> (Cow<'t, str>, Rule) {
-        let configured =
-            self.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));
+        let configured = self.configuration.find(&["metadata", "name"]);
         let configured = match configured.map(|node| &node.value) {
             Some(Value::String(name)) => name.clone(),
             _ => Cow::Borrowed(""),
         };
 
         let rule = Rule::of(manifest::group(&self.api_version), &self.kind, |keys| {
-            let text = self.configuration.get("spec")?.get(keys).and_then(Node::as_str);
+            let text = self.configuration.get("spec")?.str_at(keys);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
         });
         (configured, rule)
@@ -928,11 +927,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let (configured, rule) = self.component.naming();
         let Some(chosen) = manifest::choose(&self.component.name, &configured, &rule) else {
             if self.component.name.is_missing() {
-                let generated = self
-                    .component
-                    .configuration
-                    .get("metadata")
-                    .and_then(|metadata| metadata.get(&["generateName"]));
+                let generated = self.component.configuration.find(&["metadata", "generateName"]);
                 let what = if generated.is_some() && self.component.is_manifest() {
                     "has only `generateName`, but an object needs a fixed name to be applied \
                      and found again"

@@ -42,9 +42,9 @@ fn no_number(object: &Component<'_>, key: &str) -> Option<(Severity, Problem)> {
 }
 
 fn problem(object: &Component<'_>, key: &str, why: &str) -> Problem {
-    let metadata = object.configuration.get("metadata");
-    let value = metadata.and_then(|metadata| metadata.get(&["annotations", key]));
-    let path = Path::root().keys(&["metadata", "annotations", key]);
+    let keys = ["metadata", "annotations", key];
+    let value = object.configuration.find(&keys);
+    let path = Path::root().keys(&keys);
     let message = format!("invalid annotation `{key}`: {why}");
 
     Problem::new(

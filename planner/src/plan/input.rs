@@ -192,12 +192,11 @@ impl<'t> ParsedInput<'t> {
             _ => node,
         };
         let (keys, text) =
-            foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
+            foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.str_at(keys)?)))?;
 
         let beside = node.get(&keys[..keys.len() - 1])?;
-        let id_under = |key: &str| {
-            beside.get(&[key])?.as_str().filter(|id| !design::is_no_id(id)).map(str::to_owned)
-        };
+        let id_under =
+            |key: &str| beside.str_at(&[key]).filter(|id| !design::is_no_id(id)).map(str::to_owned);
         let of_request = id_under("patternId").or_else(|| id_under("pattern_id"));
         let id = of_request.map(OuterId::OfRequest).or_else(|| id_under("id").map(OuterId::Stored));
         (!text.is_empty()).then(|| (text.to_owned(), id))

@@ -7,7 +7,7 @@ use switchyard_proto::mask::{self, ALLOW_MASK, MASK};
 use super::draft::Draft;
 use super::search::{self, TextPlace};
 use crate::design::Component;
-use crate::document::{Map, Node};
+use crate::document::Map;
 use crate::problem::{Problem, ProblemCode, Problems};
 
 /// Reports the first mask of each object.
@@ -33,9 +33,7 @@ pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
 
 fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
     let object = &component.configuration;
-    let metadata = object.get("metadata");
-    let annotation = metadata.and_then(|metadata| metadata.get(&["annotations", ALLOW_MASK]));
-    if annotation.and_then(Node::as_str) == Some("true") {
+    if object.str_at(&["metadata", "annotations", ALLOW_MASK]) == Some("true") {
         return None;
     }
 

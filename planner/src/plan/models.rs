@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::{WarningCode, Warnings};
 use crate::design::Component;
-use crate::document::Node;
 use crate::problem::quoted;
 use crate::registry::meshery::is_chart;
 use crate::registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning};
@@ -83,10 +82,9 @@ impl Told {
         found: Found<'_>,
         warnings: &mut Warnings,
     ) {
-        let of_model = component.rest.get("model").and_then(|model| model.get(&["metadata"]));
-        let mut urls = [of_model, component.rest.get("metadata")]
-            .into_iter()
-            .filter_map(|metadata| metadata?.get(&["source_uri"]).and_then(Node::as_str));
+        let of_model = component.rest.str_at(&["model", "metadata", "source_uri"]);
+        let of_component = component.rest.str_at(&["metadata", "source_uri"]);
+        let mut urls = of_model.into_iter().chain(of_component);
         let Some(url) = urls.find(|url| is_chart(url)) else { return };
         let Some(registrant) = found.registrant else { return };
         if url.len() + component.model.len() > MAX_URL

@@ -6,7 +6,7 @@ use super::draft::{Draft, Drafts};
 use super::{Warning, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
-use crate::document::{At, Map, Node};
+use crate::document::At;
 use crate::graph::{self, Candidate, Cycle, Graph, Names, NearMisses, Resolution};
 use crate::manifest;
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
@@ -251,8 +251,8 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
         match (manifest::group(api_version), &**kind) {
             _ if draft.is_hook() => {}
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
-                if let Some(group) = read_spec_text(configuration, &["group"])
-                    && let Some(kind) = read_spec_text(configuration, &["names", "kind"])
+                if let Some(group) = configuration.str_at(&["spec", "group"])
+                    && let Some(kind) = configuration.str_at(&["spec", "names", "kind"])
                 {
                     kinds.entry((group, kind)).or_insert(number);
                 }
@@ -260,9 +260,9 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
             // Among manifests an APIService is in the last phase, so the objects that it serves
             // must come later still.
             ("apiregistration.k8s.io", "APIService") if draft.component.is_manifest() => {
-                if let Some(group) = read_spec_text(configuration, &["group"])
-                    && let Some(version) = read_spec_text(configuration, &["version"])
-                    && read_spec_text(configuration, &["service", "name"]).is_some()
+                if let Some(group) = configuration.str_at(&["spec", "group"])
+                    && let Some(version) = configuration.str_at(&["spec", "version"])
+                    && configuration.str_at(&["spec", "service", "name"]).is_some()
                 {
                     apis.entry(format!("{group}/{version}")).or_insert(number);
                 }
@@ -293,10 +293,6 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     }
 
     candidates
-}
-
-fn read_spec_text<'c>(configuration: &'c Map<'_>, keys: &[&str]) -> Option<&'c str> {
-    configuration.get("spec")?.get(keys).and_then(Node::as_str)
 }
 
 fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) -> Warning {

@@ -54,7 +54,7 @@ pub(super) fn read(
             format!("{} has sent {what}, which is ignored", registrant.address),
         )
     };
-    match map.get("entityType").and_then(Node::as_str) {
+    match map.str_at(&["entityType"]) {
         Some("component") => {}
         Some("relationship" | "policy" | "model" | "category") => {
             return Err(ignored("something other than a component"));

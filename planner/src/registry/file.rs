@@ -356,7 +356,7 @@ fn is_mesherys(entry: &Map<'_>) -> bool {
 }
 
 fn read_text<'n>(entry: &'n Map<'_>, key: &str) -> &'n str {
-    entry.get(key).and_then(Node::as_str).unwrap_or_default()
+    entry.str_at(&[key]).unwrap_or_default()
 }
 
 fn has_map(entry: &Map<'_>, key: &str) -> bool {

@@ -198,8 +198,7 @@ impl Gathering {
                 .filter(|source| *source != EntrySource::Configured),
             file: self.file.clone(),
             is_annotation: map
-                .get("metadata")
-                .and_then(|m| m.get(&["isAnnotation"]))
+                .find(&["metadata", "isAnnotation"])
                 .is_some_and(|flag| flag.value == Value::Bool(true)),
         });
     }
@@ -298,12 +297,7 @@ pub(crate) fn is_chart(url: &str) -> bool {
 }
 
 fn text(map: &Map<'_>, keys: &[&str]) -> String {
-    let Some((first, rest)) = keys.split_first() else { return String::new() };
-    map.get(first)
-        .and_then(|node| node.get(rest))
-        .and_then(Node::as_str)
-        .unwrap_or_default()
-        .to_owned()
+    map.str_at(keys).unwrap_or_default().to_owned()
 }
 
 /// Returns an id. The nil UUID counts as missing.

@@ -90,9 +90,6 @@ impl Index {
     /// Returns the position of the item that one of a patch stands for. Those that are deleted are
     /// null.
     fn find(&self, item: &Node<'_>, list: &[Node<'_>]) -> Option<usize> {
-        fn protocol<'n>(item: &'n Node<'_>) -> Option<&'n str> {
-            item.get(&["protocol"])?.as_str()
-        }
         // A port can be listed for each of three protocols. kubectl would turn the first into
         // another protocol, and so close it.
         let same = self.positions.get(self.matched.identity(item)?)?.iter().copied().take(3);
@@ -120,7 +117,7 @@ impl Merging {
         let mut is_replaced = matched == Matched::Never || patch.is_empty();
         for directive in directives {
             let is_alone = directive.as_map().is_some_and(|map| map.0.len() == 1);
-            match directive.get(&[DIRECTIVE]).and_then(Node::as_str) {
+            match directive.str_at(&[DIRECTIVE]) {
                 Some("replace") if is_alone => is_replaced = true,
                 _ if deletes(directive) => self.delete(list, &index, directive, name)?,
                 // kubectl would drop this item, and all of the object's.
@@ -193,9 +190,7 @@ impl Merging {
             self.warnings.push(MergeSlip::NothingDeleted(PatchError { at: item.at, message }));
             return Ok(());
         };
-        let protocol =
-            |item: &Node<'_>| item.get(&["protocol"]).and_then(Node::as_str).map(str::to_owned);
-        let deleted = protocol(&list[first]);
+        let deleted = protocol(&list[first]).map(str::to_owned);
         // A variable may be listed twice.
         for &position in index
             .matched
@@ -204,12 +199,16 @@ impl Merging {
             .into_iter()
             .flatten()
         {
-            if protocol(&list[position]) == deleted {
+            if protocol(&list[position]) == deleted.as_deref() {
                 list[position].value = Value::Null;
             }
         }
         Ok(())
     }
+}
+
+fn protocol<'n>(item: &'n Node<'_>) -> Option<&'n str> {
+    item.str_at(&["protocol"])
 }
 
 fn needs_identity(matched: Matched, item: &Node<'_>, name: &str) -> Result<(), PatchError> {
@@ -284,7 +283,7 @@ fn container_warning(
     place: SchemaPosition<'_>,
 ) -> Option<PatchError> {
     fn text<'n>(container: &'n Node<'_>, key: &str) -> &'n str {
-        container.get(&[key]).and_then(Node::as_str).unwrap_or_default()
+        container.str_at(&[key]).unwrap_or_default()
     }
     let is_untouched = |position: &usize| !named.contains(position) && !list[*position].is_null();
     let others: Vec<_> = (0..known.min(MOST_CONTAINERS))
