@@ -23,6 +23,7 @@ pub(crate) use crate::text::Place;
 pub use crate::text::{At, Text};
 pub(crate) use cause::{false_space, is_false_space};
 pub use limits::Limits;
+pub(crate) use path::LazyPath;
 pub use path::Path;
 pub use scalar::written;
 pub use stream::Format;

@@ -4,7 +4,7 @@
 use prost_types::value::Kind as Proto;
 use prost_types::{ListValue, Struct, Value as ProtoValue};
 
-use crate::document::{At, Doubt, Entry, Limits, Map, Node, Path, Value};
+use crate::document::{At, Doubt, Entry, LazyPath, Limits, Map, Node, Path, Value};
 use crate::problem::{Problem, ProblemCode};
 
 /// Returns the tree, and a doubt for each number that a double may not represent exactly.
@@ -34,7 +34,7 @@ impl StructReader<'_> {
         &mut self,
         value: ProtoValue,
         depth: usize,
-        path: &dyn Fn() -> Path,
+        path: LazyPath<'_>,
     ) -> Result<Node<'static>, Box<Problem>> {
         let at = self.at();
         let value = match value.kind {
@@ -78,7 +78,7 @@ impl StructReader<'_> {
         &mut self,
         structured: Struct,
         depth: usize,
-        path: &dyn Fn() -> Path,
+        path: LazyPath<'_>,
     ) -> Result<Node<'static>, Box<Problem>> {
         let at = self.at();
         self.check_depth(depth, at, path)?;
@@ -108,12 +108,7 @@ impl StructReader<'_> {
         At::new(self.next)
     }
 
-    fn check_depth(
-        &self,
-        depth: usize,
-        at: At,
-        path: &dyn Fn() -> Path,
-    ) -> Result<(), Box<Problem>> {
+    fn check_depth(&self, depth: usize, at: At, path: LazyPath<'_>) -> Result<(), Box<Problem>> {
         if depth <= self.limits.depth {
             return Ok(());
         }

@@ -6,10 +6,10 @@ use std::ops::Deref;
 
 use switchyard_service::message::UserMessage;
 
-use super::keys::{self, Clash, KeyFinding};
+use super::keys::{self, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
-use crate::document::{At, Map, Node, Path, Text, Value, written};
+use crate::document::{At, LazyPath, Map, Node, Path, Text, Value, written};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
 /// The keys that lead from a component to one of its fields.
@@ -316,14 +316,9 @@ impl<'t> ComponentReader<'_, 't> {
         let Self { id, name, problems, position, .. } = self;
         let path = |below: &Path| position.field(keys).join(&below.to_string());
         let mut renamed = Renamed::default();
-        keys::tidy(configuration, kind, &mut |finding| {
-            let Clash { below, key, at, earlier } = match finding {
-                KeyFinding::Clash(clash) => clash,
-                KeyFinding::Renamed { below, key } => {
-                    return renamed.add(|| (path(&below()), key.into()));
-                }
-            };
-            problems.add(|| {
+        keys::tidy(configuration, kind, &mut |finding| match finding {
+            KeyFinding::Renamed { below, key } => renamed.add(|| (path(&below()), key.into())),
+            KeyFinding::Clash { below, key, at, earlier } => problems.add(|| {
                 let message = format!(
                     "the key {} appears twice once spaces are removed from keys; remove one of \
                      the two",
@@ -331,7 +326,7 @@ impl<'t> ComponentReader<'_, 't> {
                 );
                 let problem = Problem::new(ProblemCode::DuplicateKey, path(&below()), at, message);
                 problem.of(Subject::new(id, name)).repeats(earlier)
-            });
+            }),
         });
         renamed
     }
@@ -347,7 +342,7 @@ impl<'t> ComponentReader<'_, 't> {
         }
     }
 
-    fn resolve_node(&mut self, node: &mut Node<'t>, path: &dyn Fn() -> Path) {
+    fn resolve_node(&mut self, node: &mut Node<'t>, path: LazyPath<'_>) {
         let at: At = node.at;
         match &mut node.value {
             Value::String(text) if text.contains("$(#") => {

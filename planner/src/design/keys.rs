@@ -7,62 +7,28 @@
 
 use std::borrow::Cow;
 
-use crate::document::{At, Entry, Map, Node, Path, Value};
-
-/// Two keys of one map that are equal without their spaces, and have different values.
-pub(super) struct Clash<'a> {
-    /// Path that the second key would have, relative to the configuration.
-    pub(super) below: &'a dyn Fn() -> Path,
-    /// The key without spaces.
-    pub(super) key: &'a str,
-    /// Position of the second value.
-    pub(super) at: At,
-    /// Position of the first value.
-    pub(super) earlier: At,
-}
-
-/// Current place of the walk, linked back to the configuration. It becomes a path only when there
-/// is something to report.
-#[derive(Clone, Copy)]
-struct Trail<'a> {
-    parent: Option<&'a Trail<'a>>,
-    key: KeyPathSegment<'a>,
-}
-
-#[derive(Clone, Copy)]
-enum KeyPathSegment<'a> {
-    Key(&'a str),
-    Index(usize),
-}
-
-impl Trail<'_> {
-    fn key(&self) -> Option<&str> {
-        match self.key {
-            KeyPathSegment::Key(key) => Some(key),
-            KeyPathSegment::Index(_) => None,
-        }
-    }
-
-    fn path(&self) -> Path {
-        let path = self.parent.map(Trail::path).unwrap_or_default();
-        match self.key {
-            KeyPathSegment::Key(key) => path.key(key),
-            KeyPathSegment::Index(index) => path.index(index),
-        }
-    }
-}
+use crate::document::{At, Entry, LazyPath, Map, Node, Path, Value};
 
 /// A change to a key.
 pub(super) enum KeyFinding<'a> {
     /// Its spaces were removed.
     Renamed {
         /// Its new path, relative to the configuration.
-        below: &'a dyn Fn() -> Path,
+        below: LazyPath<'a>,
         /// The key with its spaces.
         key: &'a str,
     },
-    /// It was removed, because it equals an earlier key.
-    Clash(Clash<'a>),
+    /// It was removed, because it equals an earlier key that has a different value.
+    Clash {
+        /// Path that the second key would have, relative to the configuration.
+        below: LazyPath<'a>,
+        /// The key without spaces.
+        key: &'a str,
+        /// Position of the second value.
+        at: At,
+        /// Position of the first value.
+        earlier: At,
+    },
 }
 
 /// Receives the findings.
@@ -71,60 +37,65 @@ type FindingCallback<'a> = &'a mut dyn FnMut(KeyFinding<'_>);
 /// Removes spaces from the keys of a configuration and reports each change. Of keys that become
 /// equal, the first is kept.
 pub(super) fn tidy(configuration: &mut Map<'_>, kind: &str, report: FindingCallback<'_>) {
-    tidy_map(configuration, matches!(kind, "ConfigMap" | "Secret"), None, report);
+    tidy_map(configuration, matches!(kind, "ConfigMap" | "Secret"), None, &Path::root, report);
 }
 
-fn tidy_map<'t>(
-    map: &mut Map<'t>,
+/// `parent` is the key of the map, unless the map is the configuration or an item of a list.
+fn tidy_map(
+    map: &mut Map<'_>,
     holds_data: bool,
-    trail: Option<&Trail<'_>>,
+    parent: Option<&str>,
+    here: LazyPath<'_>,
     report: FindingCallback<'_>,
 ) {
     if map.iter().any(|entry| entry.key.contains(' ')) {
-        join_keys(map, trail, report);
+        join_keys(map, here, report);
     }
     for Entry { key, node } in &mut map.0 {
-        let nested = matches!(node.value, Value::Map(_) | Value::List(_));
-        if nested && !users_own(trail.and_then(Trail::key), key, holds_data) {
-            tidy_node(node, &Trail { parent: trail, key: KeyPathSegment::Key(key) }, report);
+        let key: &str = key;
+        if !users_own(parent, key, holds_data) {
+            tidy_node(node, Some(key), &|| here().key(key), report);
         }
     }
 }
 
-fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: FindingCallback<'_>) {
+fn tidy_node(
+    node: &mut Node<'_>,
+    key: Option<&str>,
+    here: LazyPath<'_>,
+    report: FindingCallback<'_>,
+) {
     match &mut node.value {
-        Value::Map(map) => tidy_map(map, false, Some(trail), report),
+        Value::Map(map) => tidy_map(map, false, key, here, report),
         Value::List(list) => {
             for (index, item) in list.iter_mut().enumerate() {
-                if matches!(item.value, Value::Map(_) | Value::List(_)) {
-                    tidy_node(
-                        item,
-                        &Trail { parent: Some(trail), key: KeyPathSegment::Index(index) },
-                        report,
-                    );
-                }
+                tidy_node(item, None, &|| here().index(index), report);
             }
         }
         _ => {}
     }
 }
 
-fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: FindingCallback<'_>) {
+fn join_keys(map: &mut Map<'_>, here: LazyPath<'_>, report: FindingCallback<'_>) {
     let entries = std::mem::take(&mut map.0);
     let mut seen = std::collections::HashMap::<_, usize>::with_capacity(entries.len());
     for mut entry in entries {
         if entry.key.contains(' ') {
             let key = joined(&entry.key);
-            let below = || trail.map(Trail::path).unwrap_or_default().key(&key);
+            let below = || here().key(&key);
             report(KeyFinding::Renamed { below: &below, key: &entry.key });
             entry.key = key;
         }
         match seen.get(&entry.key).map(|&index| &map.0[index].node) {
             Some(earlier) if earlier.same_as(&entry.node) => {}
             Some(&Node { at: earlier, .. }) => {
-                let below = || trail.map(Trail::path).unwrap_or_default().key(&entry.key);
-                let clash = Clash { below: &below, key: &entry.key, at: entry.node.at, earlier };
-                report(KeyFinding::Clash(clash));
+                let below = || here().key(&entry.key);
+                report(KeyFinding::Clash {
+                    below: &below,
+                    key: &entry.key,
+                    at: entry.node.at,
+                    earlier,
+                });
             }
             None => {
                 seen.insert(entry.key.clone(), map.0.len());
@@ -162,8 +133,8 @@ mod tests {
         let Some(Node { value: Value::Map(mut map), .. }) = node else { panic!("a map") };
         let mut clashes = Vec::new();
         tidy(&mut map, kind, &mut |finding| {
-            if let KeyFinding::Clash(clash) = finding {
-                clashes.push((clash.below)().to_string());
+            if let KeyFinding::Clash { below, .. } = finding {
+                clashes.push(below().to_string());
             }
         });
         (map_to_json(&map), clashes)

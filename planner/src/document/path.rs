@@ -6,6 +6,9 @@ use std::fmt::{self, Write};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Path(String);
 
+/// The path of the current value of a walk, which is built only if there is something to report.
+pub(crate) type LazyPath<'a> = &'a dyn Fn() -> Path;
+
 impl Path {
     /// Returns the path of the document itself.
     pub fn root() -> Self {

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use crate::document::{At, Map, Node, Path, Value};
+use crate::document::{At, LazyPath, Map, Node, Path, Value};
 
 /// Maximum number of findings that are listed for one object. All are corrected.
 const MOST: usize = 100;
@@ -68,7 +68,7 @@ impl Findings {
         }
     }
 
-    fn container(&mut self, container: &mut Map<'_>, here: &dyn Fn() -> Path) {
+    fn container(&mut self, container: &mut Map<'_>, here: LazyPath<'_>) {
         for (index, variable) in
             container.get("env").and_then(Node::as_list).unwrap_or_default().iter().enumerate()
         {
@@ -101,13 +101,7 @@ impl Findings {
 
     /// Removes the items of a list that have no effect because a later item has the same `keys`.
     /// Where the meaning is not certain, adds a finding that refuses the manifest.
-    fn repeats(
-        &mut self,
-        holder: &mut Map<'_>,
-        list: &str,
-        keys: &[&str],
-        here: &dyn Fn() -> Path,
-    ) {
+    fn repeats(&mut self, holder: &mut Map<'_>, list: &str, keys: &[&str], here: LazyPath<'_>) {
         let Some(Node { value: Value::List(items), .. }) = holder.get_mut(list) else { return };
         if items.len() <= 1 {
             return;

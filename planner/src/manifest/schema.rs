@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use switchyard_service::{removed_apis, spelling::nearest};
 
 use super::values;
-use crate::document::{self, At, Limits, Map, Node, Path, Text, Value};
+use crate::document::{self, At, LazyPath, Limits, Map, Node, Path, Text, Value};
 use crate::problem::{ProblemCode, quoted, shortened};
 
 /// Version of Kubernetes whose kinds are known.
@@ -186,9 +186,6 @@ fn find_similar_kind(api_version: &str, kind: &str) -> Option<&'static str> {
     let kinds = built_in_kinds().filter(|&(listed, _)| listed == api_version);
     nearest(kind, kinds.map(|(_, name)| name))
 }
-
-/// The path of the current value, which is built only for a finding.
-type LazyPath<'a> = &'a dyn Fn() -> Path;
 
 struct Walk(Vec<SchemaFinding>);
 
