@@ -54,6 +54,18 @@ pub(crate) fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     }
 }
 
+/// Returns the keys under which a kind has the spec of its pods.
+pub(crate) fn pod_spec(api_version: &str, kind: &str) -> Option<&'static [&'static str]> {
+    match (api_version, kind) {
+        ("v1", "Pod") => Some(&["spec"]),
+        ("v1", "ReplicationController")
+        | ("apps/v1", "Deployment" | "DaemonSet" | "ReplicaSet" | "StatefulSet")
+        | ("batch/v1", "Job") => Some(&["spec", "template", "spec"]),
+        ("batch/v1", "CronJob") => Some(&["spec", "jobTemplate", "spec", "template", "spec"]),
+        _ => None,
+    }
+}
+
 /// Reports whether a kind is a list of objects, which API servers return but do not accept. In
 /// Kubernetes' own groups every kind whose name ends in `List` is one. In other groups it need not
 /// be: `AllowList` can be an ordinary kind.

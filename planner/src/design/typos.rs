@@ -325,7 +325,7 @@ impl Rules {
             return None;
         }
         let has_content = |node: &Node<'_>| {
-            node.as_map().is_some_and(|map| map.iter().any(|entry| entry.key != "metadata"))
+            node.as_map().is_some_and(|map| map.keys().any(|key| key != "metadata"))
         };
         let impact = match *right {
             _ if WHOLE.contains(right) && !there.is_some_and(has_content) => TypoImpact::Empties,

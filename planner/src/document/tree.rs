@@ -257,6 +257,11 @@ impl<'t> Map<'t> {
         self.0.iter()
     }
 
+    /// Returns the keys in order.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.iter().map(|entry| entry.key.as_ref())
+    }
+
     /// Reports whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -182,7 +182,7 @@ fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str;
         let Some(values) = object.get_mut(of_object).and_then(Node::as_map_mut) else {
             continue;
         };
-        let keys: HashSet<_> = patched.iter().map(|entry| &*entry.key).collect();
+        let keys: HashSet<_> = patched.keys().collect();
         values.0.retain(|entry| !keys.contains(&*entry.key));
     }
 }

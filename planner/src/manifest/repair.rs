@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use crate::design::kinds::pod_spec;
 use crate::document::{At, LazyPath, Map, Node, Path, Value};
 
 /// Maximum number of findings that are listed for one object. All are corrected.
@@ -21,15 +22,7 @@ pub(crate) struct RepairFinding {
 
 /// Corrects an object of one of Kubernetes' own kinds, and returns what it has found.
 pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<RepairFinding> {
-    let pod: &[&str] = match (api_version, kind) {
-        ("v1", "Pod") => &["spec"],
-        ("v1", "ReplicationController") | ("batch/v1", "Job") => &["spec", "template", "spec"],
-        ("apps/v1", "Deployment" | "DaemonSet" | "ReplicaSet" | "StatefulSet") => {
-            &["spec", "template", "spec"]
-        }
-        ("batch/v1", "CronJob") => &["spec", "jobTemplate", "spec", "template", "spec"],
-        _ => return Vec::new(),
-    };
+    let Some(pod) = pod_spec(api_version, kind) else { return Vec::new() };
 
     let mut findings = Findings(Vec::new());
     let Some(spec) = pod.iter().try_fold(object, |map, key| map.get_mut(key)?.as_map_mut()) else {

@@ -298,8 +298,7 @@ impl Walk {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
                 (None, Some(all_fields)) => {
                     self.add_as(ProblemCode::UnknownKey, here, entry.node.at, |_| {
-                        let similar =
-                            nearest(key, all_fields.iter().map(|property| property.key.as_ref()));
+                        let similar = nearest(key, all_fields.keys());
                         let advice = similar
                             .map_or("the schema has no such field here".into(), |suggestion| {
                                 format!("did you mean {}?", quoted(suggestion))

@@ -5,7 +5,8 @@
 //! Anything that may be valid is left to the cluster. Messages contain names of fields, never
 //! values.
 
-use crate::document::{At, Map, Node, Path, Value};
+use crate::design::kinds::pod_spec;
+use crate::document::{At, LazyPath, Map, Node, Path, Value};
 
 /// Maximum number of findings in one object.
 const MOST: usize = 100;
@@ -22,104 +23,14 @@ pub(super) struct Wrong {
 /// Returns the invalid values in an object of one of Kubernetes' own kinds.
 pub(super) fn wrong(configuration: &Map<'_>, api_version: &str, kind: &str) -> Vec<Wrong> {
     let mut finder = Finder::default();
-    let root = ValueCursor { up: None, step: ValuePathSegment::Root };
-    let Some(check) = check_for(api_version, kind) else { return Vec::new() };
-    check(&mut finder, &root, configuration);
+    finder.object(&Path::root, configuration, api_version, kind);
     finder.found
 }
 
-type ValueCheck = fn(&mut Finder, &ValueCursor<'_>, &Map<'_>);
-
-/// Returns the check for a kind. Most kinds have none.
-fn check_for(api_version: &str, kind: &str) -> Option<ValueCheck> {
-    Some(match api_version {
-        "v1" => match kind {
-            "Pod" => |finder, here, object| finder.pod(here, object.get("spec"), &["spec"]),
-            "Service" => |finder, here, object| finder.service(here, object),
-            "PersistentVolumeClaim" => {
-                |finder, here, object| finder.resources(here, object.get("spec"), &["spec"])
-            }
-            "ReplicationController" => Finder::template,
-            "PersistentVolume" => |finder, here, object| {
-                finder.within(here, object, &["spec", "capacity"], |finder, here, map| {
-                    finder.quantities(here, map)
-                });
-            },
-            "ResourceQuota" => |finder, here, object| {
-                finder.within(here, object, &["spec", "hard"], |finder, here, map| {
-                    finder.quantities(here, map)
-                });
-            },
-            "LimitRange" => Finder::limit_range,
-            _ => return None,
-        },
-        "apps/v1" => match kind {
-            "Deployment" | "DaemonSet" | "ReplicaSet" => Finder::template,
-            "StatefulSet" => Finder::stateful_set,
-            _ => return None,
-        },
-        "batch/v1" => match kind {
-            "Job" => Finder::template,
-            "CronJob" => |finder, here, object| {
-                let keys = ["spec", "jobTemplate", "spec", "template", "spec"];
-                finder.pod(here, object.find(&keys), &keys);
-            },
-            _ => return None,
-        },
-        "networking.k8s.io/v1" if kind == "Ingress" => Finder::ingress,
-        "autoscaling/v2" if kind == "HorizontalPodAutoscaler" => Finder::autoscaler,
-        "admissionregistration.k8s.io/v1" if kind.ends_with("WebhookConfiguration") => {
-            Finder::webhooks
-        }
-        "apiextensions.k8s.io/v1" if kind == "CustomResourceDefinition" => {
-            |finder, here, object| {
-                finder.bytes(
-                    here,
-                    object,
-                    &["spec", "conversion", "webhook", "clientConfig", "caBundle"],
-                );
-            }
-        }
-        "apiregistration.k8s.io/v1" if kind == "APIService" => {
-            |finder, here, object| finder.bytes(here, object, &["spec", "caBundle"])
-        }
-        "certificates.k8s.io/v1" if kind == "CertificateSigningRequest" => {
-            |finder, here, object| finder.bytes(here, object, &["spec", "request"])
-        }
-        _ => return None,
-    })
-}
-
-/// Current place in the object. It becomes a path only when there is something to report.
-#[derive(Clone, Copy)]
-struct ValueCursor<'a> {
-    up: Option<&'a ValueCursor<'a>>,
-    step: ValuePathSegment<'a>,
-}
-
-#[derive(Clone, Copy)]
-enum ValuePathSegment<'a> {
-    Root,
-    Keys(&'a [&'a str]),
-    Key(&'a str),
-    Index(usize),
-}
-
-impl<'a> ValueCursor<'a> {
-    fn step(&'a self, step: ValuePathSegment<'a>) -> Self {
-        Self { up: Some(self), step }
-    }
-
-    fn path(&self) -> Path {
-        let up = self.up.map(ValueCursor::path).unwrap_or_default();
-        match self.step {
-            ValuePathSegment::Root => up,
-            ValuePathSegment::Keys(keys) => up.keys(keys),
-            ValuePathSegment::Key(key) => up.key(key),
-            ValuePathSegment::Index(index) => up.index(index),
-        }
-    }
-}
+/// Checks a map at a path.
+type MapCheck = fn(&mut Finder, LazyPath<'_>, &Map<'_>);
+/// Returns the mistake in a value, as the end of a sentence that starts with its path.
+type ValueCheck = fn(&Node<'_>) -> Option<&'static str>;
 
 /// Collects invalid values.
 #[derive(Default)]
@@ -128,246 +39,210 @@ struct Finder {
 }
 
 impl Finder {
-    fn wrong(&mut self, here: &ValueCursor<'_>, at: At, what: &str) {
-        if self.found.len() < MOST {
-            let path = here.path();
-            self.found.push(Wrong { message: format!("`{path}` {what}"), path, at });
+    fn object(&mut self, here: LazyPath<'_>, object: &Map<'_>, api_version: &str, kind: &str) {
+        if let Some(keys) = pod_spec(api_version, kind) {
+            self.within(here, object, keys, Self::pod);
+        }
+
+        match (api_version, kind) {
+            ("v1", "Service") => self.each(here, object, &["spec", "ports"], Self::service_port),
+            ("v1", "PersistentVolumeClaim") => self.claim(here, object),
+            ("v1", "PersistentVolume") => {
+                self.within(here, object, &["spec", "capacity"], Self::quantities)
+            }
+            ("v1", "ResourceQuota") => {
+                self.within(here, object, &["spec", "hard"], Self::quantities)
+            }
+            ("v1", "LimitRange") => self.each(here, object, &["spec", "limits"], Self::limit),
+            ("apps/v1", "StatefulSet") => {
+                self.each(here, object, &["spec", "volumeClaimTemplates"], Self::claim)
+            }
+            ("networking.k8s.io/v1", "Ingress") => self.ingress(here, object),
+            ("autoscaling/v2", "HorizontalPodAutoscaler") => {
+                self.each(here, object, &["spec", "metrics"], Self::metric)
+            }
+            ("admissionregistration.k8s.io/v1", _) if kind.ends_with("WebhookConfiguration") => {
+                self.each(here, object, &["webhooks"], Self::webhook)
+            }
+            ("apiextensions.k8s.io/v1", "CustomResourceDefinition") => {
+                self.within(here, object, &["spec", "conversion", "webhook"], Self::webhook)
+            }
+            ("apiregistration.k8s.io/v1", "APIService") => {
+                self.value(here, object, &["spec", "caBundle"], bytes)
+            }
+            ("certificates.k8s.io/v1", "CertificateSigningRequest") => {
+                self.value(here, object, &["spec", "request"], bytes)
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the value under `keys`, if there is one.
+    fn value(&mut self, here: LazyPath<'_>, map: &Map<'_>, keys: &[&str], check: ValueCheck) {
+        if let Some(node) = map.find(keys) {
+            self.add(&|| here().keys(keys), node, check);
+        }
+    }
+
+    fn add(&mut self, here: LazyPath<'_>, node: &Node<'_>, check: ValueCheck) {
+        if let Some(what) = check(node)
+            && self.found.len() < MOST
+        {
+            let path = here();
+            self.found.push(Wrong { message: format!("`{path}` {what}"), path, at: node.at });
         }
     }
 
     /// Checks the map under `keys`, if there is one.
-    fn within<'t>(
-        &mut self,
-        here: &ValueCursor<'_>,
-        map: &Map<'t>,
-        keys: &[&str],
-        check: impl FnOnce(&mut Self, &ValueCursor<'_>, &Map<'t>),
-    ) {
+    fn within(&mut self, here: LazyPath<'_>, map: &Map<'_>, keys: &[&str], check: MapCheck) {
         if let Some(inner) = map.find(keys).and_then(Node::as_map) {
-            check(self, &here.step(ValuePathSegment::Keys(keys)), inner);
+            check(self, &|| here().keys(keys), inner);
         }
     }
 
     /// Checks each map in the list under `keys`, if there is one.
-    fn each<'t>(
-        &mut self,
-        here: &ValueCursor<'_>,
-        map: &Map<'t>,
-        keys: &[&str],
-        mut check: impl FnMut(&mut Self, &ValueCursor<'_>, &Map<'t>),
-    ) {
+    fn each(&mut self, here: LazyPath<'_>, map: &Map<'_>, keys: &[&str], check: MapCheck) {
         let Some(list) = map.find(keys).and_then(Node::as_list) else { return };
-        let list_at = here.step(ValuePathSegment::Keys(keys));
         for (index, item) in list.iter().enumerate() {
             if let Some(item) = item.as_map() {
-                check(self, &list_at.step(ValuePathSegment::Index(index)), item);
+                check(self, &|| here().keys(keys).index(index), item);
             }
         }
     }
 
-    /// Checks an object with a pod template.
-    fn template(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        const KEYS: [&str; 3] = ["spec", "template", "spec"];
-        self.pod(here, object.find(&KEYS), &KEYS);
-    }
-
-    fn stateful_set(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.template(here, object);
-        self.each(here, object, &["spec", "volumeClaimTemplates"], |finder, here, claim| {
-            finder.resources(here, claim.get("spec"), &["spec"]);
-        });
-    }
-
-    /// Checks a pod spec, which is under `keys`.
-    fn pod(&mut self, here: &ValueCursor<'_>, spec: Option<&Node<'_>>, keys: &[&str]) {
-        let Some(Node { value: Value::Map(spec), .. }) = spec else { return };
-        let here = here.step(ValuePathSegment::Keys(keys));
-        for entry in spec.iter() {
-            if !matches!(entry.key.as_ref(), "containers" | "initContainers") {
-                continue;
-            }
-            let Some(containers) = entry.node.as_list() else { continue };
-            let list = here.step(ValuePathSegment::Key(&entry.key));
-            for (index, container) in containers.iter().enumerate() {
-                if let Some(container) = container.as_map() {
-                    self.container(&list.step(ValuePathSegment::Index(index)), container);
-                }
+    fn pod(&mut self, here: LazyPath<'_>, spec: &Map<'_>) {
+        for key in spec.keys() {
+            if matches!(key, "containers" | "initContainers") {
+                self.each(here, spec, &[key], Self::container);
             }
         }
     }
 
-    fn container(&mut self, here: &ValueCursor<'_>, container: &Map<'_>) {
-        for entry in container.iter() {
-            match entry.key.as_ref() {
-                "resources" => {
-                    self.amounts(&here.step(ValuePathSegment::Key("resources")), &entry.node)
-                }
-                "ports" => {
-                    let list = here.step(ValuePathSegment::Key("ports"));
-                    for (index, port) in entry.node.as_list().unwrap_or_default().iter().enumerate()
-                    {
-                        if let Some(port) = port.as_map() {
-                            self.container_port(&list.step(ValuePathSegment::Index(index)), port);
-                        }
-                    }
-                }
+    fn container(&mut self, here: LazyPath<'_>, container: &Map<'_>) {
+        for key in container.keys() {
+            match key {
+                "resources" => self.within(here, container, &[key], Self::resources),
+                "ports" => self.each(here, container, &[key], Self::container_port),
                 _ => {}
             }
         }
     }
 
-    fn container_port(&mut self, here: &ValueCursor<'_>, port: &Map<'_>) {
-        for entry in port.iter() {
-            let node = &entry.node;
-            let what = match entry.key.as_ref() {
-                "containerPort" => number_of_a_port(node, 1),
+    fn container_port(&mut self, here: LazyPath<'_>, port: &Map<'_>) {
+        for key in port.keys() {
+            let check: ValueCheck = match key {
+                "containerPort" => required_port,
                 // Port 0 means that the container has no host port.
-                "hostPort" => number_of_a_port(node, 0),
-                "name"
-                    if node
-                        .as_str()
-                        .is_some_and(|name| !name.is_empty() && !is_port_name(name)) =>
-                {
-                    Some(PORT_NAME)
-                }
-                _ => None,
+                "hostPort" => optional_port,
+                "name" => container_port_name,
+                _ => continue,
             };
-            if let Some(what) = what {
-                self.wrong(&here.step(ValuePathSegment::Key(&entry.key)), node.at, what);
-            }
+            self.value(here, port, &[key], check);
         }
     }
 
-    fn service(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.each(here, object, &["spec", "ports"], |finder, here, port| {
-            for entry in port.iter() {
-                let node = &entry.node;
-                let what = match entry.key.as_ref() {
-                    "port" => number_of_a_port(node, 1),
-                    "nodePort" => number_of_a_port(node, 0),
-                    "targetPort" => match &node.value {
-                        Value::String(name) if !name.is_empty() && !is_port_name(name) => {
-                            Some(TARGET_PORT)
-                        }
-                        Value::Number(_) => number_of_a_port(node, 0),
-                        _ => None,
-                    },
-                    "name"
-                        if node
-                            .as_str()
-                            .is_some_and(|name| !name.is_empty() && !super::is_label(name)) =>
-                    {
-                        Some(
-                            "is not a valid port name: use at most 63 lower-case letters, digits \
-                             and `-`",
-                        )
-                    }
-                    _ => None,
-                };
-                if let Some(what) = what {
-                    finder.wrong(&here.step(ValuePathSegment::Key(&entry.key)), node.at, what);
-                }
-            }
-        });
+    fn service_port(&mut self, here: LazyPath<'_>, port: &Map<'_>) {
+        for key in port.keys() {
+            let check: ValueCheck = match key {
+                "port" => required_port,
+                "nodePort" => optional_port,
+                "targetPort" => target_port,
+                "name" => service_port_name,
+                _ => continue,
+            };
+            self.value(here, port, &[key], check);
+        }
     }
 
-    fn ingress(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.backend_port(here, object, &["spec", "defaultBackend", "service", "port", "number"]);
+    fn ingress(&mut self, here: LazyPath<'_>, object: &Map<'_>) {
+        self.value(
+            here,
+            object,
+            &["spec", "defaultBackend", "service", "port", "number"],
+            required_port,
+        );
         self.each(here, object, &["spec", "rules"], |finder, here, rule| {
             finder.each(here, rule, &["http", "paths"], |finder, here, path| {
-                finder.backend_port(here, path, &["backend", "service", "port", "number"]);
+                finder.value(here, path, &["backend", "service", "port", "number"], required_port);
             });
         });
     }
 
-    /// Checks the port number under `keys`, if there is one.
-    fn backend_port(&mut self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]) {
-        if let Some(node) = holder.find(keys)
-            && let Some(what) = number_of_a_port(node, 1)
-        {
-            self.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
-        }
+    fn claim(&mut self, here: LazyPath<'_>, claim: &Map<'_>) {
+        self.within(here, claim, &["spec", "resources"], Self::resources);
     }
 
-    /// Checks the `resources` of the value under `keys`.
-    fn resources(&mut self, here: &ValueCursor<'_>, holder: Option<&Node<'_>>, keys: &[&str]) {
-        let Some(node) = holder.and_then(|holder| holder.get(&["resources"])) else { return };
-        let here = here.step(ValuePathSegment::Keys(keys));
-        self.amounts(&here.step(ValuePathSegment::Key("resources")), node);
-    }
-
-    fn amounts(&mut self, here: &ValueCursor<'_>, resources: &Node<'_>) {
+    fn resources(&mut self, here: LazyPath<'_>, resources: &Map<'_>) {
         for field in ["limits", "requests"] {
-            if let Some(Value::Map(map)) = resources.get(&[field]).map(|node| &node.value) {
-                self.quantities(&here.step(ValuePathSegment::Key(field)), map);
-            }
+            self.within(here, resources, &[field], Self::quantities);
         }
     }
 
     /// Checks a map whose values are quantities.
-    fn quantities(&mut self, here: &ValueCursor<'_>, map: &Map<'_>) {
+    fn quantities(&mut self, here: LazyPath<'_>, map: &Map<'_>) {
         for entry in map.iter() {
-            self.quantity(&here.step(ValuePathSegment::Key(&entry.key)), &entry.node);
+            self.add(&|| here().key(&entry.key), &entry.node, quantity);
         }
     }
 
-    fn quantity(&mut self, here: &ValueCursor<'_>, node: &Node<'_>) {
-        let fits = match &node.value {
-            Value::String(text) | Value::Number(text) => is_quantity(text),
-            Value::Null => true,
-            _ => false,
-        };
-        if !fits {
-            self.wrong(
-                here,
-                node.at,
-                "is not a quantity such as 500m or 1Gi, so the API server will reject it",
-            );
+    /// Checks an item of a LimitRange.
+    fn limit(&mut self, here: LazyPath<'_>, limit: &Map<'_>) {
+        for field in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
+            self.within(here, limit, &[field], Self::quantities);
         }
     }
 
-    fn limit_range(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.each(here, object, &["spec", "limits"], |finder, here, limit| {
-            for field in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
-                finder.within(here, limit, &[field], |finder, here, map| {
-                    finder.quantities(here, map)
-                });
+    /// Checks a metric of an autoscaler.
+    fn metric(&mut self, here: LazyPath<'_>, metric: &Map<'_>) {
+        for source in ["resource", "containerResource", "pods", "object", "external"] {
+            for field in ["value", "averageValue"] {
+                self.value(here, metric, &[source, "target", field], quantity);
             }
-        });
-    }
-
-    fn autoscaler(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.each(here, object, &["spec", "metrics"], |finder, here, metric| {
-            for source in ["resource", "containerResource", "pods", "object", "external"] {
-                finder.within(here, metric, &[source, "target"], |finder, here, target| {
-                    for field in ["value", "averageValue"] {
-                        if let Some(node) = target.get(field) {
-                            finder.quantity(&here.step(ValuePathSegment::Key(field)), node);
-                        }
-                    }
-                });
-            }
-        });
-    }
-
-    fn webhooks(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        self.each(here, object, &["webhooks"], |finder, here, webhook| {
-            finder.bytes(here, webhook, &["clientConfig", "caBundle"]);
-        });
-    }
-
-    /// Checks bytes, which JSON contains as base64.
-    fn bytes(&mut self, here: &ValueCursor<'_>, map: &Map<'_>, keys: &[&str]) {
-        if let Some(node) = map.find(keys)
-            && node.as_str().is_some_and(|text| !is_base64(text))
-        {
-            self.wrong(
-                &here.step(ValuePathSegment::Keys(keys)),
-                node.at,
-                "is not base64, so the API server will reject it",
-            );
         }
     }
+
+    fn webhook(&mut self, here: LazyPath<'_>, webhook: &Map<'_>) {
+        self.value(here, webhook, &["clientConfig", "caBundle"], bytes);
+    }
+}
+
+fn quantity(node: &Node<'_>) -> Option<&'static str> {
+    match &node.value {
+        Value::String(text) | Value::Number(text) if is_quantity(text) => None,
+        Value::Null => None,
+        _ => Some("is not a quantity such as 500m or 1Gi, so the API server will reject it"),
+    }
+}
+
+/// Checks bytes, which JSON contains as base64.
+fn bytes(node: &Node<'_>) -> Option<&'static str> {
+    (!is_base64(node.as_str()?)).then_some("is not base64, so the API server will reject it")
+}
+
+fn required_port(node: &Node<'_>) -> Option<&'static str> {
+    number_of_a_port(node, 1)
+}
+
+fn optional_port(node: &Node<'_>) -> Option<&'static str> {
+    number_of_a_port(node, 0)
+}
+
+fn target_port(node: &Node<'_>) -> Option<&'static str> {
+    match node.as_str() {
+        Some(name) => (!name.is_empty() && !is_port_name(name)).then_some(TARGET_PORT),
+        None => optional_port(node),
+    }
+}
+
+fn container_port_name(node: &Node<'_>) -> Option<&'static str> {
+    let name = node.as_str()?;
+    (!name.is_empty() && !is_port_name(name)).then_some(PORT_NAME)
+}
+
+fn service_port_name(node: &Node<'_>) -> Option<&'static str> {
+    let name = node.as_str()?;
+    (!name.is_empty() && !super::is_label(name))
+        .then_some("is not a valid port name: use at most 63 lower-case letters, digits and `-`")
 }
 
 const PORT_NAME: &str = "is not a valid port name: use at most 15 lower-case letters, digits and \

@@ -903,10 +903,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         }
 
         let passed_on = ["apiVersion", "kind", "metadata", "name", "namespace", "spec", "status"];
-        let keys = configuration
-            .iter()
-            .map(|entry| entry.key.as_ref())
-            .filter(|key| !passed_on.contains(key));
+        let keys = configuration.keys().filter(|key| !passed_on.contains(key));
         let keys: Vec<_> = keys.map(quoted).take(5).collect();
         if !keys.is_empty() {
             let message = format!(
