@@ -222,15 +222,6 @@ impl Position<'_> {
         self.path().keys(keys)
     }
 
-    /// Returns where the component has its fields.
-    pub(crate) fn layout(&self) -> &'static Layout {
-        match self {
-            Self::Manifest => &manifests::LAYOUT,
-            Self::Current(_) => &current::LAYOUT,
-            Self::Legacy(_) => &legacy::LAYOUT,
-        }
-    }
-
     /// Returns the component's key in a legacy file. Dependencies there refer to keys first, then
     /// to names.
     pub(crate) fn key(&self) -> Option<&str> {
@@ -262,6 +253,26 @@ impl Component<'_> {
         self.position.field(field.into().keys)
     }
 
+    /// Returns the position of a value. A value that was added while reading has none, and takes
+    /// that of the component.
+    pub(crate) fn at_value(&self, at: At) -> At {
+        if at == At::START { self.at } else { at }
+    }
+
+    /// Returns the path in the document for a path that is relative to the configuration.
+    pub(crate) fn path_in_configuration(&self, below: &Path) -> Path {
+        self.path(self.layout().configuration).join(&below.to_string())
+    }
+
+    /// Returns where the component has its fields.
+    pub(crate) fn layout(&self) -> &'static Layout {
+        match self.position {
+            Position::Manifest => &manifests::LAYOUT,
+            Position::Current(_) => &current::LAYOUT,
+            Position::Legacy(_) => &legacy::LAYOUT,
+        }
+    }
+
     /// Creates a problem with one of its fields.
     pub(crate) fn problem(
         &self,
@@ -270,7 +281,18 @@ impl Component<'_> {
         message: impl Into<UserMessage>,
     ) -> Problem {
         let field = field.into();
-        Problem::new(code, self.path(field), self.at(field), message).of(self.subject())
+        self.problem_at(code, self.path(field), self.at(field), message)
+    }
+
+    /// Creates a problem with the value at a path of the document.
+    pub(crate) fn problem_at(
+        &self,
+        code: ProblemCode,
+        path: impl Into<String>,
+        at: At,
+        message: impl Into<UserMessage>,
+    ) -> Problem {
+        Problem::new(code, path, at, message).of(self.subject())
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     foreign,
 };
 use crate::budget::{Budget, Spent};
-use crate::document::{At, Map, Node, Path, Text, Value};
+use crate::document::{At, Map, Node, Text, Value};
 use crate::files::Origins;
 use crate::problem::{Problem, ProblemCode, Problems, quoted};
 
@@ -292,8 +292,7 @@ impl<'t> ManifestReader<'_, 't> {
             return Ok(found);
         };
         let problem = |code, message: String| {
-            Problem::new(code, Path::root().keys(LAYOUT.depends_on), node.at, message)
-                .of(object.subject())
+            object.problem_at(code, object.path(LAYOUT.depends_on), node.at, message)
         };
         const FORMS: &str = "write GROUP/namespaces/NAMESPACE/KIND/NAME, or GROUP/KIND/NAME for a \
                              cluster-scoped object, with commas between several; the core group \

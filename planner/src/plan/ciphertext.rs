@@ -6,8 +6,9 @@ use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 use super::draft::Draft;
 use super::search::{self, TextPlace};
 use crate::design::Component;
+use crate::document::Path;
 use crate::files::Origins;
-use crate::problem::{Problem, ProblemCode, Problems};
+use crate::problem::{ProblemCode, Problems};
 
 /// Reports the first ciphertext of each object as a problem.
 pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut Problems) {
@@ -17,15 +18,7 @@ pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut
         }
         let Some(place) = in_object(component) else { continue };
 
-        problems.add(|| {
-            Problem::new(
-                ProblemCode::ValueEncrypted,
-                place.field(component),
-                place.at(component),
-                message(),
-            )
-            .of(component.subject())
-        });
+        problems.add(|| place.problem(component, ProblemCode::ValueEncrypted, message()));
     }
 }
 
@@ -36,7 +29,7 @@ fn message() -> String {
     )
 }
 
-fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
+fn in_object(component: &Component<'_>) -> Option<TextPlace> {
     let object = &component.configuration;
     let annotation = object.str_at(&["metadata", "annotations", ALLOW_CIPHERTEXT]);
     let has_sops_section = object.get("sops").is_some();
@@ -44,5 +37,5 @@ fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
         return None;
     }
 
-    search::in_map(object, |text| has_ciphertext(text.as_bytes()))
+    search::in_map(object, &Path::root, |text| has_ciphertext(text.as_bytes()))
 }

@@ -532,13 +532,11 @@ impl<'t> Component<'t> {
         let Self { configuration, api_version, kind, .. } = self;
         let unreadable = manifest::yaml_text::to_objects(configuration, api_version, kind, budget)?;
         for (path, at) in unreadable {
-            let configuration = self.position.field(self.position.layout().configuration);
             let message = format!(
                 "`{path}` is a text that is not one YAML map; correct it, or write the map itself"
             );
-            let path = configuration.join(&path.to_string());
-            problems
-                .push(Problem::new(ProblemCode::WrongType, path, at, message).of(self.subject()));
+            let path = self.path_in_configuration(&path);
+            problems.push(self.problem_at(ProblemCode::WrongType, path, at, message));
         }
         Ok(())
     }
@@ -695,7 +693,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     fn metadata_types(&mut self) {
         let metadata = self.component.configuration.get("metadata");
         let position = &self.component.position;
-        let layout = position.layout();
+        let layout = self.component.layout();
         let mut wrong: Vec<(Path, At, &'static str, &'static str)> = Vec::new();
 
         if let Some(node) = metadata.filter(|node| !is_map_or_nothing(Some(node))) {
@@ -801,14 +799,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     }
 
     fn annotations(&mut self) {
-        let position = &self.component.position;
         for (key, at, why) in manifest::annotations::wrong(&self.component.configuration) {
-            let path = position.field(position.layout().annotations).key(&key);
-            let at = if at == At::START { self.component.at } else { at };
+            let path = self.component.path(self.component.layout().annotations).key(&key);
+            let at = self.component.at_value(at);
             let key = shortened(&key);
             let message = format!("invalid annotation `{key}`: {why}");
-            let finding = Problem::new(ProblemCode::AnnotationInvalid, path, at, message)
-                .of(self.component.subject());
+            let finding =
+                self.component.problem_at(ProblemCode::AnnotationInvalid, path, at, message);
             self.rules.report(Severity::Mistake, finding, self.problems, self.warnings);
         }
     }
@@ -824,7 +821,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let message =
                 format!("dropped fields that the API server sets: {}", server_fields.join(", "));
             self.warn(
-                self.component.position.layout().configuration,
+                self.component.layout().configuration,
                 WarningCode::ServerFieldDropped,
                 message,
             );
@@ -832,7 +829,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         if generate_name {
             let message = "dropped `generateName`: an object needs a fixed name to be applied";
             self.warn(
-                self.component.position.layout().configuration,
+                self.component.layout().configuration,
                 WarningCode::GenerateNameDropped,
                 message.into(),
             );
@@ -847,12 +844,9 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 {
                     self.component.position.path().join(rest)
                 }
-                (position, _) => {
-                    position.field(position.layout().configuration).join(&path.to_string())
-                }
+                _ => self.component.path_in_configuration(&path),
             };
-            // Values that were added while reading have no position.
-            let at = if at == At::START { self.component.at } else { at };
+            let at = self.component.at_value(at);
             let severity = match effect {
                 Effect::Harmless => Severity::Harmless,
                 Effect::Refused => Severity::Rejected(WarningCode::ValueSuspicious),
@@ -860,8 +854,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 Effect::Wrong if self.component.api_version.is_empty() => Severity::Harmless,
                 Effect::Wrong => Severity::Mistake,
             };
-            let finding = Problem::new(ProblemCode::WrongType, path, at, message)
-                .of(self.component.subject());
+            let finding = self.component.problem_at(ProblemCode::WrongType, path, at, message);
             self.rules.report(severity, finding, self.problems, self.warnings);
         }
         self.warnings.leave_out(more);
@@ -877,9 +870,9 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let manifest::repair::RepairFinding { path, at, message, conflicts_with } = finding;
             match conflicts_with {
                 Some(earlier) => self.problems.push(
-                    Problem::new(ProblemCode::DuplicateKey, path, at, message)
-                        .repeats(earlier)
-                        .of(self.component.subject()),
+                    self.component
+                        .problem_at(ProblemCode::DuplicateKey, path, at, message)
+                        .repeats(earlier),
                 ),
                 None => self.warnings.add(|| Warning {
                     at,
@@ -912,11 +905,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                  Provision",
                 keys.join(", ")
             );
-            self.warn(
-                self.component.position.layout().configuration,
-                WarningCode::ValueSuspicious,
-                message,
-            );
+            self.warn(self.component.layout().configuration, WarningCode::ValueSuspicious, message);
         }
     }
 
@@ -991,11 +980,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",
                 quoted(namespace)
             );
-            self.rejected(
-                self.component.position.layout().namespace,
-                WarningCode::ValueSuspicious,
-                message,
-            );
+            self.rejected(self.component.layout().namespace, WarningCode::ValueSuspicious, message);
         }
         Some(given.unwrap_or(Cow::Borrowed(default)))
     }

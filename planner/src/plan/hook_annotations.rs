@@ -47,11 +47,6 @@ fn problem(object: &Component<'_>, key: &str, why: &str) -> Problem {
     let path = Path::root().keys(&keys);
     let message = format!("invalid annotation `{key}`: {why}");
 
-    Problem::new(
-        ProblemCode::AnnotationInvalid,
-        path,
-        value.map_or(object.at, |value| value.at),
-        message,
-    )
-    .of(object.subject())
+    let at = value.map_or(object.at, |value| value.at);
+    object.problem_at(ProblemCode::AnnotationInvalid, path, at, message)
 }

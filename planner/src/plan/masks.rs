@@ -7,8 +7,8 @@ use switchyard_proto::mask::{self, ALLOW_MASK, MASK};
 use super::draft::Draft;
 use super::search::{self, TextPlace};
 use crate::design::Component;
-use crate::document::Map;
-use crate::problem::{Problem, ProblemCode, Problems};
+use crate::document::{Map, Path};
+use crate::problem::{ProblemCode, Problems};
 
 /// Reports the first mask of each object.
 pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
@@ -20,24 +20,18 @@ pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {
                 "the mask {MASK} would be deployed in place of a secret value; if that text is \
                  intended, add the annotation `{ALLOW_MASK}: \"true\"`"
             );
-            Problem::new(
-                ProblemCode::ValueMasked,
-                place.field(component),
-                place.at(component),
-                message,
-            )
-            .of(component.subject())
+            place.problem(component, ProblemCode::ValueMasked, message)
         });
     }
 }
 
-fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
+fn in_object(component: &Component<'_>) -> Option<TextPlace> {
     let object = &component.configuration;
     if object.str_at(&["metadata", "annotations", ALLOW_MASK]) == Some("true") {
         return None;
     }
 
-    let in_plain_text = || search::in_map(object, mask::stands_for_a_value);
+    let in_plain_text = || search::in_map(object, &Path::root, mask::stands_for_a_value);
     match &*component.kind {
         // Its descriptions may well give examples of masked values.
         "CustomResourceDefinition" => None,
@@ -46,10 +40,10 @@ fn in_object<'a>(component: &'a Component<'_>) -> Option<TextPlace<'a>> {
     }
 }
 
-fn in_encoded_data<'a>(secret: &'a Map<'_>) -> Option<TextPlace<'a>> {
+fn in_encoded_data(secret: &Map<'_>) -> Option<TextPlace> {
     let entry = secret.get("data")?.as_map()?.iter().find(|entry| {
         let decoded = entry.node.as_str().and_then(|text| STANDARD.decode(text).ok());
         decoded.is_some_and(|bytes| mask::stands_for_a_value(&String::from_utf8_lossy(&bytes)))
     })?;
-    Some(TextPlace::of(&entry.node).below_key(&entry.key).below_key("data"))
+    Some(TextPlace { path: Path::root().key("data").key(&entry.key), at: entry.node.at })
 }

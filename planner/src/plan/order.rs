@@ -44,7 +44,7 @@ pub(super) fn edges(
         if more > 0 {
             let message = format!("there are {more} more cycles; fix the listed ones first");
             let last = &drafts.semantic[last as usize].component;
-            let field = last.position.layout().depends_on;
+            let field = last.layout().depends_on;
             problems.push(last.problem(ProblemCode::DependencyCycle, field, message));
         }
     }
@@ -130,9 +130,8 @@ fn declared(
                     ),
                     _ => (ProblemCode::UnknownDependency, unknown(&dependency.name, &mut near)),
                 };
-                let field =
-                    component.path(component.position.layout().depends_on).index(dependency.index);
-                Problem::new(kind, field, dependency.at, message).of(component.subject())
+                let field = component.path(component.layout().depends_on).index(dependency.index);
+                component.problem_at(kind, field, dependency.at, message)
             });
         }
     }
@@ -199,8 +198,7 @@ fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Pr
     };
 
     let (field, at) = declarations.find(from, to);
-    let subject = semantic[from as usize].component.subject();
-    Problem::new(ProblemCode::DependencyCycle, field, at, message).of(subject)
+    semantic[from as usize].component.problem_at(ProblemCode::DependencyCycle, field, at, message)
 }
 
 fn name_of<'d>(semantic: &'d [Draft<'_, '_>], number: u32) -> &'d str {
@@ -219,7 +217,7 @@ impl Declarations<'_, '_, '_> {
     /// Returns the path and position of the entry that declares a dependency.
     fn find(&mut self, from: u32, on: u32) -> (String, At) {
         let component = &self.semantic[from as usize].component;
-        let path = component.path(component.position.layout().depends_on);
+        let path = component.path(component.layout().depends_on);
         let positions = self.known.entry(from).or_insert_with(|| {
             // In reverse, so that the first of several entries is kept.
             let entries = component.depends_on.iter().rev().filter_map(|entry| {

@@ -11,7 +11,7 @@ use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::{At, Text, form};
 use crate::manifest::schema::{Place, SchemaFinding, Schemas};
-use crate::problem::{Problem, ProblemCode, Problems};
+use crate::problem::{ProblemCode, Problems};
 use crate::route::Route;
 
 /// Checks the objects that the executor applies itself. Components of adapters are not checked,
@@ -48,19 +48,15 @@ pub(super) fn check(
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
             let severity = severity(draft, &place);
-            let position = &component.position;
             let id = component.id.to_string();
             let locate = |location| (component.path(location), component.at(location));
             let (field, at) = match place {
                 Place::ApiVersion => locate(component.api_version.location),
                 Place::Kind => locate(component.kind.location),
-                Place::Field(path, at) => {
-                    (position.field(position.layout().configuration).join(&path.to_string()), at)
-                }
+                Place::Field(path, at) => (component.path_in_configuration(&path), at),
             };
             let field = String::from(field);
-            // Values that were added while reading have no position.
-            let at = if at == At::START { component.at } else { at };
+            let at = component.at_value(at);
             if reported.contains(&(id, field.clone())) {
                 continue;
             }
@@ -69,7 +65,7 @@ pub(super) fn check(
                 Some(text) if code == ProblemCode::UnknownKey => start_of_key(text, &field, at),
                 _ => at,
             };
-            let finding = Problem::new(code, field, at, message).of(component.subject());
+            let finding = component.problem_at(code, field, at, message);
             rules.report(severity, finding, problems, warnings);
         }
     }
