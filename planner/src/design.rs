@@ -22,7 +22,7 @@ use std::fmt;
 use std::iter::Enumerate;
 use std::vec;
 
-pub(crate) use self::fields::{Field, Keys, Location};
+pub(crate) use self::fields::{Field, Keys, Location, wrong_type};
 use switchyard_service::message::UserMessage;
 
 use self::typos::ComponentFormat;

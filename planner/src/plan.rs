@@ -29,7 +29,7 @@ pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, manifests};
-use crate::document::{At, Doubt, Limits, Node, Place, Text, Value};
+use crate::document::{At, Doubt, Limits, Node, Place, Text};
 use crate::files::{Joined, Origins};
 use crate::fleet::Variant;
 use crate::manifest::Marks;
@@ -539,9 +539,4 @@ impl Warning {
             message: message.into(),
         }
     }
-}
-
-/// Reports whether a value is a map, `null` or missing.
-fn is_map_or_nothing(node: Option<&Node<'_>>) -> bool {
-    node.is_none_or(|node| matches!(node.value, Value::Map(_) | Value::Null))
 }

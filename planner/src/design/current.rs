@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{ComponentReader, Context, scalar};
+use super::fields::{ComponentReader, Context, scalar, wrong_type};
 use super::reference::References;
 use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{Map, Node, Text, Value};
@@ -25,18 +25,11 @@ pub(super) fn read<'t>(
 ) -> Design<'t> {
     let components = map.remove("components");
     let mut top = |key: &'static str| {
-        let mut text = Cow::Borrowed("");
-        if let Some(node) = map.get(key) {
-            match scalar(node, source) {
-                Some(found) => text = found,
-                None => {
-                    let message =
-                        format!("`{key}` is {}; it must be a string", node.value.type_name());
-                    problems.push(Problem::new(ProblemCode::WrongType, key, node.at, message));
-                }
-            }
-        }
-        text
+        let Some(node) = map.get(key) else { return Cow::Borrowed("") };
+        scalar(node, source).unwrap_or_else(|| {
+            problems.push(wrong_type(node, key, "a string"));
+            Cow::Borrowed("")
+        })
     };
     let id = top("id");
     let name = top("name");
@@ -51,8 +44,7 @@ pub(super) fn read<'t>(
         Some(Node { value: Value::Null, .. }) => Vec::new(),
         Some(Node { value: Value::List(list), .. }) => list,
         Some(node) => {
-            let message = format!("`components` is {}; it must be a list", node.value.type_name());
-            problems.push(Problem::new(ProblemCode::WrongType, "components", node.at, message));
+            problems.push(wrong_type(&node, "components", "a list"));
             Vec::new()
         }
     };

@@ -4,8 +4,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
-use switchyard_service::message::UserMessage;
-
 use super::keys::{self, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
@@ -165,15 +163,8 @@ pub(super) struct ComponentReader<'r, 't> {
 
 impl<'t> ComponentReader<'_, 't> {
     /// Reports a problem of the component.
-    fn report(
-        &mut self,
-        code: ProblemCode,
-        field: impl Into<String>,
-        at: At,
-        message: impl Into<UserMessage>,
-    ) {
-        self.problems
-            .push(Problem::new(code, field, at, message).of(Subject::new(&self.id, &self.name)));
+    fn report(&mut self, problem: Problem) {
+        self.problems.push(problem.of(Subject::new(&self.id, &self.name)));
     }
 
     /// Checks the id as it was given. Returns the one that is used.
@@ -183,12 +174,8 @@ impl<'t> ComponentReader<'_, 't> {
             let message =
                 format!("the id has {} bytes; the limit for an id is {MOST_ID}", given.len());
             let path = self.position.field(location.keys);
-            self.report(
-                ProblemCode::LimitExceeded,
-                path,
-                location.at.unwrap_or(At::START),
-                message,
-            );
+            let at = location.at.unwrap_or(At::START);
+            self.report(Problem::new(ProblemCode::LimitExceeded, path, at, message));
         }
         Field::new(location, self.id.clone())
     }
@@ -211,7 +198,7 @@ impl<'t> ComponentReader<'_, 't> {
                 .map_or(FieldText::Reported, FieldText::from),
             None if self.is_lenient => FieldText::Missing,
             None => {
-                self.wrong_type(node, position.field(keys), "a string");
+                self.wrong_type(node, keys, "a string");
                 FieldText::Reported
             }
         };
@@ -270,7 +257,7 @@ impl<'t> ComponentReader<'_, 't> {
                     ) => "true or false; yes, no, on and off are strings here",
                     _ => "true or false",
                 };
-                self.wrong_type(node, self.position.field(keys), wanted);
+                self.wrong_type(node, keys, wanted);
                 false
             }
         }
@@ -280,7 +267,7 @@ impl<'t> ComponentReader<'_, 't> {
     pub(super) fn check_map(&mut self, map: &Map<'t>, keys: Keys) {
         let node = map.find(keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
         if let Some(node) = node.filter(|_| !self.is_lenient) {
-            self.wrong_type(node, self.position.field(keys), "a map");
+            self.wrong_type(node, keys, "a map");
         }
     }
 
@@ -291,7 +278,7 @@ impl<'t> ComponentReader<'_, 't> {
             Some(Node { value: Value::Null, .. }) => Map::default(),
             Some(Node { value: Value::Map(map), .. }) => map,
             Some(node) => {
-                self.wrong_type(&node, self.position.field(keys), "a map");
+                self.wrong_type(&node, keys, "a map");
                 Map::default()
             }
         }
@@ -363,10 +350,9 @@ impl<'t> ComponentReader<'_, 't> {
         }
     }
 
-    /// Reports a value of the wrong type. The message does not contain the value.
-    fn wrong_type(&mut self, node: &Node<'_>, path: Path, wanted: &str) {
-        let message = format!("`{path}` is {}; it must be {wanted}", node.value.type_name());
-        self.report(ProblemCode::WrongType, path, node.at, message);
+    /// Reports a value of the wrong type.
+    fn wrong_type(&mut self, node: &Node<'_>, keys: Keys, wanted: &str) {
+        self.report(wrong_type(node, self.position.field(keys), wanted));
     }
 
     /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused.
@@ -389,7 +375,7 @@ impl<'t> ComponentReader<'_, 't> {
                     "`dependsOn` is {}; it must be a list of component names{hint}",
                     value.type_name()
                 );
-                self.report(ProblemCode::InvalidDependency, path(), node.at, message);
+                self.report(Problem::new(ProblemCode::InvalidDependency, path(), node.at, message));
                 return Vec::new();
             }
         };
@@ -429,6 +415,12 @@ impl<'t> ComponentReader<'_, 't> {
         }
         names
     }
+}
+
+/// Returns the problem of a value with the wrong type. The message does not contain the value.
+pub(crate) fn wrong_type(node: &Node<'_>, path: impl fmt::Display, wanted: &str) -> Problem {
+    let message = format!("`{path}` is {}; it must be {wanted}", node.value.type_name());
+    Problem::new(ProblemCode::WrongType, path.to_string(), node.at, message)
 }
 
 /// Returns a scalar as text; `null` is empty. Where a string is expected, `0777` and `True` keep

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{ComponentReader, Context, Field, scalar};
+use super::fields::{ComponentReader, Context, Field, scalar, wrong_type};
 use super::reference::References;
 use super::{
     Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group,
@@ -44,13 +44,8 @@ pub(super) fn read<'t>(
     let services = match map.remove("services") {
         Some(Node { value: Value::Map(services), .. }) => services.0,
         Some(node) => {
-            let message = format!("`services` is {}; it must be a map", node.value.type_name());
-            problems.push(Problem::new(
-                ProblemCode::WrongType,
-                "services",
-                at.max(node.at),
-                message,
-            ));
+            problems
+                .push(Problem { at: at.max(node.at), ..wrong_type(&node, "services", "a map") });
             Vec::new()
         }
         None => Vec::new(),

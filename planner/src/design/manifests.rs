@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use switchyard_proto::MAX_STEPS;
 use switchyard_proto::hooks::{self, Role};
 
-use super::fields::{Context, Field, Location};
+use super::fields::{Context, Field, Location, wrong_type};
 use super::identity::{self, Identity};
 use super::kinds;
 use super::same::is_same_object;
@@ -194,9 +194,8 @@ impl<'t> ManifestReader<'_, 't> {
         let items = match map.remove("items") {
             Some(Node { value: Value::List(items), .. }) => items,
             Some(Node { value: Value::Null, .. }) | None => Vec::new(),
-            Some(Node { at, value }) => {
-                let message = format!("`items` is {}; it must be a list", value.type_name());
-                self.problems.push(Problem::new(ProblemCode::WrongType, "items", at, message));
+            Some(node) => {
+                self.problems.push(wrong_type(&node, "items", "a list"));
                 Vec::new()
             }
         };
@@ -233,8 +232,7 @@ impl<'t> ManifestReader<'_, 't> {
             if let Some(node) =
                 node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none())
             {
-                let message = format!("`{key}` is {}; it must be a string", node.value.type_name());
-                self.problems.push(Problem::new(ProblemCode::WrongType, key, node.at, message));
+                self.problems.push(wrong_type(node, key, "a string"));
                 return None;
             }
         }

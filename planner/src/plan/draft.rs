@@ -10,16 +10,14 @@ use switchyard_service::message::UserMessage;
 
 use super::findings::{Rules, Severity};
 use super::models::Told;
-use super::{
-    BadAddress, SetAside, Warning, WarningCode, Warnings, hook_annotations, is_map_or_nothing,
-};
+use super::{BadAddress, SetAside, Warning, WarningCode, Warnings, hook_annotations};
 
 use crate::budget::{Budget, Spent};
 use crate::design::{
     Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
-    same::is_same_object,
+    same::is_same_object, wrong_type,
 };
-use crate::document::{At, Map, Path, Value};
+use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
 use crate::fleet::patch::PatchObject;
@@ -691,44 +689,33 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     /// Checks that `metadata`, labels and annotations are maps or missing, and that the namespace
     /// and the name are strings.
     fn metadata_types(&mut self) {
-        let metadata = self.component.configuration.get("metadata");
-        let position = &self.component.position;
-        let layout = self.component.layout();
-        let mut wrong: Vec<(Path, At, &'static str, &'static str)> = Vec::new();
+        let component = &*self.component;
+        let layout = component.layout();
+        let metadata = || component.path(layout.configuration).key("metadata");
+        let is_no_map = |node: &&Node<'_>| !node.is_null() && node.as_map().is_none();
+        let is_no_string = |node: &&Node<'_>| !node.is_null() && node.as_str().is_none();
+        let mut report = |node: &Node<'_>, path: Path, wanted: &str| {
+            self.problems.push(wrong_type(node, path, wanted).of(component.subject()));
+        };
 
-        if let Some(node) = metadata.filter(|node| !is_map_or_nothing(Some(node))) {
-            wrong.push((
-                position.field(layout.configuration).key("metadata"),
-                node.at,
-                node.value.type_name(),
-                "a map",
-            ));
+        if let Some(node) = component.configuration.get("metadata").filter(is_no_map) {
+            report(node, metadata(), "a map");
         }
         for (key, field) in [("labels", layout.labels), ("annotations", layout.annotations)] {
-            let node = metadata.and_then(|metadata| metadata.get(&[key]));
-            if let Some(node) = node.filter(|node| !is_map_or_nothing(Some(node))) {
-                wrong.push((position.field(field), node.at, node.value.type_name(), "a map"));
+            if let Some(node) = component.configuration.find(&["metadata", key]).filter(is_no_map) {
+                report(node, component.path(field), "a map");
             }
         }
         for key in ["namespace", "name"] {
-            let node = metadata.and_then(|metadata| metadata.get(&[key]));
             if let Some(node) =
-                node.filter(|node| !matches!(node.value, Value::String(_) | Value::Null))
+                component.configuration.find(&["metadata", key]).filter(is_no_string)
             {
-                let field = match key {
-                    "namespace" => position.field(layout.namespace),
-                    _ => position.field(layout.configuration).keys(&["metadata", key]),
+                let path = match key {
+                    "namespace" => component.path(layout.namespace),
+                    _ => metadata().key(key),
                 };
-                wrong.push((field, node.at, node.value.type_name(), "a string; put it in quotes"));
+                report(node, path, "a string; put it in quotes");
             }
-        }
-
-        for (path, at, found, wanted) in wrong {
-            let message = format!("`{path}` is {found}; it must be {wanted}");
-            self.problems.push(
-                Problem::new(ProblemCode::WrongType, path, at, message)
-                    .of(self.component.subject()),
-            );
         }
     }
 
