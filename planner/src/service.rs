@@ -99,10 +99,6 @@ impl Planner {
         }
     }
 
-    fn all_requests(&self) -> &budget::Budget {
-        &self.all_requests
-    }
-
     /// Plans a request of this process.
     pub(crate) async fn plan_decoded(&self, request: PlanRequest) -> Result<PlanStream, Status> {
         let bytes = request.encoded_len();

@@ -6,7 +6,7 @@
 //! that grows when it is decoded, are refused before they take the memory.
 
 use std::convert::Infallible;
-use std::future::{Future, Ready};
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,18 +15,15 @@ use bytes::{Buf, Bytes};
 use http::{Request, Response};
 use prost::Message as _;
 use switchyard_proto::v1::planner_service_server::SERVICE_NAME;
-use switchyard_proto::v1::{
-    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
-    PlannerServiceGetCapabilitiesResponse,
-};
+use switchyard_proto::v1::{PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest};
 use switchyard_service::received::Received;
 use switchyard_service::status::request_too_new;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{BufferSettings, Codec, CompressionEncoding, DecodeBuf, Decoder};
-use tonic::server::{Grpc, NamedService, ServerStreamingService, UnaryService};
+use tonic::server::{Grpc, NamedService};
 use tonic_prost::{ProstCodec, ProstEncoder};
-use tower::Service;
+use tower::{Service, service_fn};
 
 use super::{PlanStream, Planner, refuse, weigh::weigh};
 use crate::budget::Budget;
@@ -65,61 +62,53 @@ impl Service<Request<Body>> for Door {
         match method {
             Some("/Plan") => {}
             Some("/GetCapabilities") => {
+                let capabilities =
+                    service_fn(move |_: tonic::Request<PlannerServiceGetCapabilitiesRequest>| {
+                        let response =
+                            tonic::Response::new(planner.capabilities(max_message_bytes));
+                        ready(Ok::<_, Status>(response))
+                    });
                 return Box::pin(async move {
                     let mut server = Grpc::new(ProstCodec::default());
-                    Ok(server.unary(Capabilities { planner, max_message_bytes }, request).await)
+                    Ok(server.unary(capabilities, request).await)
                 });
             }
             // The same response as the generated server gives; the guard around all services adds
             // the details.
-            _ => return Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http()))),
+            _ => return Box::pin(ready(Ok(Status::unimplemented("").into_http()))),
         }
+        let plans =
+            service_fn(move |request: tonic::Request<Bytes>| plan(planner.clone(), request));
         Box::pin(async move {
             let mut server = Grpc::new(Raw)
                 .accept_compressed(CompressionEncoding::Gzip)
                 .max_decoding_message_size(max_message_bytes);
-            Ok(server.server_streaming(PlanCall { planner }, request).await)
+            Ok(server.server_streaming(plans, request).await)
         })
     }
 }
 
-/// One call of `Plan`.
-struct PlanCall {
+/// Serves one call of `Plan`.
+async fn plan(
     planner: Arc<Planner>,
-}
-
-impl ServerStreamingService<Bytes> for PlanCall {
-    type Response = PlanResponse;
-    type ResponseStream = PlanStream;
-    type Future = Pin<Box<dyn Future<Output = Result<tonic::Response<PlanStream>, Status>> + Send>>;
-
-    fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
-        let planner = Arc::clone(&self.planner);
-        Box::pin(async move {
-            let (metadata, extensions, bytes) = request.into_parts();
-            if let Some(received) = extensions.get::<Received>() {
-                received.taken_out();
-            }
-            let budget = Arc::new(Budget::of_request(bytes.len(), planner.all_requests()));
-            let weight = weigh(&bytes);
-            budget.spend(weight).map_err(|spent| refuse::spent(spent, &budget))?;
-            let size = bytes.len();
-            let request = PlanRequest::decode(bytes.clone()).map_err(refuse::undecodable)?;
-            if request.refuse_unknown_fields {
-                refuse_unknown_fields(&bytes, weight, &budget)?;
-            }
-            drop(bytes);
-
-            planner
-                .plan(
-                    tonic::Request::from_parts(metadata, extensions, request),
-                    size,
-                    budget.clone(),
-                    budget,
-                )
-                .await
-        })
+    request: tonic::Request<Bytes>,
+) -> Result<tonic::Response<PlanStream>, Status> {
+    let (metadata, extensions, bytes) = request.into_parts();
+    if let Some(received) = extensions.get::<Received>() {
+        received.taken_out();
     }
+    let budget = Arc::new(Budget::of_request(bytes.len(), &planner.all_requests));
+    let weight = weigh(&bytes);
+    budget.spend(weight).map_err(|spent| refuse::spent(spent, &budget))?;
+    let size = bytes.len();
+    let request = PlanRequest::decode(bytes.clone()).map_err(refuse::undecodable)?;
+    if request.refuse_unknown_fields {
+        refuse_unknown_fields(&bytes, weight, &budget)?;
+    }
+    drop(bytes);
+
+    let request = tonic::Request::from_parts(metadata, extensions, request);
+    planner.plan(request, size, budget.clone(), budget).await
 }
 
 /// Refuses an encoded request that has fields of a later version. This decodes it once more, which
@@ -132,23 +121,6 @@ fn refuse_unknown_fields(request: &Bytes, weight: usize, budget: &Budget) -> Res
 
     let unknown = unknown.map_err(refuse::undecodable)?;
     if unknown.is_empty() { Ok(()) } else { Err(request_too_new("planner", &unknown).into()) }
-}
-
-/// One call of `GetCapabilities`.
-struct Capabilities {
-    planner: Arc<Planner>,
-    max_message_bytes: usize,
-}
-
-impl UnaryService<PlannerServiceGetCapabilitiesRequest> for Capabilities {
-    type Response = PlannerServiceGetCapabilitiesResponse;
-    type Future = Ready<Result<tonic::Response<Self::Response>, Status>>;
-
-    fn call(&mut self, _: tonic::Request<PlannerServiceGetCapabilitiesRequest>) -> Self::Future {
-        std::future::ready(Ok(tonic::Response::new(
-            self.planner.capabilities(self.max_message_bytes),
-        )))
-    }
 }
 
 /// Passes requests on as bytes, without decoding them.
