@@ -10,8 +10,8 @@
 //! [`crate::plan`] then returns the reason. Planning ends the same way when its caller has gone.
 //! There is no clock here: a caller with a time limit calls [`Budget::stop`].
 
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use switchyard_service::budget::{self, Exceeded, Share};
 
@@ -53,8 +53,7 @@ pub struct Budget {
     /// Bytes that aliases and references added to the document.
     expanded: AtomicU64,
     stop: AtomicBool,
-    /// 0, or one more than the [`Spent`] value.
-    spent: AtomicU8,
+    spent: OnceLock<Spent>,
 }
 
 /// What a budget had spent at some time.
@@ -103,7 +102,7 @@ impl Budget {
             drawn: AtomicU64::new(0),
             expanded: AtomicU64::new(0),
             stop: AtomicBool::new(false),
-            spent: AtomicU8::new(0),
+            spent: OnceLock::new(),
         }
     }
 
@@ -180,12 +179,7 @@ impl Budget {
 
     /// Returns the reason if the budget is spent.
     pub fn spent(&self) -> Option<Spent> {
-        match self.spent.load(Relaxed) {
-            0 => None,
-            1 => Some(Spent::Request),
-            2 => Some(Spent::Others),
-            _ => Some(Spent::Stopped),
-        }
+        self.spent.get().copied()
     }
 
     #[cold]
@@ -210,7 +204,7 @@ impl Budget {
                 Err(Exceeded::All { .. }) => Spent::Others,
             }
         };
-        self.spent.store(why as u8 + 1, Relaxed);
+        let _ = self.spent.set(why);
         // From now on every call of `spend` ends up here, even after memory was given back.
         self.stop.store(true, Relaxed);
         Err(why)

@@ -35,12 +35,8 @@ impl Subject {
 const MOST_NAME: usize = 253;
 
 /// Returns the first `most` bytes of a text, or a little less so that no character is cut.
-pub(crate) fn cut(text: &str, most: usize) -> &str {
-    let mut end = most.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
+fn cut(text: &str, most: usize) -> &str {
+    &text[..text.floor_char_boundary(most)]
 }
 
 /// Returns the name, shortened if it is too long to be read.
