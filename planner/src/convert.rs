@@ -409,13 +409,6 @@ pub struct Messages {
     pub(crate) encoded: bool,
 }
 
-impl Messages {
-    pub(crate) fn with_stages(mut self, has_stages: bool) -> Self {
-        self.header.has_stages = has_stages;
-        self
-    }
-}
-
 impl Parts {
     /// Computes the plan ID.
     pub fn new(Messages { mut header, steps, encoded }: Messages, traceparent: String) -> Self {

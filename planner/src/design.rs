@@ -401,11 +401,6 @@ fn not_a_design(root: &Node<'_>) -> Problem {
     Problem::new(ProblemCode::NotADesign, "", root.at, message)
 }
 
-/// Derives an id from a design and a position in it. The same input always gives the same id.
-pub(crate) fn derived_id(design: &str, position: &str) -> String {
-    switchyard_proto::derived::id(design, position)
-}
-
 /// Length of the longest component id in bytes. Every step that depends on the component repeats
 /// its id. This is also the length of the longest object name.
 const MOST_ID: usize = 253;

@@ -22,6 +22,7 @@ mod warnings;
 use std::fmt;
 use std::sync::Arc;
 
+use switchyard_proto::derived;
 pub use switchyard_proto::v1::WarningCode;
 
 use self::input::{InputContent, ParsedInput};
@@ -345,7 +346,7 @@ fn planned(
     let outer_id = outer_id.as_ref().and_then(|outer| outer.in_place_of(&own_id));
     let mut id = outer_id.unwrap_or(&own_id).to_owned();
     if !options.name.is_empty() && id.is_empty() {
-        id = design::derived_id(&options.name, "");
+        id = derived::id(&options.name, "");
         name = options.name.clone().into();
     } else if !options.name.is_empty() {
         let message = message!(
@@ -373,7 +374,7 @@ fn planned(
         );
         warnings.add(|| Warning::of_design("patternId", WarningCode::ValueSuspicious, message));
     }
-    marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
+    marks.design = derived::instance_id(&marks.design, &options.instance);
 
     if let Some(design::Ignored { field, count }) = ignored {
         let message = format!(
@@ -492,7 +493,7 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
         id.to_string()
     } else {
         let from = if id.is_empty() { name } else { id };
-        let derived = design::derived_id(from, "");
+        let derived = derived::id(from, "");
         let message = match (id.is_empty(), name.is_empty()) {
             (false, _) => {
                 format!(

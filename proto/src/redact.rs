@@ -30,8 +30,7 @@ pub fn without_userinfo(url: &str) -> String {
 pub fn presentable(url: &str) -> String {
     let url = without_userinfo(url);
     let Some((place, query)) = url.split_once('?') else { return url };
-    let (query, fragment) =
-        query.split_once('#').map_or((query, ""), |(query, fragment)| (query, fragment));
+    let (query, fragment) = query.split_once('#').unwrap_or((query, ""));
     let names = query.split('&').map(|pair| match pair.split_once('=') {
         Some((name, _)) => format!("{name}=[redacted]"),
         None => "[redacted]".to_owned(),

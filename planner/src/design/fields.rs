@@ -4,9 +4,11 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
+use switchyard_proto::derived;
+
 use super::keys::{self, KeyFinding};
 use super::reference::References;
-use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
+use super::{Dependency, MOST_ID, Position, Renamed, is_no_id};
 use crate::document::{At, LazyPath, Map, Node, Path, Text, Value, written};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
@@ -142,7 +144,7 @@ impl<'t> Context<'t> {
     /// component's position.
     pub(super) fn id(&self, given: &Cow<'t, str>, position: &Position<'_>) -> Cow<'t, str> {
         if is_no_id(given) || given.len() > MOST_ID {
-            return Cow::Owned(derived_id(&self.design, &position.path().to_string()));
+            return Cow::Owned(derived::id(&self.design, &position.path().to_string()));
         }
         given.clone()
     }

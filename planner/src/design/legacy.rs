@@ -7,12 +7,11 @@
 
 use std::borrow::Cow;
 
+use switchyard_proto::derived;
+
 use super::fields::{ComponentReader, Context, Field, scalar, wrong_type};
 use super::reference::References;
-use super::{
-    Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group,
-    is_no_id,
-};
+use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{At, Entry, Map, Node, Text, Value};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
@@ -66,7 +65,7 @@ pub(super) fn component<'t>(
     let Value::Map(mut map) = node.value else {
         let path = position.path();
         let message = format!("`{path}` is {}; a service must be a map", node.value.type_name());
-        let subject = Subject::new(&derived_id(&context.design, &path.to_string()), &key);
+        let subject = Subject::new(&derived::id(&context.design, &path.to_string()), &key);
         problems.push(Problem::new(ProblemCode::WrongType, path, at, message).of(subject));
         return None;
     };

@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use switchyard_proto::MAX_STEPS;
+use switchyard_proto::derived::manifest_id;
 use switchyard_proto::hooks::{self, Role};
 
 use super::fields::{Context, Field, Location, wrong_type};
-use super::identity::{self, Identity};
+use super::identity;
 use super::kinds;
 use super::same::is_same_object;
 use super::{
@@ -274,7 +275,7 @@ impl<'t> ManifestReader<'_, 't> {
                 true => "",
                 false => given.as_deref().unwrap_or(self.default_namespace),
             };
-            let id = id(Identity { group, kind, namespace, name: &object.name });
+            let id = manifest_id(group, kind, namespace, &object.name);
             object.id.set(id.into());
         }
     }
@@ -329,9 +330,8 @@ impl<'t> ManifestReader<'_, 't> {
                     continue;
                 }
             };
-            let mut meant = namespaces
-                .into_iter()
-                .map(|namespace| id(Identity { group, kind, namespace, name }));
+            let mut meant =
+                namespaces.into_iter().map(|namespace| manifest_id(group, kind, namespace, name));
             match meant.find_map(|id| Some((*ids.get(id.as_str())?, id))) {
                 Some((true, id)) => found.push(Dependency { name: id.into(), index, at: node.at }),
                 Some((false, _)) => {}
@@ -407,9 +407,4 @@ fn name_if_generated(object: &mut Component<'_>) {
     metadata.set("name", Node::string(prefix.at, name.clone()));
     metadata.map_mut("annotations").set(hooks::GENERATE_NAME, prefix);
     object.name.set(name.into());
-}
-
-/// Returns the id of an object's component.
-fn id(Identity { group, kind, namespace, name }: Identity<'_>) -> String {
-    switchyard_proto::derived::manifest_id(group, kind, namespace, name)
 }

@@ -78,7 +78,7 @@ fn number(text: &str) -> Option<Number> {
     {
         return None;
     }
-    if first != b'+' && parts.is_json(digits) {
+    if first != b'+' && parts.is_json() {
         return Some(Number::AsWritten);
     }
     Some(Number::As(format!("{sign}{}", parts.to_json())))
@@ -129,10 +129,10 @@ impl<'a> Decimal<'a> {
             .then_some(Self { whole, fraction, exponent })
     }
 
-    fn is_json(&self, digits: &str) -> bool {
+    fn is_json(&self) -> bool {
         let plain_whole =
             !self.whole.is_empty() && (self.whole.len() == 1 || !self.whole.starts_with('0'));
-        plain_whole && self.fraction != Some("") && !digits.is_empty()
+        plain_whole && self.fraction != Some("")
     }
 
     fn to_json(&self) -> String {

@@ -23,19 +23,17 @@ impl Problems {
             self.left_out += 1;
             return;
         }
-        self.push(problem());
-    }
 
-    /// Adds a problem.
-    pub fn push(&mut self, problem: Problem) {
-        if self.bytes > Self::MOST {
-            self.left_out += 1;
-            return;
-        }
+        let problem = problem();
         let subject =
             problem.component.as_ref().map_or(0, |subject| subject.id.len() + subject.name.len());
         self.bytes += size_of::<Problem>() + problem.field.len() + problem.message.len() + subject;
         self.kept.push(problem);
+    }
+
+    /// Adds a problem.
+    pub fn push(&mut self, problem: Problem) {
+        self.add(|| problem);
     }
 
     /// Returns the number of problems, including those that are only counted.
@@ -51,11 +49,6 @@ impl Problems {
     /// Returns the stored problems in the order in which they were found.
     pub fn kept(&self) -> &[Problem] {
         &self.kept
-    }
-
-    /// Returns the last problem, to add details, if it was stored.
-    pub fn last_mut(&mut self) -> Option<&mut Problem> {
-        self.kept.last_mut().filter(|_| self.left_out == 0)
     }
 
     /// Returns the stored problems, and the number of those that were only counted.

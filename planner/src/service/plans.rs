@@ -99,8 +99,9 @@ impl Planning<'_> {
         // A dry run writes nothing, so it needs no stages.
         let has_stages = strategy.is_some() && !request.dry_run;
 
-        let plan = self.one_plan(request, files.as_ref(), groups.collect())?;
-        Ok((strategy, self.sendable(plan.with_stages(has_stages))?))
+        let mut plan = self.one_plan(request, files.as_ref(), groups.collect())?;
+        plan.header.has_stages = has_stages;
+        Ok((strategy, self.sendable(plan)?))
     }
 
     /// Takes the patches and images out of a request.

@@ -180,10 +180,7 @@ impl FleetReader<'_> {
         let fields = self.fields(whole, KEYS)?;
         self.refuse_empty_values(whole, &KEYS);
         let [name, new_name, new_tag, digest] = fields.map(|field| match field {
-            // The tag 1.10 would become 1.1.
-            Some(field) if matches!(field.0.value, Value::Number(_)) => {
-                self.wrong(&field, "a string; put it in quotes")
-            }
+            // A number is refused, because the tag 1.10 would become 1.1.
             Some(field) => self.text(&field, MAX_TEXT).map(str::to_owned),
             None => Some(String::new()),
         });
