@@ -238,7 +238,7 @@ impl<'t> ComponentReader<'_, 't> {
             Some(Err(why)) => {
                 let Self { id, name, problems, .. } = self;
                 problems.add(|| {
-                    Problem::new(why.code(), path(), at, why.message()).of(Subject::new(id, name))
+                    Problem::new(why.code(), path(), at, why.to_string()).of(Subject::new(id, name))
                 });
                 None
             }

@@ -36,75 +36,54 @@ pub(super) struct References {
 }
 
 /// What a path points to, if not to a string.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Dead {
-    /// Another reference.
+    #[error("another reference, which is not supported")]
     Reference,
     /// Something else, of this type.
+    #[error("{0}; it must point to a string")]
     Other(&'static str),
-    /// Nothing.
+    #[error(
+        "nothing in this document; a path consists of keys and positions, such as \
+         components.0.displayName"
+    )]
     Nothing,
 }
 
-/// Reason why a reference cannot be resolved.
-#[derive(Debug, PartialEq, Eq)]
+/// Reason why a reference cannot be resolved. A message quotes only the path, because the text
+/// around it may be a secret.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unresolved<'a> {
     /// It refers to another document.
+    #[error("`$(#use …)` is not supported; copy the imported content into the design")]
     Import,
     /// Its path contains an invalid character.
+    #[error(
+        "the path of a reference contains an invalid character; write keys that contain anything \
+         but letters, digits, `_`, `-` and `/` in brackets, such as $(#ref.vars.[my key])"
+    )]
     Broken,
     /// The string contains other text or a second reference, which Meshery would drop.
+    #[error(
+        "a reference replaces the whole string, so the text around it would be lost; remove that \
+         text, or write the value out"
+    )]
     Surrounded,
     /// Its path does not point to a string.
-    Dead(&'a str, Dead),
+    #[error("reference {} points to {}", quoted(.path), .target)]
+    Dead { path: &'a str, target: Dead },
     /// References would add more bytes than allowed.
+    #[error("references add more than {0} bytes to the document; write the values out instead")]
     TooMuch(usize),
 }
 
 impl Unresolved<'_> {
     pub(super) fn code(&self) -> ProblemCode {
         match self {
-            Self::Import | Self::Broken | Self::Surrounded | Self::Dead(..) => {
+            Self::Import | Self::Broken | Self::Surrounded | Self::Dead { .. } => {
                 ProblemCode::UnresolvedReference
             }
             Self::TooMuch(_) => ProblemCode::LimitExceeded,
-        }
-    }
-
-    /// Returns the message for a person. It quotes only the path, because the text around it may be
-    /// a secret.
-    pub(super) fn message(&self) -> String {
-        match self {
-            Self::Import => {
-                "`$(#use …)` is not supported; copy the imported content into the design".into()
-            }
-            Self::Broken => "the path of a reference contains an invalid character; write keys \
-                             that contain anything but letters, digits, `_`, `-` and `/` in \
-                             brackets, such as $(#ref.vars.[my key])"
-                .into(),
-            Self::Surrounded => "a reference replaces the whole string, so the text around it \
-                                 would be lost; remove that text, or write the value out"
-                .into(),
-            Self::TooMuch(limit) => {
-                format!(
-                    "references add more than {limit} bytes to the document; write the values out \
-                     instead"
-                )
-            }
-            Self::Dead(path, Dead::Reference) => {
-                format!(
-                    "reference {} points to another reference, which is not supported",
-                    quoted(path)
-                )
-            }
-            Self::Dead(path, Dead::Other(found)) => {
-                format!("reference {} points to {found}; it must point to a string", quoted(path))
-            }
-            Self::Dead(path, Dead::Nothing) => format!(
-                "reference {} points to nothing in this document; a path consists of keys and \
-                 positions, such as components.0.displayName",
-                quoted(path)
-            ),
         }
     }
 }
@@ -167,7 +146,7 @@ impl References {
             Err(why) => return Some(Err(why)),
         };
         Some(match self.found.get(path)? {
-            Err(dead) => Err(Unresolved::Dead(path, *dead)),
+            Err(dead) => Err(Unresolved::Dead { path, target: *dead }),
             Ok(found) => match self.left.get().checked_sub(found.len()).filter(|left| *left > 0) {
                 Some(left) => {
                     self.left.set(left);
@@ -340,7 +319,7 @@ mod tests {
         let root = Node::new(root.at, Value::Map(map));
         let references =
             References::collect(&root, legacy, &Limits::default(), &Budget::unlimited());
-        Some(references.get(text)?.map(str::to_owned).map_err(|why| why.message()))
+        Some(references.get(text)?.map(str::to_owned).map_err(|why| why.to_string()))
     }
 
     #[test]
