@@ -113,9 +113,7 @@ impl<'t, 'l> Builder<'t, 'l> {
 
     pub(super) fn open(&mut self, at: At, map: bool) -> Result<()> {
         if self.frames.len() >= self.limits.depth {
-            let message =
-                format!("maps and lists are nested more than {} levels deep", self.limits.depth);
-            return Err(self.limit(at, message));
+            return Err(self.too_deep(at));
         }
         let first = if map { self.entries.len() } else { self.items.len() };
         self.frames.push(Frame { at, map, key: false, first });
@@ -251,12 +249,23 @@ impl<'t, 'l> Builder<'t, 'l> {
         pairs
     }
 
-    fn limit(&self, at: At, message: String) -> Box<Problem> {
+    pub(super) fn limit(&self, at: At, message: String) -> Box<Problem> {
         Box::new(Problem::new(ProblemCode::LimitExceeded, self.path(), at, message))
     }
 
+    pub(super) fn too_deep(&self, at: At) -> Box<Problem> {
+        self.limit(
+            at,
+            format!("maps and lists are nested more than {} levels deep", self.limits.depth),
+        )
+    }
+
+    pub(super) fn syntax(&self, at: At, message: String) -> Box<Problem> {
+        Box::new(Problem::new(ProblemCode::Syntax, self.path(), at, message))
+    }
+
     /// Returns the path of the value that is being read.
-    pub(super) fn path(&self) -> Path {
+    fn path(&self) -> Path {
         let mut path = Path::root();
         let mut keys = self.keys.iter();
         for (index, frame) in self.frames.iter().enumerate() {

@@ -10,7 +10,7 @@ use super::build::{Builder, Result};
 use super::limits::Limits;
 use super::tree::{Node, Value};
 use crate::budget::Budget;
-use crate::problem::{Problem, ProblemCode};
+use crate::problem::Problem;
 use crate::text::{At, Text, printable_except};
 
 /// Reports whether a byte needs no special handling in a string.
@@ -313,12 +313,7 @@ impl<'t> JsonReader<'t, '_> {
         } else {
             what
         };
-        Box::new(Problem::new(
-            ProblemCode::Syntax,
-            self.builder.path(),
-            at,
-            format!("not valid JSON: {what}"),
-        ))
+        self.builder.syntax(at, format!("not valid JSON: {what}"))
     }
 }
 
@@ -326,7 +321,7 @@ impl<'t> JsonReader<'t, '_> {
 mod tests {
     use super::super::write::to_json;
     use super::*;
-    use crate::problem::settle;
+    use crate::problem::{ProblemCode, settle};
 
     fn parse(text: &str) -> std::result::Result<String, Vec<Problem>> {
         let (node, problems) = read(Text::new(text), &Limits::default(), &Budget::unlimited());

@@ -315,12 +315,7 @@ impl<'t> YamlReader<'t, '_> {
                 "with aliases expanded, maps and lists are nested more than {} levels deep",
                 self.limits.depth
             );
-            return Err(Box::new(Problem::new(
-                ProblemCode::LimitExceeded,
-                self.builder.path(),
-                at,
-                message,
-            )));
+            return Err(self.builder.limit(at, message));
         }
         self.pay(size, at)?;
         Ok(self.anchors[&anchor].node.clone())
@@ -339,7 +334,7 @@ impl<'t> YamlReader<'t, '_> {
             "YAML aliases add more than {aliased_values} values or {expanded_bytes} bytes to the \
              document; write the values out instead"
         );
-        Err(Box::new(Problem::new(ProblemCode::LimitExceeded, self.builder.path(), at, message)))
+        Err(self.builder.limit(at, message))
     }
 
     fn size(&self, node: &Node<'_>) -> Size {
@@ -393,12 +388,7 @@ impl<'t> YamlReader<'t, '_> {
                 if map.len() + entries.len() > self.limits.keys {
                     let message =
                         format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
-                    return Err(Box::new(Problem::new(
-                        ProblemCode::LimitExceeded,
-                        self.builder.path(),
-                        source.at,
-                        message,
-                    )));
+                    return Err(self.builder.limit(source.at, message));
                 }
                 for entry in entries {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
@@ -418,30 +408,14 @@ impl<'t> YamlReader<'t, '_> {
     }
 
     fn wrong(&self, at: At, what: &str) -> Box<Problem> {
-        Box::new(Problem::new(
-            ProblemCode::Syntax,
-            self.builder.path(),
-            at,
-            format!("cannot be read as YAML: {what}"),
-        ))
+        self.builder.syntax(at, format!("cannot be read as YAML: {what}"))
     }
 
     /// Converts an error of the parser. Its messages contain nothing of the document except single
     /// characters.
     fn refused(&self, kind: &ErrorKind, marker: &Marker) -> Box<Problem> {
         match kind {
-            ErrorKind::RecursionLimitExceeded => {
-                let message = format!(
-                    "maps and lists are nested more than {} levels deep",
-                    self.limits.depth
-                );
-                Box::new(Problem::new(
-                    ProblemCode::LimitExceeded,
-                    self.builder.path(),
-                    at(marker),
-                    message,
-                ))
-            }
+            ErrorKind::RecursionLimitExceeded => self.builder.too_deep(at(marker)),
             ErrorKind::UnknownAnchor => self.wrong(
                 at(marker),
                 "this alias has no anchor before it; put text that starts with `*` in quotes",
