@@ -151,49 +151,35 @@ impl<'t> JsonReader<'t, '_> {
 
     fn string(&mut self) -> Result<Cow<'t, str>> {
         let start = self.pos + 1;
-        let plain = self.bytes[start..].iter().position(|&byte| !is_plain(byte));
-        let end = match plain.map(|length| start + length) {
-            Some(end) => end,
-            None => return Err(self.wrong("this string is not closed; a double quote is missing")),
-        };
-        match self.bytes[end] {
-            b'"' => {}
-            b'\\' => return self.escaped(start, end).map(Cow::Owned),
-            _ => {
-                self.pos = end;
-                return Err(
-                    self.wrong("a line break or control character inside a string must be escaped")
-                );
-            }
-        }
-        self.pos = end + 1;
-        Ok(Cow::Borrowed(&self.text[start..end]))
-    }
-
-    /// Reads the rest of a string that starts at `start` and has its first backslash at `escape`.
-    fn escaped(&mut self, start: usize, escape: usize) -> Result<String> {
-        let mut out = String::from(&self.text[start..escape]);
-        self.pos = escape;
+        self.pos = start;
+        // The text up to the last escape, if there is one.
+        let mut unescaped = String::new();
         loop {
-            let plain = self.pos;
-            while !matches!(self.peek(), None | Some(b'"' | b'\\' | 0..=0x1f)) {
-                self.pos += 1;
-            }
-            out.push_str(&self.text[plain..self.pos]);
-            match self.peek() {
-                Some(b'"') => {
+            let Some(length) = self.bytes[self.pos..].iter().position(|&byte| !is_plain(byte))
+            else {
+                self.pos = start - 1;
+                return Err(self.wrong("this string is not closed; a double quote is missing"));
+            };
+            let plain = &self.text[self.pos..self.pos + length];
+            self.pos += length;
+
+            match self.bytes[self.pos] {
+                b'"' => {
                     self.pos += 1;
-                    return Ok(out);
+                    return Ok(if unescaped.is_empty() {
+                        Cow::Borrowed(plain)
+                    } else {
+                        Cow::Owned(unescaped + plain)
+                    });
                 }
-                Some(b'\\') => out.push(self.escape()?),
-                Some(_) => {
+                b'\\' => {
+                    unescaped.push_str(plain);
+                    unescaped.push(self.escape()?);
+                }
+                _ => {
                     return Err(self.wrong(
                         "a line break or control character inside a string must be escaped",
                     ));
-                }
-                None => {
-                    self.pos = start - 1;
-                    return Err(self.wrong("this string is not closed; a double quote is missing"));
                 }
             }
         }
