@@ -26,13 +26,13 @@ pub use limits::Limits;
 pub(crate) use path::LazyPath;
 pub use path::Path;
 pub use scalar::written;
-pub use stream::Format;
 pub(crate) use stream::Stream;
 pub use tree::{Entry, Map, Node, Value};
 pub(crate) use write::entries_to_json;
 #[cfg(test)]
 pub(crate) use write::map_to_json;
 pub use write::to_json;
+pub use yaml::Format;
 
 use crate::budget::Budget;
 use crate::problem::{Problem, ProblemCode};

@@ -10,26 +10,22 @@ use std::borrow::Cow;
 use super::tree::{Node, Value};
 use crate::text::Text;
 
-/// The scalar cannot be represented in JSON.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct NoJson;
-
-/// Returns the value of an unquoted scalar without a tag. Fails for infinities and `.nan`, which
-/// JSON does not have.
-pub(super) fn plain(text: Cow<'_, str>) -> Result<Value<'_>, NoJson> {
+/// Returns the value of an unquoted scalar without a tag. Returns `None` for infinities and `.nan`,
+/// which JSON does not have.
+pub(super) fn plain(text: Cow<'_, str>) -> Option<Value<'_>> {
     let value = match text.as_ref() {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "true" | "True" | "TRUE" => Value::Bool(true),
         "false" | "False" | "FALSE" => Value::Bool(false),
         ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF"
-        | ".nan" | ".NaN" | ".NAN" => return Err(NoJson),
+        | ".nan" | ".NaN" | ".NAN" => return None,
         other => match number(other) {
             Some(Number::AsWritten) => Value::Number(text),
             Some(Number::As(number)) => Value::Number(Cow::Owned(number)),
             None => Value::String(text),
         },
     };
-    Ok(value)
+    Some(value)
 }
 
 /// Returns the boolean that a word is in YAML 1.1, which kubectl reads, but not in YAML 1.2.
@@ -157,7 +153,7 @@ pub fn written<'t>(text: Text<'t>, node: &Node<'_>) -> Option<&'t str> {
     let end =
         rest.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '+' | '-')));
     let written = &rest[..end.unwrap_or(rest.len())];
-    plain(written.into()).is_ok_and(|value| value == node.value).then_some(written)
+    plain(written.into()).is_some_and(|value| value == node.value).then_some(written)
 }
 
 /// Returns a key as text, with numbers and booleans written as Go does. Returns `None` for values
@@ -203,10 +199,10 @@ mod tests {
 
     fn read(text: &str) -> String {
         match plain(text.into()) {
-            Ok(Value::Null) => "null".into(),
-            Ok(Value::Bool(value)) => value.to_string(),
-            Ok(Value::Number(text)) => text.into_owned(),
-            Ok(Value::String(text)) => format!("'{text}'"),
+            Some(Value::Null) => "null".into(),
+            Some(Value::Bool(value)) => value.to_string(),
+            Some(Value::Number(text)) => text.into_owned(),
+            Some(Value::String(text)) => format!("'{text}'"),
             _ => "none".into(),
         }
     }
@@ -301,10 +297,10 @@ mod tests {
             ("2001-01-01", "2001-01-01"),
         ];
         for (text, expected) in table {
-            assert_eq!(plain(text.into()).ok().and_then(key).as_deref(), Some(expected), "{text}");
+            assert_eq!(plain(text.into()).and_then(key).as_deref(), Some(expected), "{text}");
         }
         for none in ["~", "9223372036854775808", "18446744073709551615"] {
-            assert_eq!(plain(none.into()).ok().and_then(key), None, "{none}");
+            assert_eq!(plain(none.into()).and_then(key), None, "{none}");
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::yaml::{self, Dialect};
+use super::yaml::{self, Dialect, Format};
 use super::{Doubt, Entry, Limits, Node, Value, dialect, read_within, scalar};
 use crate::budget::{Budget, Spent};
 use crate::problem::{Problem, Problems};
@@ -24,18 +24,6 @@ pub(crate) struct Stream<'t> {
     pub(crate) format: Format,
     /// Reading stops once there are more documents than this, for a caller that refuses them.
     pub(crate) most_documents: Option<usize>,
-}
-
-/// What a file is, as far as that changes how its YAML is read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Format {
-    /// Manifests, which are read as kubectl reads them.
-    #[default]
-    Manifest,
-    /// The values or the output of a chart. The last value of a repeated key counts.
-    Helm,
-    /// A project or a fleet. A map's own keys take precedence over `<<`, as YAML specifies.
-    Settings,
 }
 
 type ParsedDocument<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
@@ -95,12 +83,8 @@ impl<'t> Stream<'t> {
             let may_repeat_keys = self.format == Format::Helm && !read.1.is_empty();
             if differs && (is_yaml || may_repeat_keys) {
                 budget.rewind(before);
-                let dialect = match self.format {
-                    Format::Manifest => Dialect::Kubectl,
-                    Format::Helm => Dialect::Helm,
-                    Format::Settings => Dialect::Settings,
-                };
-                let (node, problems, _) = as_yaml(part, dialect, limits, budget);
+                let (node, problems, _) =
+                    as_yaml(part, Dialect::Kubectl(self.format), limits, budget);
                 if read.0.is_some() || node.as_ref().is_some_and(is_manifest) {
                     read = (node, problems, read.2);
                 }

@@ -17,18 +17,27 @@ use crate::budget::Budget;
 use crate::problem::{Problem, ProblemCode};
 use crate::text::{At, Text};
 
+/// What a file is, as far as that changes how its YAML is read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// Manifests, which are read as kubectl reads them.
+    #[default]
+    Manifest,
+    /// The values or the output of a chart. The last value of a repeated key counts.
+    Helm,
+    /// A project or a fleet. A map's own keys take precedence over `<<`, as YAML specifies.
+    Settings,
+}
+
 /// The rules for what designs and manifests read differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
     Design,
     /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as
     /// Helm charts often do. `<<` overwrites the keys before it and may be repeated, a comment
-    /// needs no space before it, and the last line has a line break.
-    Kubectl,
-    /// The same, and a key may be repeated with any value. The last one counts.
-    Helm,
-    /// As for kubectl, but a map's own keys take precedence over `<<` wherever they stand.
-    Settings,
+    /// needs no space before it, and the last line has a line break. The format names the
+    /// exceptions.
+    Kubectl(Format),
 }
 
 /// Reads a text with a single YAML document. Empty documents are skipped.
@@ -59,18 +68,16 @@ pub(super) fn read_as<'t>(
     };
     reader.builder.repeats = match dialect {
         Dialect::Design => Repeats::Refused,
-        Dialect::Kubectl | Dialect::Settings => Repeats::IfEqual,
-        Dialect::Helm => Repeats::LastCounts,
+        Dialect::Kubectl(Format::Manifest | Format::Settings) => Repeats::IfEqual,
+        Dialect::Kubectl(Format::Helm) => Repeats::LastCounts,
     };
     let end = match dialect {
-        Dialect::Kubectl | Dialect::Helm | Dialect::Settings
+        Dialect::Kubectl(_)
             if let Some(copy) = dialect::without_attached_comments(text.as_str()) =>
         {
             reader.run(&copy, |text| Cow::Owned(text.into_owned()))
         }
-        Dialect::Kubectl | Dialect::Helm | Dialect::Settings | Dialect::Design => {
-            reader.run(text.as_str(), |text| text)
-        }
+        Dialect::Kubectl(_) | Dialect::Design => reader.run(text.as_str(), |text| text),
     };
     let mut problems = reader.builder.problems;
     match end {
@@ -264,14 +271,13 @@ impl<'t> YamlReader<'t, '_> {
         if !plain {
             return Ok(Value::String(text));
         }
-        if let (Some(value), Dialect::Kubectl | Dialect::Helm | Dialect::Settings, None) =
-            (scalar::word(&text), self.dialect, core)
+        if let (Some(value), Dialect::Kubectl(_), None) = (scalar::word(&text), self.dialect, core)
         {
             return Ok(Value::Bool(value));
         }
         let infinite = "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if \
                         it is meant as text";
-        let value = scalar::plain(text).map_err(|_| self.wrong(at, infinite))?;
+        let value = scalar::plain(text).ok_or_else(|| self.wrong(at, infinite))?;
         match core.is_none_or(|tag| is_of_type(&value, tag)) {
             true => Ok(value),
             false => Err(self.wrong(at, "the value does not have the type of its tag")),
@@ -394,8 +400,10 @@ impl<'t> YamlReader<'t, '_> {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
                         index if index == map.len() => map.push((place, entry)),
                         index
-                            if matches!(self.dialect, Dialect::Kubectl | Dialect::Helm)
-                                && map[index].0 < place =>
+                            if matches!(
+                                self.dialect,
+                                Dialect::Kubectl(Format::Manifest | Format::Helm)
+                            ) && map[index].0 < place =>
                         {
                             map[index] = (place, entry)
                         }
