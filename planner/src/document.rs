@@ -118,21 +118,8 @@ pub fn read_as_kubectl(
     let moved = |at: At| At::new(start + at.offset());
     let limits = Limits::for_bytes(text.len().max(Limits::default().bytes));
     let mut stream = Stream { format, ..Stream::default() };
-    let spent =
-        stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
-    let mut problems = stream.problems.into_parts().0;
-    problems.extend(
-        spent
-            .err()
-            .map(|why| Problem::new(ProblemCode::LimitExceeded, "", At::START, why.to_string())),
-    );
-    if problems.is_empty() {
-        return Ok(stream.documents.iter().map(|document| document.owned(&moved)).collect());
-    }
-    Err(problems
-        .into_iter()
-        .map(|found| Problem { at: moved(found.at), earlier: None, ..found })
-        .collect())
+    let read = stream.read_all(text, &limits, &Budget::of_document(text.len()));
+    stream.into_owned(read, &moved)
 }
 
 fn not_json(text: Text<'_>, Problem { at, field, message, .. }: Problem) -> Doubt {

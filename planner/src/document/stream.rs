@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::yaml::{self, Dialect, Format};
 use super::{Doubt, Entry, Limits, Node, Value, dialect, read_within, scalar};
 use crate::budget::{Budget, Spent};
-use crate::problem::{Problem, Problems};
+use crate::problem::{Problem, ProblemCode, Problems};
 use crate::text::{At, Text};
 
 /// The documents that were read so far, without the empty ones.
@@ -93,6 +93,36 @@ impl<'t> Stream<'t> {
             self.add(read, start, budget)?;
         }
         Ok(())
+    }
+
+    /// Reads all documents of `text` as kubectl reads them.
+    pub(crate) fn read_all(
+        &mut self,
+        text: &'t str,
+        limits: &Limits,
+        budget: &Budget,
+    ) -> Result<(), Spent> {
+        self.read(text, 0..text.len(), |_| true, limits, budget)
+    }
+
+    /// Returns copies of the documents, or else the problems, with each position `moved`. `read` is
+    /// the result of reading them.
+    pub(crate) fn into_owned(
+        self,
+        read: Result<(), Spent>,
+        moved: &dyn Fn(At) -> At,
+    ) -> Result<Vec<Node<'static>>, Vec<Problem>> {
+        let mut problems = self.problems.into_parts().0;
+        if let Err(why) = read {
+            problems.push(Problem::new(ProblemCode::LimitExceeded, "", At::START, why.to_string()));
+        }
+        if problems.is_empty() {
+            return Ok(self.documents.iter().map(|document| document.owned(moved)).collect());
+        }
+        Err(problems
+            .into_iter()
+            .map(|found| Problem { at: moved(found.at), earlier: None, ..found })
+            .collect())
     }
 
     /// Adds a document whose positions count from `start`.

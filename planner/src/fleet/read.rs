@@ -138,26 +138,14 @@ impl<'b> FleetReader<'b> {
         moved: &dyn Fn(At) -> At,
     ) -> Vec<Node<'static>> {
         let mut stream = Stream { format, ..Stream::default() };
-        let spent = stream.read(text, 0..text.len(), |_| true, &Limits::default(), self.budget);
+        let spent = stream.read_all(text, &Limits::default(), self.budget);
         let spent = spent.and_then(|()| {
             self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum())
         });
-        let mut problems = stream.problems.into_parts().0;
-        problems.extend(
-            spent.err().map(|why| {
-                Problem::new(ProblemCode::LimitExceeded, "", At::START, why.to_string())
-            }),
-        );
-        if problems.is_empty() {
-            return stream.documents.iter().map(|document| document.owned(moved)).collect();
-        }
-        let moved = problems.into_iter().map(|found| Problem {
-            at: moved(found.at),
-            earlier: None,
-            ..found
-        });
-        self.problems.extend(moved.take(MAX_PROBLEMS));
-        Vec::new()
+        stream.into_owned(spent, moved).unwrap_or_else(|problems| {
+            self.problems.extend(problems.into_iter().take(MAX_PROBLEMS));
+            Vec::new()
+        })
     }
 
     fn root(&mut self, root: &Node<'static>) -> Option<()> {

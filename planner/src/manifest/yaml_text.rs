@@ -54,7 +54,7 @@ fn field_of<'n, 't>(node: &'n mut Node<'t>, key: &str) -> Option<&'n mut Node<'t
 /// the position of the text.
 fn read_map(text: &str, at: At, budget: &Budget) -> Result<Option<Node<'static>>, Spent> {
     let mut stream = Stream::default();
-    stream.read(text, 0..text.len(), |_| true, &Limits::default(), budget)?;
+    stream.read_all(text, &Limits::default(), budget)?;
 
     match &stream.documents[..] {
         _ if !stream.problems.is_empty() => Ok(None),

@@ -109,7 +109,7 @@ fn as_helm<'t>(
     budget: &Budget,
 ) -> Result<Option<Node<'t>>, ValuesError> {
     let mut stream = Stream::default();
-    stream.read(text, 0..text.len(), |_| true, limits, budget)?;
+    stream.read_all(text, limits, budget)?;
 
     if let Some(problem) = stream.problems.kept().first() {
         let place = Text::new(text).places().find(problem.at);
