@@ -9,11 +9,8 @@ mod names;
 use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::{DiGraph, NodeIndex};
 
-pub(crate) use implicit::Candidate;
-pub(crate) use implicit::accept;
-pub(crate) use names::Names;
-pub(crate) use names::Slips;
-pub(crate) use names::{NearMisses, Resolution};
+pub(crate) use implicit::{Candidate, accept};
+pub(crate) use names::{Names, Resolution, Slips};
 
 /// For every component, the components before it, sorted and without duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]

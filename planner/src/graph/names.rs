@@ -85,22 +85,8 @@ impl<'n> Names<'n> {
     }
 
     /// Returns a search for similar names.
-    pub(crate) fn near_misses(&self) -> NearMisses<'_, 'n> {
-        NearMisses { names: self, search: None }
-    }
-}
-
-/// Searches for the name that was most likely meant.
-pub(crate) struct NearMisses<'a, 'n> {
-    names: &'a Names<'n>,
-    search: Option<Slips<'n>>,
-}
-
-impl<'n> NearMisses<'_, 'n> {
-    /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the
-    /// most similar one.
-    pub(crate) fn find(&mut self, wrong: &str) -> Option<&'n str> {
-        self.search.get_or_insert_with(|| Slips::new(self.names.in_order.clone())).find(wrong)
+    pub(crate) fn near_misses(&self) -> Slips<'n> {
+        Slips::new(self.in_order.clone())
     }
 }
 

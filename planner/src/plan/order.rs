@@ -7,7 +7,7 @@ use super::{Warning, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::At;
-use crate::graph::{self, Candidate, Cycle, Graph, Names, NearMisses, Resolution};
+use crate::graph::{self, Candidate, Cycle, Graph, Names, Resolution, Slips};
 use crate::manifest;
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
@@ -99,7 +99,7 @@ fn declared(
     problems: &mut Problems,
     budget: &Budget,
 ) -> Result<Graph, Spent> {
-    let mut near = names.near_misses();
+    let mut near = None;
     let mut edges = Vec::new();
     let mut seen = HashSet::new();
     for (draft, number) in semantic.iter().zip(0..) {
@@ -128,7 +128,10 @@ fn declared(
                         ProblemCode::AmbiguousDependency,
                         ambiguous(&dependency.name, several, semantic),
                     ),
-                    _ => (ProblemCode::UnknownDependency, unknown(&dependency.name, &mut near)),
+                    _ => {
+                        let near = near.get_or_insert_with(|| names.near_misses());
+                        (ProblemCode::UnknownDependency, unknown(&dependency.name, near))
+                    }
                 };
                 let field = component.path(component.layout().depends_on).index(dependency.index);
                 component.problem_at(kind, field, dependency.at, message)
@@ -139,7 +142,7 @@ fn declared(
     Ok(Graph::new(semantic.len(), edges))
 }
 
-fn unknown(name: &str, near: &mut NearMisses<'_, '_>) -> String {
+fn unknown(name: &str, near: &mut Slips<'_>) -> String {
     let name_quoted = quoted(name);
     match near.find(name) {
         Some(meant) => {
