@@ -84,6 +84,18 @@ impl Graph {
         Self::new(size, edges)
     }
 
+    /// Returns the graph with further edges.
+    #[must_use]
+    pub(crate) fn with(&self, edges: impl IntoIterator<Item = (u32, u32)>) -> Self {
+        Self::new(self.len(), self.edges().chain(edges))
+    }
+
+    /// Reports whether an edge between two components would add to this graph: they differ, and it
+    /// has no such edge yet.
+    pub(crate) fn lacks(&self, first: u32, second: u32) -> bool {
+        first != second && self.before(second).binary_search(&first).is_err()
+    }
+
     /// Returns the graph with every edge reversed.
     #[must_use]
     pub(crate) fn reversed(&self) -> Self {

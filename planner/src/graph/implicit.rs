@@ -27,8 +27,7 @@ pub(crate) fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
     if candidates.is_empty() {
         return Vec::new();
     }
-    let edges = declared.edges().chain(candidates.iter().map(|c| (c.before, c.after)));
-    let knots = Graph::new(declared.len(), edges).knots();
+    let knots = declared.with(candidates.iter().map(|c| (c.before, c.after))).knots();
     let mut kept = vec![false; candidates.len()];
     let mut trial = Trial {
         declared,

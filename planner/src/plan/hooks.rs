@@ -87,8 +87,7 @@ pub(super) fn take<'t, 'r>(
         }
     }
 
-    *edges =
-        Edges { declared: edges.declared.within(&stays), implicit: edges.implicit.within(&stays) };
+    edges.retain(&stays);
 
     for chain in [&mut taken.front, &mut taken.back] {
         chain.sort_by(|one, other| one.rank().cmp(&other.rank()));
@@ -162,15 +161,8 @@ impl<'t, 'r> HookSteps<'t, 'r> {
             .filter(|(draft, _)| is_from_crds_folder(&draft.component, text, &sources))
             .map(|(_, number)| number);
 
-        let mut open: Vec<u32> =
-            self.front.iter().flat_map(|step| &step.needs).copied().chain(crds).collect();
-        while let Some(number) = open.pop() {
-            if !std::mem::replace(&mut early[number as usize], true) {
-                open.extend(
-                    edges.declared.before(number).iter().chain(edges.implicit.before(number)),
-                );
-            }
-        }
+        let needed = self.front.iter().flat_map(|step| &step.needs).copied().chain(crds);
+        edges.mark_before(needed.collect(), &mut early);
         early
     }
 

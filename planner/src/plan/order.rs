@@ -19,6 +19,35 @@ pub(super) struct Edges {
     pub(super) implicit: Graph,
 }
 
+impl Edges {
+    /// Returns the edges of both kinds as one graph.
+    pub(super) fn all(&self) -> Graph {
+        self.declared.with(self.implicit.edges())
+    }
+
+    pub(super) fn reversed(&self) -> Self {
+        Self { declared: self.declared.reversed(), implicit: self.implicit.reversed() }
+    }
+
+    /// Keeps the components for which `kept` is true, numbered anew in the same order.
+    pub(super) fn retain(&mut self, kept: &[bool]) {
+        self.declared = self.declared.within(kept);
+        self.implicit = self.implicit.within(kept);
+    }
+
+    /// Marks the components in `open`, and all that come before them directly or indirectly.
+    pub(super) fn mark_before(&self, mut open: Vec<u32>, marked: &mut [bool]) {
+        let mut seen = vec![false; marked.len()];
+        while let Some(number) = open.pop() {
+            if !std::mem::replace(&mut seen[number as usize], true) {
+                marked[number as usize] = true;
+                open.extend(self.declared.before(number));
+                open.extend(self.implicit.before(number));
+            }
+        }
+    }
+}
+
 /// Maximum number of cycles reported; more are only counted. A few hundred components that depend
 /// on each other can have tens of thousands of cycles.
 const MOST_CYCLES: usize = 1_000;
@@ -287,7 +316,7 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
         let of_namespace =
             draft.namespace.as_deref().and_then(|namespace| namespaces.get(namespace));
         for &before in of_kind.into_iter().chain(of_namespace) {
-            if before != after && declared.before(after).binary_search(&before).is_err() {
+            if declared.lacks(before, after) {
                 candidates.push(Candidate { before, after });
             }
         }

@@ -8,7 +8,7 @@ use super::order::{Edges, names};
 use super::{Operation, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::document::At;
-use crate::graph::{Graph, Names, Resolution, Slips};
+use crate::graph::{Names, Resolution, Slips};
 use crate::manifest;
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
@@ -96,26 +96,14 @@ impl Selection {
         let only: Vec<_> = only.into_iter().map(|(_, number)| number).collect();
         only.iter().for_each(|&number| kept[number as usize] = true);
         if self.with_dependencies {
-            add_before(&[&edges.declared, &edges.implicit], &only, &mut kept);
+            edges.mark_before(only.clone(), &mut kept);
         }
         if self.with_dependents {
-            add_before(&[&edges.declared.reversed(), &edges.implicit.reversed()], &only, &mut kept);
+            edges.reversed().mark_before(only, &mut kept);
         }
         except.into_iter().for_each(|(_, number)| kept[number as usize] = false);
 
         Ok(Some(ResolvedSelection { kept, placed }))
-    }
-}
-
-/// Adds everything that comes before the components in `from`, directly or indirectly.
-fn add_before(graphs: &[&Graph], from: &[u32], kept: &mut [bool]) {
-    let mut seen = vec![false; kept.len()];
-    let mut open = from.to_vec();
-    while let Some(number) = open.pop() {
-        if !std::mem::replace(&mut seen[number as usize], true) {
-            kept[number as usize] = true;
-            open.extend(graphs.iter().flat_map(|graph| graph.before(number)));
-        }
     }
 }
 
@@ -276,8 +264,7 @@ impl ResolvedSelection {
             drafts.semantic[number as usize].left_out = ids;
         }
 
-        edges.declared = edges.declared.within(&kept);
-        edges.implicit = edges.implicit.within(&kept);
+        edges.retain(&kept);
         let mut kept = kept.into_iter();
         drafts.semantic.retain(|_| kept.next().unwrap_or_default());
         true

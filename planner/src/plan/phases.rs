@@ -73,8 +73,8 @@ fn phase_of(Draft { component, .. }: &Draft<'_, '_>) -> ApplyPhase {
 /// precedes all others of the later phase. That keeps the number of edges linear. The link is never
 /// in the main phase, where other components may need it to get ready. Between waves, the link is
 /// the first component of the later wave.
-fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges) -> Graph {
-    let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
+fn with_phases(mut places: Vec<WavePhase>, edges: &Edges) -> Graph {
+    let all = edges.all();
     let mut order = graph::order(&all.waves());
     for &number in &order {
         let latest = all.before(number).iter().map(|&before| places[before as usize]).max();
@@ -105,10 +105,8 @@ fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges)
         }
     }
 
-    added.retain(|&(before, after)| {
-        before != after && declared.before(after).binary_search(&before).is_err()
-    });
-    Graph::new(declared.len(), implicit.edges().chain(added))
+    added.retain(|&(before, after)| edges.declared.lacks(before, after));
+    edges.implicit.with(added)
 }
 
 /// Adds edges that put all of `earlier` before all of `later`: one for each pair if a side is

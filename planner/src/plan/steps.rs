@@ -7,7 +7,7 @@ use super::order::Edges;
 use super::{Object, Operation, Payload, Step};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
-use crate::graph::{self, Graph};
+use crate::graph;
 use crate::manifest::{self, Identity, Marks};
 use crate::route::Route;
 
@@ -37,15 +37,11 @@ pub(super) fn build<'t>(
     let clusters: usize = clusters.iter().map(|cluster| TEXT + cluster.len()).sum();
     budget.spend(clusters.saturating_mul(drafts.semantic.len()))?;
 
-    let Edges { declared, implicit } = match operation {
+    let edges = match operation {
         Operation::Deploy => edges,
-        Operation::Undeploy => {
-            Edges { declared: edges.declared.reversed(), implicit: edges.implicit.reversed() }
-        }
+        Operation::Undeploy => edges.reversed(),
     };
-    let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
-    let waves = all.waves();
-    drop(all);
+    let waves = edges.all().waves();
 
     let ids: Vec<_> = drafts.semantic.iter().map(|draft| draft.component.id.text()).collect();
     let mut drafts: Vec<Option<Draft<'_, '_>>> = drafts.semantic.into_iter().map(Some).collect();
@@ -53,8 +49,8 @@ pub(super) fn build<'t>(
     let steps = order.into_iter().map(|number| {
         let index = number as usize;
         let draft = drafts[index].take().expect("an order holds every number once");
-        let before = declared.before(number);
-        let earlier = implicit.before(number);
+        let before = edges.declared.before(number);
+        let earlier = edges.implicit.before(number);
         budget.spend(
             before.iter().chain(earlier).map(|&number| TEXT + ids[number as usize].len()).sum(),
         )?;

@@ -11,7 +11,7 @@ use switchyard_proto::references::{self, Kind, Subject, Tree};
 use super::draft::Draft;
 use super::order::Edges;
 use crate::document::{Node, Value};
-use crate::graph::{self, Candidate, Graph};
+use crate::graph::{self, Candidate};
 use crate::manifest;
 
 /// Up to this number of components on one of two sides, each pair gets an edge.
@@ -28,24 +28,16 @@ struct WorkloadGroup {
 /// Adds the undeclared edges from each object to those that use it.
 pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
     let mut candidates = candidates(semantic);
-    candidates.retain(|candidate| {
-        candidate.before != candidate.after
-            && edges.declared.before(candidate.after).binary_search(&candidate.before).is_err()
-    });
+    candidates.retain(|candidate| edges.declared.lacks(candidate.before, candidate.after));
     if candidates.is_empty() {
         return;
     }
 
-    let all = Graph::new(semantic.len(), edges.declared.edges().chain(edges.implicit.edges()));
+    let all = edges.all();
     let kept =
         candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
-    edges.implicit = Graph::new(
-        semantic.len(),
-        edges
-            .implicit
-            .edges()
-            .chain(kept.map(|(candidate, _)| (candidate.before, candidate.after))),
-    );
+    edges.implicit =
+        edges.implicit.with(kept.map(|(candidate, _)| (candidate.before, candidate.after)));
 }
 
 fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
