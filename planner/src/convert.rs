@@ -336,26 +336,16 @@ impl Intake {
 
     /// Converts the plan to the contract's types.
     pub fn messages(self, plan: Plan) -> Messages {
-        let Plan {
-            operation,
-            dry_run,
-            design_id,
-            design_name,
-            design_version,
-            clusters,
-            set_aside,
-            warnings,
-            partial,
-            steps,
-        } = plan;
-        let operation = match operation {
+        let Plan { design_id, design_name, design_version, set_aside, warnings, partial, steps } =
+            plan;
+        let operation = match self.plan_options.operation {
             Operation::Deploy if self.plan_options.tests => v1::Operation::Test,
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
         let steps: Vec<_> = steps
             .into_iter()
-            .map(|step| self::step(step, &clusters, &self.values_of_steps))
+            .map(|step| self::step(step, &self.plan_options.clusters, &self.values_of_steps))
             .collect();
         let mut warnings: Vec<_> =
             warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
@@ -363,13 +353,13 @@ impl Intake {
         let header = v1::PlanHeader {
             plan_id: String::new(),
             operation: operation.into(),
-            dry_run,
+            dry_run: self.plan_options.dry_run,
             design: Some(v1::DesignRef {
                 id: design_id,
                 name: design_name,
                 version: design_version,
             }),
-            clusters,
+            clusters: self.plan_options.clusters,
             include_dependencies: self.include_dependencies,
             options: Some(self.options),
             step_count: u32::try_from(steps.len())

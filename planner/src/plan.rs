@@ -95,21 +95,22 @@ pub struct PlanOptions {
     pub limits: Limits,
 }
 
+impl PlanOptions {
+    /// Reports whether the plan applies the design, and does not only test or remove it.
+    fn deploys(&self) -> bool {
+        self.operation == Operation::Deploy && !self.tests
+    }
+}
+
 /// An ordered plan. It is always valid: ids are unique, and every edge leads to an earlier step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// The operation.
-    pub operation: Operation,
-    /// Whether the run is a dry run.
-    pub dry_run: bool,
     /// The design's id, given or derived.
     pub design_id: String,
     /// Its name; may be empty.
     pub design_name: String,
     /// Its version; may be empty.
     pub(crate) design_version: String,
-    /// The selected clusters.
-    pub clusters: Vec<String>,
     /// The drawings, which are listed and never sent anywhere.
     pub set_aside: Vec<SetAside>,
     /// The warnings in document order.
@@ -320,14 +321,9 @@ fn planned(
     };
 
     for Doubt { at, field, message } in doubts {
-        let code = WarningCode::ValueSuspicious;
         warnings.add(|| Warning {
             at,
-            place: None,
-            component: String::new(),
-            field,
-            code,
-            message: message.into(),
+            ..Warning::of_design(&field, WarningCode::ValueSuspicious, message)
         });
     }
 
@@ -391,7 +387,7 @@ fn planned(
     };
     // An undeploy or a test without components works on what the clusters have, so there is nothing
     // that a variant could change.
-    if components.left() > 0 || (options.operation == Operation::Deploy && !options.tests) {
+    if components.left() > 0 || options.deploys() {
         drafts.variant = options.variant.clone();
     }
     drafts.take(
@@ -419,7 +415,7 @@ fn planned(
         });
 
     // After the selection, so that a caller without the key can deploy the other objects.
-    if options.operation == Operation::Deploy && !options.tests {
+    if options.deploys() {
         ciphertext::refuse(&drafts.semantic, origins, &mut problems);
     }
 
@@ -446,20 +442,12 @@ fn planned(
     }
 
     let set_aside = std::mem::take(&mut drafts.set_aside);
-    let step_options = steps::StepOptions {
-        operation: options.operation,
-        charts: options.charts,
-        clusters: &options.clusters,
-    };
-    let steps = steps::build(drafts, edges, &marks, step_options, budget)?;
+    let steps = steps::build(drafts, edges, &marks, options, budget)?;
 
     Ok(Plan {
-        operation: options.operation,
-        dry_run: options.dry_run,
         design_id: marks.design,
         design_name: name.into_owned(),
         design_version: marks.version,
-        clusters: options.clusters.clone(),
         set_aside,
         warnings: warnings.into_sorted(text.as_ref(), origins),
         partial,

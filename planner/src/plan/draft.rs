@@ -583,7 +583,7 @@ impl<'t> Component<'t> {
         self.warning_at(self.path(field), code, message)
     }
 
-    fn warning_at(&self, field: Path, code: WarningCode, message: String) -> Warning {
+    pub(super) fn warning_at(&self, field: Path, code: WarningCode, message: String) -> Warning {
         Warning {
             at: self.at,
             place: None,

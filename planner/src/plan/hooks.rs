@@ -109,7 +109,7 @@ pub(super) fn take<'t, 'r>(
 
 /// Returns the events of each step that a hook has in the plan.
 fn groups<'e>(events: &'e [Event], options: &PlanOptions) -> Vec<&'e [Event]> {
-    let deploys = options.operation == Operation::Deploy && !options.tests;
+    let deploys = options.deploys();
     let groups: Vec<_> = events
         .chunk_by(|one, other| one.phase() == other.phase())
         .filter(|events| match events[0].phase() {

@@ -7,7 +7,7 @@ use switchyard_proto::{
 use switchyard_service::{message, message::options::NAME};
 
 use super::findings::Rules;
-use super::{Operation, PlanOptions, Warning, WarningCode, Warnings, hook_annotations};
+use super::{PlanOptions, Warning, WarningCode, Warnings, hook_annotations};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
@@ -238,7 +238,7 @@ pub(super) fn of_manifests<'t>(
 ) -> Result<Option<Design<'t>>, Spent> {
     let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &options.name)?;
 
-    let deploys = options.operation == Operation::Deploy && !options.tests;
+    let deploys = options.deploys();
     let has_objects =
         design.components.manifests().iter().any(|object| match manifests::role(object) {
             Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,

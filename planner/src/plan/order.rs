@@ -334,12 +334,5 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
         shortened(&definer.kind),
         quoted(&definer.name)
     );
-    Warning {
-        at: user.at,
-        place: None,
-        component: user.id.to_string(),
-        field: user.position.path().into(),
-        code: WarningCode::OrderNotKept,
-        message: message.into(),
-    }
+    user.warning_at(user.position.path(), WarningCode::OrderNotKept, message)
 }

@@ -4,21 +4,12 @@ use std::borrow::Cow;
 
 use super::draft::{Draft, Drafts};
 use super::order::Edges;
-use super::{Object, Operation, Payload, Step};
+use super::{Object, Operation, Payload, PlanOptions, Step};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::graph;
 use crate::manifest::{self, Identity, Marks};
 use crate::route::Route;
-
-/// Options for the steps.
-pub(super) struct StepOptions<'a> {
-    pub(super) operation: Operation,
-    /// Whether steps include their charts.
-    pub(super) charts: bool,
-    /// The clusters, which every step lists.
-    pub(super) clusters: &'a [String],
-}
 
 /// Memory of a text in a list, apart from its bytes.
 const TEXT: usize = size_of::<String>() + 16;
@@ -28,16 +19,14 @@ pub(super) fn build<'t>(
     drafts: Drafts<'t, '_>,
     edges: Edges,
     marks: &'t Marks,
-    options: StepOptions<'_>,
+    options: &PlanOptions,
     budget: &Budget,
 ) -> Result<Vec<Step>, Spent> {
-    let StepOptions { operation, charts, clusters } = options;
-
     // Each step gets its own copy of the list of clusters once it is a message.
-    let clusters: usize = clusters.iter().map(|cluster| TEXT + cluster.len()).sum();
+    let clusters: usize = options.clusters.iter().map(|cluster| TEXT + cluster.len()).sum();
     budget.spend(clusters.saturating_mul(drafts.semantic.len()))?;
 
-    let edges = match operation {
+    let edges = match options.operation {
         Operation::Deploy => edges,
         Operation::Undeploy => edges.reversed(),
     };
@@ -57,7 +46,7 @@ pub(super) fn build<'t>(
 
         let depends_on = look_up_ids(&ids, before);
         let runs_after = look_up_ids(&ids, earlier);
-        step(draft, depends_on, runs_after, waves[index], marks, charts, budget)
+        step(draft, depends_on, runs_after, waves[index], marks, options.charts, budget)
     });
     steps.collect()
 }
