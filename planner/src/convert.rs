@@ -33,8 +33,7 @@ use crate::document::{Doubt, Limits, Node};
 use crate::files::{Handling, Joined, Origins};
 use crate::manifest;
 use crate::plan::{
-    self, Object, Operation, Payload, Placement, Plan, PlanOptions, Selection, SetAside, Source,
-    Step, Warning,
+    self, Operation, Payload, Placement, Plan, PlanOptions, Selection, Source, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
 use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
@@ -364,7 +363,7 @@ impl Intake {
             options: Some(self.options),
             step_count: u32::try_from(steps.len())
                 .expect("a document cannot hold that many components"),
-            set_aside: set_aside.into_iter().map(self::set_aside).collect(),
+            set_aside,
             warnings,
             traceparent: String::new(),
             partial,
@@ -704,12 +703,6 @@ fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
         // The contract has no other way to express it.
         Route::Unusable { host, protocol, .. } => adapter(clusters, payload, host, 0, protocol),
     };
-    let object = object.map(|Object { namespace, name }| v1::ObjectIdentity {
-        api_version: api_version.clone(),
-        kind: kind.clone(),
-        namespace,
-        name,
-    });
     let chart = chart.map(|Chart { url, version, namespace }| {
         let values =
             values.get(&model, &model_version).map(ToString::to_string).unwrap_or_default();
@@ -743,10 +736,6 @@ fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
         depends_on_left_out: left_out,
         variant: None,
     }
-}
-
-fn set_aside(SetAside { id, name, kind }: SetAside) -> v1::SetAside {
-    v1::SetAside { component_id: id, name, kind }
 }
 
 fn warning(warning: Warning, origins: &Origins) -> v1::Warning {

@@ -23,7 +23,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use switchyard_proto::derived;
-pub use switchyard_proto::v1::WarningCode;
+pub use switchyard_proto::v1::{ObjectIdentity, SetAside, WarningCode};
 
 use self::input::{InputContent, ParsedInput};
 pub use self::part::{Placement, Selection};
@@ -121,17 +121,6 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// A drawing, which is not sent anywhere.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetAside {
-    /// The component's id.
-    pub id: String,
-    /// Its name; may be empty.
-    pub name: String,
-    /// Its kind.
-    pub kind: String,
-}
-
 /// A change to the design, or a likely mistake in it, that does not prevent planning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
@@ -185,17 +174,7 @@ pub struct Step {
     /// The chart that must be installed with it.
     pub chart: Option<Chart>,
     /// The component's object, on either path. `None` if only its adapter knows what it is.
-    pub object: Option<Object>,
-}
-
-/// The Kubernetes object that a component is. Its apiVersion and kind are those of the step.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Object {
-    /// The namespace: the one in the design, else the default one. Empty if the kind is known to be
-    /// cluster-scoped.
-    pub namespace: String,
-    /// The name.
-    pub name: String,
+    pub object: Option<ObjectIdentity>,
 }
 
 /// A Kubernetes object or an adapter's declaration as JSON. It may contain secrets, so `Debug`

@@ -159,7 +159,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 let Component { id, name, kind, position, .. } = component;
                 self.drawings.push(Drawing { position: position.key().map(str::to_owned) });
                 self.set_aside.push(SetAside {
-                    id: id.to_string(),
+                    component_id: id.to_string(),
                     name: name.to_string(),
                     kind: kind.to_string(),
                 });

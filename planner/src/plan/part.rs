@@ -123,7 +123,7 @@ impl<'a> Table<'a> {
             .iter()
             .zip(0..)
             .map(|(draft, number)| (&*draft.component.id, Some(number)));
-        let drawings = drafts.set_aside.iter().map(|drawing| (drawing.id.as_str(), None));
+        let drawings = drafts.set_aside.iter().map(|drawing| (drawing.component_id.as_str(), None));
         let dropped = drafts.dropped.iter().map(|dropped| (dropped.id.as_str(), None));
         let mut ids: HashMap<_, _> = drawings.chain(dropped).chain(semantic).collect();
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::draft::{Draft, Drafts};
 use super::order::Edges;
-use super::{Object, Operation, Payload, PlanOptions, Step};
+use super::{ObjectIdentity, Operation, Payload, PlanOptions, Step};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::graph;
@@ -64,7 +64,9 @@ fn step<'t>(
     charts: bool,
     budget: &Budget,
 ) -> Result<Step, Spent> {
-    let object = draft.identity().map(|Identity { namespace, name, .. }| Object {
+    let object = draft.identity().map(|Identity { kind, namespace, name, .. }| ObjectIdentity {
+        api_version: draft.component.api_version.to_string(),
+        kind: kind.into(),
         namespace: namespace.into(),
         name: name.into(),
     });
