@@ -33,7 +33,7 @@ use crate::document::{Doubt, Limits, Node};
 use crate::files::{Handling, Joined, Origins};
 use crate::manifest;
 use crate::plan::{
-    self, Operation, Payload, Placement, Plan, PlanOptions, Selection, Source, Step, Warning,
+    self, Operation, ParsedInput, Payload, Placement, Plan, PlanOptions, Selection, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
 use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
@@ -238,18 +238,18 @@ impl Intake {
     pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
         let options = &self.plan_options;
         let mut joined;
-        let source = match &mut self.design {
-            DesignInput::Text(text) => Source::Text(text),
+        let input = match &mut self.design {
+            DesignInput::Text(text) => ParsedInput::of_text(text, options, budget)?,
             DesignInput::Tree(node, doubts) => {
                 let empty = Node::new(node.at, crate::document::Value::Null);
-                Source::Tree(std::mem::replace(node, empty), std::mem::take(doubts))
+                ParsedInput::of_tree(std::mem::replace(node, empty), std::mem::take(doubts))
             }
             DesignInput::Files(files) => {
                 joined = join(std::mem::take(files), options.limits, budget)?;
-                Source::Files(&mut joined)
+                ParsedInput::of_files(&mut joined, &options.limits, budget)?
             }
         };
-        let planned = plan::plan_source(source, options, registries, budget, &mut self.origins)?;
+        let planned = plan::plan_input(input, options, registries, budget, &mut self.origins)?;
 
         for Step { model, model_version, .. } in
             planned.steps.iter().filter(|step| step.chart.is_some())

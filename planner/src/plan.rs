@@ -25,13 +25,14 @@ use std::sync::Arc;
 use switchyard_proto::derived;
 pub use switchyard_proto::v1::{ObjectIdentity, SetAside, WarningCode};
 
-use self::input::{InputContent, ParsedInput};
+use self::input::InputContent;
+pub(crate) use self::input::ParsedInput;
 pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, manifests};
-use crate::document::{At, Doubt, Limits, Node, Place, Text};
-use crate::files::{Joined, Origins};
+use crate::document::{At, Doubt, Limits, Place, Text};
+use crate::files::Origins;
 use crate::fleet::Variant;
 use crate::manifest::Marks;
 use crate::problem::{self, Problem, ProblemCode, Problems};
@@ -50,16 +51,6 @@ pub enum Operation {
     Deploy,
     /// Remove it.
     Undeploy,
-}
-
-/// Source of a design.
-pub(crate) enum Source<'t> {
-    /// JSON or YAML text. Problems have a line and column.
-    Text(&'t str),
-    /// A tree that was not read from text.
-    Tree(Node<'t>, Vec<Doubt>),
-    /// Files with a design or with manifests.
-    Files(&'t mut Joined),
 }
 
 /// How a design is planned.
@@ -221,7 +212,8 @@ pub struct BadAddress {
 /// Plans the text of a design, with a budget of its own.
 pub fn plan(text: &str, options: &PlanOptions, registries: Layers<'_>) -> Result<Plan, Refusal> {
     let budget = Budget::of_document(text.len());
-    plan_source(Source::Text(text), options, registries, &budget, &mut Origins::default())
+    let input = ParsedInput::of_text(text, options, &budget)?;
+    plan_input(input, options, registries, &budget, &mut Origins::default())
 }
 
 /// Plans a design within a budget. Sets `origins` to the files that the positions of problems and
@@ -231,19 +223,13 @@ pub fn plan(text: &str, options: &PlanOptions, registries: Layers<'_>) -> Result
 ///
 /// Fails if the design has problems, if an address is invalid, or if the budget is spent, which
 /// takes precedence.
-pub(crate) fn plan_source(
-    source: Source<'_>,
+pub(crate) fn plan_input(
+    input: ParsedInput<'_>,
     options: &PlanOptions,
     registries: Layers<'_>,
     budget: &Budget,
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
-    let input = match source {
-        Source::Files(files) => ParsedInput::of_files(files, &options.limits, budget)?,
-        Source::Text(text) => ParsedInput::of_text(text, options, budget)?,
-        Source::Tree(node, doubts) => ParsedInput::of_tree(node, doubts),
-    };
-
     let Some((inner, outer_id)) = input.wrapped() else {
         return planned(input, None, options, registries, budget, origins);
     };

@@ -15,7 +15,7 @@ use crate::files::{Joined, Origins};
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The documents of a request as they were read.
-pub(super) struct ParsedInput<'t> {
+pub(crate) struct ParsedInput<'t> {
     pub(super) content: InputContent<'t>,
     pub(super) problems: Problems,
     pub(super) doubts: Vec<Doubt>,
@@ -48,7 +48,7 @@ fn is_description(
 
 impl<'t> ParsedInput<'t> {
     /// Takes a tree that was not read from text.
-    pub(super) fn of_tree(node: Node<'t>, doubts: Vec<Doubt>) -> Self {
+    pub(crate) fn of_tree(node: Node<'t>, doubts: Vec<Doubt>) -> Self {
         let content = if foreign::is_manifest(&node) {
             InputContent::Manifests(vec![node])
         } else {
@@ -78,7 +78,7 @@ impl<'t> ParsedInput<'t> {
     }
 
     /// Reads a text that is not from a file.
-    pub(super) fn of_text(
+    pub(crate) fn of_text(
         text: &'t str,
         options: &PlanOptions,
         budget: &Budget,
@@ -103,7 +103,7 @@ impl<'t> ParsedInput<'t> {
 
     /// Reads files. They are a design if only one file has content, and that content is not a
     /// manifest.
-    pub(super) fn of_files(
+    pub(crate) fn of_files(
         joined: &'t mut Joined,
         limits: &Limits,
         budget: &Budget,
