@@ -96,6 +96,12 @@ pub struct Error {
     pub message: String,
 }
 
+impl Error {
+    fn new(field: impl Into<String>, message: impl ToString) -> Self {
+        Self { field: field.into(), message: message.to_string() }
+    }
+}
+
 /// Result of looking up a component's model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Found<'r> {
@@ -126,18 +132,16 @@ impl Registry {
 
         let mut by_name: BTreeMap<String, usize> = BTreeMap::new();
         for (index, registrant) in registrants.into_iter().enumerate() {
+            let refuse = |message: &str| Error::new(format!("registrants[{index}].name"), message);
             if registrant.name.is_empty() {
-                return Err(Error {
-                    field: format!("registrants[{index}].name"),
-                    message: "a registrant needs a name".into(),
-                });
+                return Err(refuse("a registrant needs a name"));
             }
             if by_name.insert(registrant.name.clone(), registry.registrants.len()).is_some() {
                 let message = format!(
                     "there are two registrants {}; names must be unique",
                     quoted(&registrant.name)
                 );
-                return Err(Error { field: format!("registrants[{index}].name"), message });
+                return Err(refuse(&message));
             }
             registry.registrants.push(registrant);
         }
@@ -149,11 +153,9 @@ impl Registry {
         let mut entries: HashMap<String, Vec<Model>> = HashMap::new();
         for (index, model) in models.into_iter().enumerate() {
             let form::Model { name, version, registrant, chart, is_annotation } = model;
+            let field = |key: &str| format!("models[{index}].{key}");
             if name.is_empty() {
-                return Err(Error {
-                    field: format!("models[{index}].name"),
-                    message: "a model needs a name".into(),
-                });
+                return Err(Error::new(field("name"), "a model needs a name"));
             }
 
             let registrant = match registrant.as_str() {
@@ -161,12 +163,14 @@ impl Registry {
                 "" => {
                     let message =
                         format!("model {} has no registrant; set `registrant`", quoted(&name));
-                    return Err(Error { field: format!("models[{index}].registrant"), message });
+                    return Err(Error::new(field("registrant"), message));
                 }
-                registrant => {
-                    let field = format!("models[{index}].registrant");
-                    Some(registry.find_or_adopt(registrant, field, &mut by_name, known)?)
-                }
+                registrant => Some(registry.find_or_adopt(
+                    registrant,
+                    field("registrant"),
+                    &mut by_name,
+                    known,
+                )?),
             };
 
             let url = chart.as_ref().map_or("https://", |chart| chart.url.as_str());
@@ -178,7 +182,7 @@ impl Registry {
                     "the chart URL of model {} must start with https:// or oci://",
                     quoted(&name)
                 );
-                return Err(Error { field: format!("models[{index}].chart.url"), message });
+                return Err(Error::new(field("chart.url"), message));
             }
 
             if repeated == Some(index) {
@@ -188,7 +192,7 @@ impl Registry {
                     "model {} {version} is listed twice; remove one of the two",
                     quoted(&name)
                 );
-                return Err(Error { field: format!("models[{index}].name"), message });
+                return Err(Error::new(field("name"), message));
             }
 
             let mut model = Model::new(version, registrant, chart, is_annotation);
@@ -344,7 +348,7 @@ impl Registry {
 }
 
 fn refuse_default(message: String) -> Error {
-    Error { field: "--default-registrant".into(), message }
+    Error::new("--default-registrant", message)
 }
 
 impl Chart {
@@ -361,7 +365,7 @@ impl Registrant {
     }
 
     /// Returns the registrant of the direct path that exists without a registry.
-    fn builtin() -> Self {
+    pub(crate) fn builtin() -> Self {
         Self { kind: KUBERNETES.into(), ..Self::named(KUBERNETES) }
     }
 
@@ -452,11 +456,7 @@ impl<'r> Layers<'r> {
 
     /// Returns the listed versions of a model, for the message if none of them could be chosen.
     pub fn versions(self, name: &str) -> impl Iterator<Item = &'r str> {
-        let versions = self
-            .request
-            .into_iter()
-            .chain([self.own])
-            .filter_map(move |registry| registry.models.get(name));
+        let versions = self.each().filter_map(move |registry| registry.models.get(name));
         versions.flat_map(|entries| &entries.all).map(|entry| entry.version.as_str())
     }
 

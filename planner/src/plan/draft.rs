@@ -79,8 +79,7 @@ pub(super) struct Drafts<'t, 'r> {
 }
 
 /// The registrant of manifests, which are applied directly whatever the registry says.
-static DIRECT: LazyLock<Registrant> =
-    LazyLock::new(|| Registrant { kind: "kubernetes".into(), ..Registrant::named("kubernetes") });
+static DIRECT: LazyLock<Registrant> = LazyLock::new(Registrant::builtin);
 
 /// Memory of a component from here to the response, without its object and its edges: the component
 /// itself, its entries in the tables of ids, names and objects, its step, and the step as a

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
+use crate::document::{Node, Value};
+
 /// Address of a registrant's adapter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
@@ -37,6 +39,18 @@ pub enum Port {
     Text(String),
     /// Any other value.
     Other,
+}
+
+impl Port {
+    /// Reads the value of a port in a document.
+    pub(super) fn of(node: Option<&Node<'_>>) -> Self {
+        match node.map(|node| &node.value) {
+            None | Some(Value::Null) => Self::Absent,
+            Some(Value::Number(text)) => Self::Number(text.to_string()),
+            Some(Value::String(text)) => Self::Text(text.to_string()),
+            Some(_) => Self::Other,
+        }
+    }
 }
 
 impl Address {

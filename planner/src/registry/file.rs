@@ -30,10 +30,10 @@ pub enum Error {
         /// The mistake, with line and column.
         message: String,
     },
-    /// An entry is invalid.
+    /// An entry is invalid, contradicts another, or refers to a missing one.
     #[error("{path}: {source}")]
     Entry {
-        /// The file.
+        /// The file or folder.
         path: PathBuf,
         /// The mistake.
         source: super::Error,
@@ -61,14 +61,6 @@ pub enum Error {
     SecondDefault {
         /// The file.
         path: PathBuf,
-    },
-    /// Entries contradict each other, or refer to missing ones.
-    #[error("{path}: {source}")]
-    Together {
-        /// The file or folder.
-        path: PathBuf,
-        /// The mistake.
-        source: super::Error,
     },
     /// Meshery's documents contradict each other.
     #[error("{path}: {source}")]
@@ -194,7 +186,7 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
 
     let LoadedEntries { whole, files, values, gathering } = entries;
     let registry = Registry::from_files(whole, None, &files)
-        .map_err(|source| Error::Together { path: path.into(), source })?;
+        .map_err(|source| Error::Entry { path: path.into(), source })?;
     let registry = gathering
         .into_registry(registry)
         .map_err(|source| Error::Conflict { path: path.into(), source })?;

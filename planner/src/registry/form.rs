@@ -72,12 +72,7 @@ fn entries(map: &Map<'_>, of_chart: &[&str]) -> Result<Form, Error> {
 fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
     fields.known(&["name", "kind", "host", "port", "protocol"])?;
 
-    let port = match fields.get("port").map(|node| &node.value) {
-        None | Some(Value::Null) => Port::Absent,
-        Some(Value::Number(text)) => Port::Number(text.to_string()),
-        Some(Value::String(text)) => Port::Text(text.to_string()),
-        Some(_) => Port::Other,
-    };
+    let port = Port::of(fields.get("port"));
 
     let protocol = match fields.text("protocol")?.as_str() {
         "" | "ADAPTER_PROTOCOL_UNSPECIFIED" | "ADAPTER_PROTOCOL_AUTO" => Protocol::Auto,
@@ -89,8 +84,8 @@ fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
                  ADAPTER_PROTOCOL_PROCESS_OAM",
                 quoted(other)
             );
-            return Err(Error { field: fields.path.clone().key("protocol").into(), message });
-        }
+            Error::new(fields.path.clone().key("protocol"), message)
+        })?,
     };
 
     let address = Address::new(&fields.text("host")?, &port);
@@ -153,7 +148,7 @@ impl<'n, 't> Fields<'n, 't> {
     ) -> Result<Option<T>, Error> {
         let Some(node) = self.get(name).filter(|node| !node.is_null()) else { return Ok(None) };
         let value = read(Setting::new(name, node), node);
-        value.map(Some).map_err(|mistake| at(self.path.clone().key(name), &mistake))
+        value.map(Some).map_err(|mistake| Error::new(self.path.clone().key(name), mistake))
     }
 
     fn text(&self, name: &str) -> Result<String, Error> {
@@ -183,15 +178,11 @@ impl<'n, 't> Fields<'n, 't> {
             let path = self.path.clone().key(name).index(index);
             match node.as_map() {
                 Some(map) => Ok(Fields { map, path }),
-                None => Err(at(path, &form::wrong_type("the item", node, "a map"))),
+                None => Err(Error::new(path, form::wrong_type("the item", node, "a map"))),
             }
         });
         items.collect()
     }
-}
-
-fn at(path: Path, mistake: &SettingMistake) -> Error {
-    Error { field: path.into(), message: mistake.to_string() }
 }
 
 /// Converts a field name to `camelCase`, as in proto3 JSON.

@@ -267,18 +267,11 @@ fn registrant(map: &Map<'_>) -> Option<Registrant> {
 
     let metadata = map.get("metadata").and_then(Node::as_map);
     let places = [metadata, Some(map)];
-    let port = places
-        .iter()
-        .flatten()
-        .find_map(|map| map.get("port").or_else(|| map.get("Port")))
-        .map(|node| &node.value);
-    let port = match port {
-        None | Some(Value::Null) => Port::Absent,
+    let port = places.iter().flatten().find_map(|map| map.get("port").or_else(|| map.get("Port")));
+    let port = match Port::of(port) {
         // The old host row uses 0 for "no port".
-        Some(Value::Number(text)) if text == "0" && !hostname.is_empty() => Port::Absent,
-        Some(Value::Number(text)) => Port::Number(text.to_string()),
-        Some(Value::String(text)) => Port::Text(text.to_string()),
-        Some(_) => Port::Other,
+        Port::Number(text) if text == "0" && !hostname.is_empty() => Port::Absent,
+        port => port,
     };
 
     let host = ["host_name", "hostname", "host", "Hostname"];

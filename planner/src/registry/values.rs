@@ -48,8 +48,7 @@ impl ModelValues {
         // The file is read again, because `enabled: no` is a text in the registry's own fields, and
         // false to helm.
         let budget = Budget::unlimited();
-        let root = as_helm(text, limits, &budget)
-            .map_err(|error| Error { field: "models".into(), message: error.to_string() })?;
+        let root = as_helm(text, limits, &budget).map_err(|error| Error::new("models", error))?;
 
         for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
             let json = match values {
@@ -57,10 +56,8 @@ impl ModelValues {
                 Some(Node { value: Value::String(text), .. }) => of_text(text, &budget),
                 Some(node) => json(node, &budget).map(Some),
             };
-            let json = json.map_err(|error| Error {
-                field: format!("models[{index}].chart.values"),
-                message: error.to_string(),
-            })?;
+            let json =
+                json.map_err(|error| Error::new(format!("models[{index}].chart.values"), error))?;
             if let Some(json) = json {
                 self.insert(&model.name, &model.version, json);
             }

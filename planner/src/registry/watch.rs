@@ -150,9 +150,7 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
     let path = paths.main();
     let file::Read { mut registry, skipped } = file::read_all(paths)?;
     if let Some(name) = default_registrant {
-        registry
-            .set_default(name)
-            .map_err(|source| Error::Together { path: path.into(), source })?;
+        registry.set_default(name).map_err(|source| Error::Entry { path: path.into(), source })?;
     }
 
     let (registrants, models) = registry.size();
