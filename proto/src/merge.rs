@@ -211,12 +211,7 @@ impl Merge {
         let ids: Vec<_> = steps.iter().map(|step| step.id.clone()).collect();
         order.keep_edges_from(|earlier| !steps[earlier].variants.is_empty());
 
-        let sorted = order.sort().map_err(|failure| match failure {
-            order::OrderFailure::Cycle(cycle) => {
-                Conflict::Cycle(cycle.into_iter().map(|step| ids[step].clone()).collect())
-            }
-            order::OrderFailure::Tangled => Conflict::Tangled,
-        })?;
+        let sorted = order.sort(&ids)?;
         for (later, earlier) in sorted.dropped {
             headers.warn_of_order(&ids[later], &ids[earlier]);
         }

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use super::Conflict;
+
 /// Maximum number of edges that the searches for cycles visit. Plans of one application have a
 /// handful of contrary edges; hostile ones could take hours.
 const MOST_VISITED: usize = 5_000_000;
@@ -28,12 +30,6 @@ pub(super) struct Sorted {
     pub(super) waves: Vec<(usize, u32)>,
     /// The later and the earlier step of each edge that was dropped.
     pub(super) dropped: Vec<(usize, usize)>,
-}
-
-pub(super) enum OrderFailure {
-    /// Each step depends on the next, and the last on the first.
-    Cycle(Vec<usize>),
-    Tangled,
 }
 
 /// The state of a topological sort.
@@ -77,8 +73,8 @@ impl Order {
             .filter(move |&earlier| self.edges.get(&(later, earlier)) == Some(&edge))
     }
 
-    /// Sorts the steps, and drops one inferred edge of each cycle.
-    pub(super) fn sort(&mut self) -> Result<Sorted, OrderFailure> {
+    /// Sorts the steps, and drops one inferred edge of each cycle. `ids` names them in a conflict.
+    pub(super) fn sort(&mut self, ids: &[String]) -> Result<Sorted, Conflict> {
         let mut sorting = self.sorting();
         let mut dropped = Vec::new();
         for step in 0..self.before.len() {
@@ -91,7 +87,9 @@ impl Order {
                 // edge is the one that contradicts that order most.
                 let inferred = on_cycle.filter(|edge| self.edges[edge] == Edge::RunsAfter).min();
                 let Some((later, earlier)) = inferred else {
-                    return Err(OrderFailure::Cycle(cycle));
+                    return Err(Conflict::Cycle(
+                        cycle.into_iter().map(|step| ids[step].clone()).collect(),
+                    ));
                 };
 
                 self.edges.remove(&(later, earlier));
@@ -132,11 +130,7 @@ impl Order {
 
     /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another
     /// waiting step, so following these edges backwards must lead to a cycle.
-    fn cycle_before(
-        &self,
-        mut step: usize,
-        sorting: &mut Sorting,
-    ) -> Result<Vec<usize>, OrderFailure> {
+    fn cycle_before(&self, mut step: usize, sorting: &mut Sorting) -> Result<Vec<usize>, Conflict> {
         let mut path = Vec::new();
         let mut depths = HashMap::new();
         loop {
@@ -151,7 +145,7 @@ impl Order {
             });
             match awaited {
                 Some(&earlier) if sorting.visited <= MOST_VISITED => step = earlier,
-                _ => return Err(OrderFailure::Tangled),
+                _ => return Err(Conflict::Tangled),
             }
         }
     }
