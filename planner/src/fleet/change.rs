@@ -119,21 +119,11 @@ impl<'f> Changes<'f> {
                 .collect(),
             Err(mistake) => vec![mistake],
         };
-        for mistake in mistakes.into_iter().take(MAX_PROBLEMS) {
-            self.once(change, mistake).into_iter().for_each(|problem| problems.push(problem));
-        }
-    }
-
-    /// Returns `None` if another object has shown the same mistake.
-    fn once(
-        &mut self,
-        change: &OverrideChange,
-        PatchError { at, message }: PatchError,
-    ) -> Option<Problem> {
-        if self.reported.insert((at, message.clone())) {
-            Some(problem(change.path("merge"), at, message))
-        } else {
-            None
+        for PatchError { at, message } in mistakes.into_iter().take(MAX_PROBLEMS) {
+            // Another object may have shown the same mistake.
+            if self.reported.insert((at, message.clone())) {
+                problems.push(problem(change.path("merge"), at, message));
+            }
         }
     }
 

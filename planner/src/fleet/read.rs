@@ -253,9 +253,7 @@ impl<'b> FleetReader<'b> {
         let field = select.or_else(|| self.refuse(whole, needed))?;
         let selected = self.select(&field, labels)?;
         selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
-        self.budget
-            .spend(selected.len() * 2 * size_of::<u16>())
-            .map_or_else(|why| self.refuse(&field, why.to_string()), Some)
+        self.accept(&field, self.budget.spend(selected.len() * 2 * size_of::<u16>()))
     }
 
     /// Returns the values of a map that may have only these keys.

@@ -197,9 +197,7 @@ impl FleetReader<'_> {
         field: &FleetField<'_>,
         image: Result<v1::Image, image::ImageError>,
     ) -> Option<OverrideChange> {
-        match image {
-            Ok(image) => Some(of_image(image, field.1.to_string(), field.0.at)),
-            Err(why) => self.refuse(field, why),
-        }
+        let image = self.accept(field, image)?;
+        Some(of_image(image, field.1.to_string(), field.0.at))
     }
 }

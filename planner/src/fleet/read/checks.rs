@@ -92,8 +92,7 @@ impl FleetReader<'_> {
         let is_taken = |name: &str| earlier.iter().any(|check| check.settings.name == name);
         settings.name = self.name(&name, "check", is_taken).unwrap_or_default();
         settings.query = self.text(&query, MAX_QUERY)?.trim().to_owned();
-        let parsed =
-            Query::parse(&settings.query).map_or_else(|why| self.refuse(&query, why), Some)?;
+        let parsed = self.accept(&query, Query::parse(&settings.query))?;
         let labels: Vec<_> = parsed.labels().map(str::to_owned).collect();
         self.require_labels(&query, &labels, stage.members)?;
 
