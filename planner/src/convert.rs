@@ -322,13 +322,11 @@ impl Intake {
             .into_iter()
             .filter(|(_, is_idle, _)| *is_idle)
             .map(|(field, _, message)| v1::Warning {
-                component_id: String::new(),
                 field: field.into(),
                 code: v1::WarningCode::OptionWithoutEffect.as_str().into(),
                 message: message.text,
                 named_options: message.options,
-                at: Vec::new(),
-                file: String::new(),
+                ..Default::default()
             })
             .collect()
     }
@@ -490,6 +488,10 @@ impl Mistakes {
         }
         self.0.push(Mistake { field: field.into(), message: message.into() });
     }
+
+    fn finish(self) -> Result<(), Unfit> {
+        if self.0.is_empty() { Ok(()) } else { Err(Unfit::Mistakes(self.0)) }
+    }
 }
 
 /// Maximum number of clusters of one plan.
@@ -501,7 +503,7 @@ const MOST_NAME: usize = 253;
 pub(crate) fn check_clusters(selected: &[String]) -> Result<(), Unfit> {
     let mut mistakes = Mistakes::default();
     clusters(selected, &mut mistakes);
-    if mistakes.0.is_empty() { Ok(()) } else { Err(Unfit::Mistakes(mistakes.0)) }
+    mistakes.finish()
 }
 
 fn clusters(clusters: &[String], mistakes: &mut Mistakes) {

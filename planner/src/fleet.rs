@@ -10,6 +10,7 @@ mod selector;
 mod stage;
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::Arc;
 
 use switchyard_proto::v1;
@@ -132,13 +133,7 @@ impl Fleet {
                 format!("cluster {} is not in the fleet; add it to `clusters`", quoted(cluster)),
             )
         }))?;
-        let mut groups = Vec::<Vec<String>>::new();
-        let mut positions = HashMap::new();
-        for cluster in clusters {
-            let position = *positions.entry(self.overrides_of(cluster)).or_insert(groups.len());
-            groups.resize_with(positions.len(), Vec::new);
-            groups[position].push(cluster.clone());
-        }
+        let groups = group_by(clusters, |cluster| self.overrides_of(cluster));
         let groups_to_check = if values_applied { &[] } else { groups.as_slice() };
         let used = groups_to_check.iter().flat_map(|group| self.overrides_of(&group[0]));
         let with_values = used
@@ -294,6 +289,21 @@ impl Variant {
     pub(crate) fn files(&self) -> Vec<Arc<FleetFile>> {
         self.fleet.iter().map(|(fleet, _)| &fleet.file).chain(&self.common.files).cloned().collect()
     }
+}
+
+/// Groups the clusters that have the same key, and keeps their order.
+pub(crate) fn group_by<K: Eq + Hash>(
+    clusters: &[String],
+    key: impl Fn(&str) -> K,
+) -> Vec<Vec<String>> {
+    let mut groups = Vec::<Vec<String>>::new();
+    let mut positions = HashMap::new();
+    for cluster in clusters {
+        let position = *positions.entry(key(cluster)).or_insert(groups.len());
+        groups.resize_with(positions.len(), Vec::new);
+        groups[position].push(cluster.clone());
+    }
+    groups
 }
 
 /// Returns a key by which `eu-9` comes before `eu-10`.

@@ -6,6 +6,7 @@ use switchyard_proto::v1;
 use switchyard_service::{message, message::options::CLUSTERS};
 
 use super::{Mistakes, Unfit};
+use crate::fleet::group_by;
 use crate::problem::quoted;
 
 /// The files of a request that differ between its clusters.
@@ -59,19 +60,12 @@ impl FilesByCluster {
                 mistakes.add("design.files_by_cluster.groups", message);
             }
         }
-        if mistakes.0.is_empty() { Ok(all) } else { Err(Unfit::Mistakes(mistakes.0)) }
+        mistakes.finish().map(|()| all)
     }
 
     /// Divides some clusters by their files, and keeps their order.
-    pub(crate) fn divide(&self, clusters: Vec<String>) -> Vec<Vec<String>> {
-        let mut groups = Vec::<Vec<String>>::new();
-        let mut positions = HashMap::new();
-        for cluster in clusters {
-            let position = *positions.entry(&self.own[&cluster]).or_insert(groups.len());
-            groups.resize_with(positions.len(), Vec::new);
-            groups[position].push(cluster);
-        }
-        groups
+    pub(crate) fn divide(&self, clusters: &[String]) -> Vec<Vec<String>> {
+        group_by(clusters, |cluster| &self.own[cluster])
     }
 
     pub(crate) fn design_of(&self, cluster: &str) -> v1::Design {

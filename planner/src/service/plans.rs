@@ -73,7 +73,11 @@ impl Planning<'_> {
             }
             _ => None,
         };
-        name_fleet(&mut request);
+        let deploys =
+            matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
+        if deploys {
+            name_fleet(&mut request);
+        }
         let fleet =
             request.fleet.take().map(|input| self.fleet(input, &request.clusters)).transpose()?;
         // For the copy of the request that each plan takes.
@@ -83,14 +87,12 @@ impl Planning<'_> {
             None => (None, vec![request.clusters.clone()]),
         };
         if let Some(files) = &files {
-            members = members.into_iter().flat_map(|clusters| files.divide(clusters)).collect();
+            members = members.iter().flat_map(|clusters| files.divide(clusters)).collect();
         }
         let groups = members.into_iter().map(|clusters| {
             let fleet = fleet.clone().map(|fleet| (fleet, clusters[0].clone()));
             PlanGroup { clusters, variant: Variant { common: common.clone(), fleet } }
         });
-        let deploys =
-            matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
         let strategy = if deploys {
             fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters))
         } else {
@@ -211,11 +213,6 @@ impl Planning<'_> {
 /// Has the clusters record that the deployment has a fleet. The file's folder is left out, so that
 /// the plan is the same in every CI job, and a repeated request still joins its rollout.
 fn name_fleet(request: &mut PlanRequest) {
-    let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
-    if !deploys {
-        return;
-    }
-
     let Some(fleet) = &request.fleet else { return };
     let file_name = match &fleet.source {
         Some(v1::fleet_input::Source::File(file)) => file.name.rsplit('/').next(),
