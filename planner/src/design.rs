@@ -158,14 +158,28 @@ pub(crate) struct Layout {
     pub annotations: Keys,
 }
 
+impl<'t> Design<'t> {
+    /// Creates a design without a version and without ignored components. The nil UUID counts as no
+    /// id.
+    fn new(
+        id: Cow<'t, str>,
+        name: Cow<'t, str>,
+        listed: Unread<'t>,
+        references: reference::References,
+        source: Option<Text<'t>>,
+    ) -> Self {
+        let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
+        let design = if id.is_empty() { name.clone() } else { id.clone() };
+        let context = fields::Context { design, references, source };
+        let components = Components { listed, context, typos: Vec::new() };
+        Self { id, name, version: Cow::Borrowed(""), components, ignored: None }
+    }
+}
+
 impl<'t> Components<'t> {
     /// Returns the manifests that have not been taken yet.
     pub(crate) fn manifests(&self) -> &[Component<'t>] {
         if let Unread::Manifests(objects) = &self.listed { objects.as_slice() } else { &[] }
-    }
-
-    fn new(listed: Unread<'t>, context: fields::Context<'t>) -> Self {
-        Self { listed, context, typos: Vec::new() }
     }
 
     /// Takes the typos in the component that was read last, with paths relative to it; before the

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::fields::{ComponentReader, Context, scalar, wrong_type};
 use super::reference::References;
-use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
+use super::{Component, Design, Ignored, Layout, Position, Unread, is_group};
 use crate::document::{Map, Node, Text, Value};
 use crate::problem::{Problem, ProblemCode, Problems};
 
@@ -38,7 +38,6 @@ pub(super) fn read<'t>(
         map.get("services").and_then(Node::as_map).filter(|services| !services.is_empty());
     let ignored =
         ignored.map(|services| Ignored { field: "services", count: services.iter().count() });
-    let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
     let list = match components {
         None => Vec::new(),
         Some(Node { value: Value::Null, .. }) => Vec::new(),
@@ -48,10 +47,8 @@ pub(super) fn read<'t>(
             Vec::new()
         }
     };
-    let design = if id.is_empty() { name.clone() } else { id.clone() };
-    let context = Context { design, references, source };
-    let components = Components::new(Unread::Current(list.into_iter().enumerate()), context);
-    Design { id, name, version, components, ignored }
+    let listed = Unread::Current(list.into_iter().enumerate());
+    Design { version, ignored, ..Design::new(id, name, listed, references, source) }
 }
 
 pub(super) fn component<'t>(

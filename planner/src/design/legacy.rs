@@ -11,7 +11,7 @@ use switchyard_proto::derived;
 
 use super::fields::{ComponentReader, Context, Field, scalar, wrong_type};
 use super::reference::References;
-use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
+use super::{Component, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{At, Entry, Map, Node, Text, Value};
 use crate::problem::{Problem, ProblemCode, Problems, Subject};
 
@@ -35,7 +35,6 @@ pub(super) fn read<'t>(
     let name = text("name");
     let version = text("version");
     let id = if is_no_id(&id) { text("id") } else { id };
-    let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
     let ignored =
         map.get("components").and_then(Node::as_list).filter(|components| !components.is_empty());
     let ignored =
@@ -49,10 +48,8 @@ pub(super) fn read<'t>(
         }
         None => Vec::new(),
     };
-    let design = if id.is_empty() { name.clone() } else { id.clone() };
-    let context = Context { design, references, source };
-    let components = Components::new(Unread::Legacy(services.into_iter()), context);
-    Design { id, name, version, components, ignored }
+    let listed = Unread::Legacy(services.into_iter());
+    Design { version, ignored, ..Design::new(id, name, listed, references, source) }
 }
 
 pub(super) fn component<'t>(

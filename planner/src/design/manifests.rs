@@ -8,13 +8,12 @@ use switchyard_proto::MAX_STEPS;
 use switchyard_proto::derived::manifest_id;
 use switchyard_proto::hooks::{self, Role};
 
-use super::fields::{Context, Field, Location, wrong_type};
+use super::fields::{Field, Location, wrong_type};
 use super::identity;
 use super::kinds;
 use super::same::is_same_object;
 use super::{
-    Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread,
-    foreign,
+    Component, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, foreign,
 };
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Text, Value};
@@ -139,17 +138,9 @@ impl<'t> ManifestReader<'_, 't> {
                 object.id.set(hooks::step_id(&hook.events, &id).into());
             }
         }
-        let context = Context {
-            design: Cow::Borrowed(""),
-            references: Default::default(),
-            source: self.source,
-        };
-        let components = Components::new(Unread::Manifests(objects.into_iter()), context);
-        let none = || Cow::Borrowed("");
-        Ok((
-            Design { id: none(), name: none(), version: none(), components, ignored: None },
-            LeftOut { hooks: never_run, repeated },
-        ))
+        let listed = Unread::Manifests(objects.into_iter());
+        let design = Design::new("".into(), "".into(), listed, Default::default(), self.source);
+        Ok((design, LeftOut { hooks: never_run, repeated }))
     }
 
     /// Takes out the objects in the `crds` folders of a chart that differ from an earlier one with
