@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 use switchyard_service::message::UserMessage;
@@ -300,14 +300,14 @@ impl<'t, 'r> Drafts<'t, 'r> {
     pub(super) fn bad_addresses(&self) -> Vec<BadAddress> {
         // Nobody would read more addresses, and they would not fit into a status.
         const MOST: usize = 1_000;
-        let mut bad = BTreeMap::new();
+        let mut bad = BTreeSet::new();
         for draft in &self.semantic {
             if let Route::Unusable { why, .. } = &draft.route {
-                bad.entry((&*draft.component.model, &**why)).or_insert(());
+                bad.insert((&*draft.component.model, &**why));
             }
         }
 
-        let addresses = bad.into_keys().take(MOST);
+        let addresses = bad.into_iter().take(MOST);
         addresses
             .map(|(model, unusable)| BadAddress {
                 model: shortened(model),
@@ -329,11 +329,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     quoted(&draft.component.model),
                     quoted(address)
                 );
-                draft.component.warning(
-                    draft.component.model.location,
-                    WarningCode::AddressUnusable,
-                    message,
-                )
+                draft.component.model_warning(WarningCode::AddressUnusable, message)
             });
         }
     }
@@ -358,11 +354,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                         "the registry has no URL for the chart of model {model}, so the chart is \
                          not installed"
                     );
-                    draft.component.warning(
-                        draft.component.model.location,
-                        WarningCode::ChartMissing,
-                        message,
-                    )
+                    draft.component.model_warning(WarningCode::ChartMissing, message)
                 });
                 continue;
             }
@@ -383,11 +375,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                         quoted(component),
                         quoted(first)
                     );
-                    draft.component.warning(
-                        draft.component.model.location,
-                        WarningCode::ChartNamespaces,
-                        message,
-                    )
+                    draft.component.model_warning(WarningCode::ChartNamespaces, message)
                 });
             }
             wanted.insert(namespace, &draft.component.name);
@@ -580,6 +568,10 @@ impl<'t> Component<'t> {
         message: String,
     ) -> Warning {
         self.warning_at(self.path(field), code, message)
+    }
+
+    pub(super) fn model_warning(&self, code: WarningCode, message: String) -> Warning {
+        self.warning(self.model.location, code, message)
     }
 
     pub(super) fn warning_at(&self, field: Path, code: WarningCode, message: String) -> Warning {
@@ -897,7 +889,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 
     fn name(&mut self, direct: bool) -> Cow<'t, str> {
         let (configured, rule) = self.component.naming();
-        let Some(chosen) = manifest::choose(&self.component.name, &configured, &rule) else {
+        let displayed = self.component.name.text();
+        let Some(chosen) = manifest::choose(&displayed, &configured, &rule) else {
             if self.component.name.is_missing() {
                 let generated = self.component.configuration.find(&["metadata", "generateName"]);
                 let what = if generated.is_some() && self.component.is_manifest() {
@@ -911,41 +904,30 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             return Cow::Borrowed("");
         };
 
-        let warning = match chosen {
-            Chosen::Plain(_) => None,
-            Chosen::Over(name, other) => Some((
-                WarningCode::NameChosen,
-                format!(
+        let location = self.component.name.location;
+        match chosen {
+            Chosen::Over(name, other) if direct => {
+                let message = format!(
                     "the object is named {} after the component; the name {} in the configuration \
                      is ignored",
                     quoted(name),
                     quoted(other)
-                ),
-            )),
-            Chosen::Doubtful(name) => Some((
-                WarningCode::NameNotValid,
-                format!(
+                );
+                self.warn(location, WarningCode::NameChosen, message);
+            }
+            Chosen::Doubtful(name) if direct => {
+                let message = format!(
                     "{} is not a valid {} name, so the API server will most likely refuse it; use \
                      {rule}",
                     quoted(name),
                     shortened(&self.component.kind)
-                ),
-            )),
-        };
-
-        let name = if chosen.name() == &*self.component.name {
-            self.component.name.text()
-        } else {
-            configured.clone()
-        };
-        let location = self.component.name.location;
-        if direct && let Some((code, message)) = warning {
-            if code == WarningCode::NameNotValid {
-                self.rejected(location, code, message);
-            } else {
-                self.warn(location, code, message);
+                );
+                self.rejected(location, WarningCode::NameNotValid, message);
             }
+            Chosen::Plain(_) | Chosen::Over(..) | Chosen::Doubtful(_) => {}
         }
+
+        let name = if chosen.name() == displayed { displayed } else { configured };
         if self.component.name.is_empty() {
             self.component.name.set(name.clone());
         }

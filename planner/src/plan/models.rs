@@ -134,7 +134,7 @@ impl Told {
         if !self.0.contains(&message) {
             warnings.add(|| {
                 self.0.insert(message.clone());
-                component.warning(component.model.location, code, message)
+                component.model_warning(code, message)
             });
         }
     }
