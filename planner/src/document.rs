@@ -83,7 +83,7 @@ pub(crate) fn read_within<'t>(
         );
     }
     if !text.looks_like_json() {
-        let (node, problems) = yaml::read(text, limits, budget);
+        let (node, problems) = yaml::read(text, yaml::Dialect::Design, limits, budget);
         return (node, problems, None);
     }
 
@@ -95,7 +95,7 @@ pub(crate) fn read_within<'t>(
             }) =>
         {
             budget.back_to(taken);
-            match yaml::read(text, limits, budget) {
+            match yaml::read(text, yaml::Dialect::Design, limits, budget) {
                 (None, _) => (None, problems, None),
                 (read, others) => {
                     let doubt =

@@ -14,19 +14,15 @@ mod values;
 mod versions;
 pub(crate) mod yaml_text;
 
-pub(crate) use clean::clean_manifest;
-pub(crate) use clean::{Cleaned, Effect, Suspicion, clean};
+pub(crate) use clean::{Cleaned, Effect, Suspicion, clean, clean_manifest};
 pub(crate) use marks::Marks;
-pub(crate) use name::choose;
-pub(crate) use name::{Chosen, Rule, is_label};
-pub(crate) use versions::instead_of;
-pub(crate) use versions::is_custom;
+pub(crate) use name::{Chosen, Rule, choose, is_label};
+pub(crate) use versions::{instead_of, is_custom};
 
 use std::borrow::Cow;
 
 use crate::budget::{Budget, Spent};
-pub(crate) use crate::design::identity::Scopes;
-pub(crate) use crate::design::identity::{Identity, group, namespace};
+pub(crate) use crate::design::identity::{Identity, Scopes, group, namespace};
 pub(crate) use crate::design::kinds::{is_cluster_scoped, is_list};
 use crate::design::{Component, Position};
 use crate::document::{At, Entry, Map, Node, Value, entries_to_json};
@@ -47,9 +43,9 @@ pub(crate) fn object<'a>(
     let given = configuration.remove("metadata").map(|node| node.value);
 
     let mut metadata = Map::with_capacity(6);
-    metadata.set("name", Node::string(At::START, name));
+    metadata.set("name", string_node(name));
     if let Some(namespace) = namespace {
-        metadata.set("namespace", Node::string(At::START, namespace));
+        metadata.set("namespace", string_node(namespace));
     }
     if let Some(Value::Map(given)) = given {
         let rest =
@@ -59,8 +55,8 @@ pub(crate) fn object<'a>(
     marks.put(&mut metadata, id.into_text());
 
     let head = [
-        ("apiVersion", Node::string(At::START, api_version.into_text())),
-        ("kind", Node::string(At::START, kind.into_text())),
+        ("apiVersion", string_node(api_version.into_text())),
+        ("kind", string_node(kind.into_text())),
         ("metadata", Node::new(At::START, Value::Map(metadata))),
     ];
     let head = head.map(|(key, node)| Entry { key: Cow::Borrowed(key), node });
@@ -95,7 +91,7 @@ pub(crate) fn declaration<'a>(
 
     let metadata = configuration.map_mut("metadata");
     match namespace {
-        Some(namespace) => metadata.set("namespace", Node::string(At::START, namespace)),
+        Some(namespace) => metadata.set("namespace", string_node(namespace)),
         None => _ = metadata.remove("namespace"),
     }
     marks.put(metadata, id.clone());

@@ -155,7 +155,7 @@ fn as_yaml<'t>(
     limits: &Limits,
     budget: &Budget,
 ) -> ParsedDocument<'t> {
-    let (node, problems) = yaml::read_as(Text::new(text), dialect, limits, budget);
+    let (node, problems) = yaml::read(Text::new(text), dialect, limits, budget);
     (node, problems, None)
 }
 

@@ -43,15 +43,6 @@ pub(super) enum Dialect {
 /// Reads a text with a single YAML document. Empty documents are skipped.
 pub(super) fn read<'t>(
     text: Text<'t>,
-    limits: &Limits,
-    budget: &Budget,
-) -> (Option<Node<'t>>, Vec<Problem>) {
-    read_as(text, Dialect::Design, limits, budget)
-}
-
-/// Does the same as [`read`], in a dialect.
-pub(super) fn read_as<'t>(
-    text: Text<'t>,
     dialect: Dialect,
     limits: &Limits,
     budget: &Budget,
