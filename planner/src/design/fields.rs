@@ -10,7 +10,7 @@ use super::keys::{self, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, is_no_id};
 use crate::document::{At, LazyPath, Map, Node, Path, Text, Value, written};
-use crate::problem::{Problem, ProblemCode, Problems, Subject};
+use crate::problem::{Problem, ProblemCode, Problems, Subject, quoted};
 
 /// The keys that lead from a component to one of its fields.
 pub(crate) type Keys = &'static [&'static str];
@@ -164,9 +164,9 @@ pub(super) struct ComponentReader<'r, 't> {
 }
 
 impl<'t> ComponentReader<'_, 't> {
-    /// Reports a problem of the component.
-    fn report(&mut self, problem: Problem) {
-        self.problems.push(problem.of(Subject::new(&self.id, &self.name)));
+    /// Reports a problem of the component. The closure is called only if the problem is stored.
+    fn report(&mut self, problem: impl FnOnce() -> Problem) {
+        self.problems.add(|| problem().of(Subject::new(&self.id, &self.name)));
     }
 
     /// Checks the id as it was given. Returns the one that is used.
@@ -177,7 +177,7 @@ impl<'t> ComponentReader<'_, 't> {
                 format!("the id has {} bytes; the limit for an id is {MOST_ID}", given.len());
             let path = self.position.field(location.keys);
             let at = location.at.unwrap_or(At::START);
-            self.report(Problem::new(ProblemCode::LimitExceeded, path, at, message));
+            self.report(|| Problem::new(ProblemCode::LimitExceeded, path, at, message));
         }
         Field::new(location, self.id.clone())
     }
@@ -236,10 +236,7 @@ impl<'t> ComponentReader<'_, 't> {
             None => Some(text),
             Some(Ok(resolved)) => Some(Cow::Owned(resolved.to_owned())),
             Some(Err(why)) => {
-                let Self { id, name, problems, .. } = self;
-                problems.add(|| {
-                    Problem::new(why.code(), path(), at, why.to_string()).of(Subject::new(id, name))
-                });
+                self.report(|| Problem::new(why.code(), path(), at, why.to_string()));
                 None
             }
         }
@@ -302,19 +299,19 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Removes spaces from keys, and reports keys that become equal. Returns the renamed keys.
     fn tidy(&mut self, configuration: &mut Map<'_>, kind: &str, keys: Keys) -> Renamed {
-        let Self { id, name, problems, position, .. } = self;
+        let position = self.position;
         let path = |below: &Path| position.field(keys).join(&below.to_string());
         let mut renamed = Renamed::default();
         keys::tidy(configuration, kind, &mut |finding| match finding {
             KeyFinding::Renamed { below, key } => renamed.add(|| (path(&below()), key.into())),
-            KeyFinding::Clash { below, key, at, earlier } => problems.add(|| {
+            KeyFinding::Clash { below, key, at, earlier } => self.report(|| {
                 let message = format!(
                     "the key {} appears twice once spaces are removed from keys; remove one of \
                      the two",
-                    crate::problem::quoted(key)
+                    quoted(key)
                 );
-                let problem = Problem::new(ProblemCode::DuplicateKey, path(&below()), at, message);
-                problem.of(Subject::new(id, name)).repeats(earlier)
+                Problem::new(ProblemCode::DuplicateKey, path(&below()), at, message)
+                    .repeats(earlier)
             }),
         });
         renamed
@@ -325,9 +322,13 @@ impl<'t> ComponentReader<'_, 't> {
         if self.context.references.is_empty() {
             return;
         }
-        let path = self.position.field(keys);
+        let position = self.position;
+        self.resolve_map(map, &|| position.field(keys));
+    }
+
+    fn resolve_map(&mut self, map: &mut Map<'t>, path: LazyPath<'_>) {
         for entry in &mut map.0 {
-            self.resolve_node(&mut entry.node, &|| path.clone().key(&entry.key));
+            self.resolve_node(&mut entry.node, &|| path().key(&entry.key));
         }
     }
 
@@ -342,19 +343,15 @@ impl<'t> ComponentReader<'_, 't> {
                     self.resolve_node(item, &|| path().index(index));
                 }
             }
-            Value::Map(map) => {
-                for entry in &mut map.0 {
-                    let key = &entry.key;
-                    self.resolve_node(&mut entry.node, &|| path().key(key));
-                }
-            }
+            Value::Map(map) => self.resolve_map(map, path),
             _ => {}
         }
     }
 
     /// Reports a value of the wrong type.
     fn wrong_type(&mut self, node: &Node<'_>, keys: Keys, wanted: &str) {
-        self.report(wrong_type(node, self.position.field(keys), wanted));
+        let path = self.position.field(keys);
+        self.report(|| wrong_type(node, path, wanted));
     }
 
     /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused.
@@ -370,14 +367,16 @@ impl<'t> ComponentReader<'_, 't> {
             Some((Value::List(list), _)) => list,
             Some((value, node)) => {
                 let hint = match value {
-                    Value::String(name) => format!("; write [{}]", crate::problem::quoted(name)),
+                    Value::String(name) => format!("; write [{}]", quoted(name)),
                     _ => String::new(),
                 };
                 let message = format!(
                     "`dependsOn` is {}; it must be a list of component names{hint}",
                     value.type_name()
                 );
-                self.report(Problem::new(ProblemCode::InvalidDependency, path(), node.at, message));
+                self.report(|| {
+                    Problem::new(ProblemCode::InvalidDependency, path(), node.at, message)
+                });
                 return Vec::new();
             }
         };
@@ -391,26 +390,20 @@ impl<'t> ComponentReader<'_, 't> {
                 value => {
                     let found = match value {
                         Value::String(_) => "an empty name",
-                        Value::Number(number) => {
-                            &*format!("the number {}", crate::problem::quoted(number))
-                        }
+                        Value::Number(number) => &*format!("the number {}", quoted(number)),
                         value => value.type_name(),
                     };
-                    let message = || {
-                        format!(
+                    self.report(|| {
+                        let message = format!(
                             "`dependsOn` contains {found}; every entry must be the name of a \
                              component"
-                        )
-                    };
-                    let Self { id, name, problems, .. } = self;
-                    problems.add(|| {
-                        let problem = Problem::new(
+                        );
+                        Problem::new(
                             ProblemCode::InvalidDependency,
                             path().index(index),
                             item.at,
-                            message(),
-                        );
-                        problem.of(Subject::new(id, name))
+                            message,
+                        )
                     });
                 }
             }
