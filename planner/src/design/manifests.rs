@@ -22,9 +22,6 @@ use crate::problem::{Problem, ProblemCode, Problems, quoted};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
 pub(crate) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
-/// Keys of the annotations that make an object a hook.
-pub(crate) const HOOKS: [Keys; 2] =
-    [&["metadata", "annotations", hooks::HELM], &["metadata", "annotations", hooks::ARGO_CD]];
 
 /// Number of hooks with one name that are numbered in their ids. Further ones have their position
 /// there.

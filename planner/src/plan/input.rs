@@ -7,7 +7,7 @@ use switchyard_proto::{
 use switchyard_service::{message, message::options::NAME};
 
 use super::findings::Rules;
-use super::{PlanOptions, Warning, WarningCode, Warnings, hook_annotations};
+use super::{PlanOptions, WarningCode, Warnings, hook_annotations};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
@@ -266,7 +266,7 @@ pub(super) fn of_manifests<'t>(
     }
 
     for object in repeated {
-        warnings.add(|| -> Warning {
+        warnings.add(|| {
             let message = format!(
                 "{} {} is left out: an earlier file in a `crds` folder has another version of it, \
                  and the first one counts",
@@ -287,22 +287,18 @@ pub(super) fn of_manifests<'t>(
             continue;
         }
 
-        warnings.add(|| -> Warning {
-            let [of_helm, of_argo_cd] = manifests::HOOKS;
-            let keys = if manifests::role(&hook) == Role::LeftOut(of_helm[2]) {
-                of_helm
-            } else {
-                of_argo_cd
-            };
+        let Role::LeftOut(key) = manifests::role(&hook) else { continue };
+        warnings.add(|| {
             let message = format!(
                 "{} {} is left out: its annotation `{}` is {}, which names an event that never \
                  comes",
                 shortened(&hook.kind),
                 quoted(&hook.name),
-                keys[2],
-                quoted(manifests::annotation(&hook, keys[2]).unwrap_or_default())
+                key,
+                quoted(manifests::annotation(&hook, key).unwrap_or_default())
             );
-            hook.warning(keys, WarningCode::HookLeftOut, message)
+            let path = hook.path(hook.layout().annotations).key(key);
+            hook.warning_at(path, WarningCode::HookLeftOut, message)
         });
     }
 
