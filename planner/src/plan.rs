@@ -346,19 +346,11 @@ fn planned(
     }
 
     let rules = findings::Rules::new(options, origins);
-    let mut drafts = draft::Drafts {
-        installs_charts: options.charts && options.operation == Operation::Deploy,
-        ..Default::default()
-    };
-    // An undeploy or a test without components works on what the clusters have, so there is nothing
-    // that a variant could change.
-    if components.left() > 0 || options.deploys() {
-        drafts.variant = options.variant.clone();
-    }
-    drafts.take(
+    let mut drafts = draft::Drafts::read(
         components,
         registries,
-        (&options.default_namespace, rules),
+        options,
+        rules,
         &mut problems,
         &mut warnings,
         budget,

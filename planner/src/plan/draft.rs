@@ -10,7 +10,9 @@ use switchyard_service::message::UserMessage;
 
 use super::findings::{Rules, Severity};
 use super::models::Told;
-use super::{BadAddress, SetAside, Warning, WarningCode, Warnings, hook_annotations};
+use super::{
+    BadAddress, Operation, PlanOptions, SetAside, Warning, WarningCode, Warnings, hook_annotations,
+};
 
 use crate::budget::{Budget, Spent};
 use crate::design::{
@@ -74,8 +76,6 @@ pub(super) struct Drafts<'t, 'r> {
     /// The keys of identical copies in a legacy file, each with the id of the component that
     /// remains. Dependencies can still refer to these keys.
     pub(super) keys_of_copies: Vec<(String, String)>,
-    pub(super) installs_charts: bool,
-    pub(super) variant: Option<Variant>,
 }
 
 /// The registrant of manifests, which are applied directly whatever the registry says.
@@ -95,17 +95,18 @@ const DEPENDENCY: usize = size_of::<crate::design::Dependency<'static>>() + 64;
 
 impl<'t, 'r> Drafts<'t, 'r> {
     /// Reads all components. Reports the problems of each one, and duplicate ids and objects.
-    pub(super) fn take(
-        &mut self,
+    pub(super) fn read(
         mut components: Components<'t>,
         registries: Layers<'r>,
-        (default_namespace, rules): (&'t str, Rules<'_>),
+        options: &'t PlanOptions,
+        rules: Rules<'_>,
         problems: &mut Problems,
         warnings: &mut Warnings,
         budget: &Budget,
-    ) -> Result<(), Spent> {
+    ) -> Result<Self, Spent> {
         budget.spend(components.left().saturating_mul(ENTRY))?;
 
+        let mut drafts = Self::default();
         let mut near = registries.near_misses();
         let mut told = Told::default();
         let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> =
@@ -113,8 +114,13 @@ impl<'t, 'r> Drafts<'t, 'r> {
         // Problems of duplicate ids are held back until the end, because they do not count for
         // components that turn out to be identical copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
-        let variant = self.variant.take();
-        let mut changes = variant.as_ref().map(Variant::changes).unwrap_or_default();
+        let default_namespace = options.default_namespace.as_str();
+        let installs_charts = options.charts && options.operation == Operation::Deploy;
+        // An undeploy or a test without components works on what the clusters have, so there is
+        // nothing that a variant could change.
+        let variant =
+            options.variant.as_ref().filter(|_| components.left() > 0 || options.deploys());
+        let mut changes = variant.map(Variant::changes).unwrap_or_default();
         report_typos(components.typos(), None, rules, problems, warnings);
 
         while let Some(mut component) = components.next(problems) {
@@ -156,8 +162,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 budget.spend(DRAWING)?;
                 twin.into_iter().for_each(|problem| problems.push(problem));
                 let Component { id, name, kind, position, .. } = component;
-                self.drawings.push(Drawing { position: position.key().map(str::to_owned) });
-                self.set_aside.push(SetAside {
+                drafts.drawings.push(Drawing { position: position.key().map(str::to_owned) });
+                drafts.set_aside.push(SetAside {
                     component_id: id.to_string(),
                     name: name.to_string(),
                     kind: kind.to_string(),
@@ -176,19 +182,19 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 } else {
                     component.position.key().map(str::to_owned)
                 };
-                self.dropped.push(Dropped { id, name: component.name.to_string(), key });
+                drafts.dropped.push(Dropped { id, name: component.name.to_string(), key });
                 continue;
             }
 
             for (severity, mistake) in hook_annotations::mistakes(&component) {
                 rules.report(severity, mistake, problems, warnings);
             }
-            twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
+            twins.extend(twin.map(|problem| (drafts.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
             if let Some(model_warning) = model_warning {
                 told.of_entry(&component, found, model_warning, warnings);
             }
-            if self.installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
+            if installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
                 told.of_chart(&component, found, warnings);
             }
 
@@ -196,10 +202,10 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 found.registrant.map_or(0, Registrant::bytes) + chart.map_or(0, Chart::bytes);
             budget
                 .spend(COMPONENT + component.depends_on.len() * DEPENDENCY + 2 * repeated_bytes)?;
-            if self.semantic.capacity() == 0 {
+            if drafts.semantic.capacity() == 0 {
                 // The list is reserved in full, so that nothing is moved later, but only after the
                 // budget has had room for the first component.
-                self.semantic.reserve_exact(components.left() + 1);
+                drafts.semantic.reserve_exact(components.left() + 1);
             }
 
             let displayed = !component.name.is_empty();
@@ -218,7 +224,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 component.rest = Map::default();
             }
 
-            self.semantic.push(Draft {
+            drafts.semantic.push(Draft {
                 component,
                 displayed,
                 name,
@@ -232,16 +238,17 @@ impl<'t, 'r> Drafts<'t, 'r> {
         }
 
         changes.finish(problems);
-        for doubt in variant.iter().flat_map(Variant::doubts) {
+        for doubt in variant.into_iter().flat_map(Variant::doubts) {
             rules.report(Severity::Doubt, doubt.clone(), problems, warnings);
         }
 
         drop(ids);
-        self.scopes();
-        let copies = self.same_objects(problems, warnings);
+        drafts.scopes();
+        let copies = drafts.same_objects(installs_charts, problems, warnings);
         let duplicates = twins.into_iter().filter(|(index, _)| !copies.contains(index));
         duplicates.for_each(|(_, problem)| problems.push(problem));
-        budget.check()
+        budget.check()?;
+        Ok(drafts)
     }
 
     /// Removes the namespace from objects whose kind the design itself defines as cluster-scoped.
@@ -258,7 +265,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
     /// Finds components that describe the same object. Copies become one step, others are refused.
     /// Returns the indexes of the removed copies.
-    fn same_objects(&mut self, problems: &mut Problems, warnings: &mut Warnings) -> HashSet<usize> {
+    fn same_objects(
+        &mut self,
+        installs_charts: bool,
+        problems: &mut Problems,
+        warnings: &mut Warnings,
+    ) -> HashSet<usize> {
         let mut seen: HashMap<Identity<'_>, &Draft<'_, '_>> =
             HashMap::with_capacity(self.semantic.len());
         let mut copies = HashSet::new();
@@ -276,7 +288,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
             };
 
             let first = *entry.get_mut();
-            if draft.is_copy_of(first, self.installs_charts) {
+            if draft.is_copy_of(first, installs_charts) {
                 copies.insert(index);
                 self.copies.push((draft.component.id.to_string(), first.component.id.to_string()));
                 let key = draft.component.position.key();
