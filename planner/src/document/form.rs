@@ -112,10 +112,7 @@ pub fn wrong_type(subject: &str, node: &Node<'_>, wanted: &str) -> SettingMistak
 
 /// Returns a string or a number as text, and nothing for other values.
 pub fn scalar<'n>(node: &'n Node<'_>) -> &'n str {
-    match &node.value {
-        Value::Number(text) | Value::String(text) => text,
-        _ => "",
-    }
+    node.as_scalar().unwrap_or_default()
 }
 
 /// Returns how many bytes before its value a key begins. `before` is the text up to the value. Only

@@ -125,6 +125,14 @@ impl<'t> Node<'t> {
         }
     }
 
+    /// Returns the text of a string or a number.
+    pub(crate) fn as_scalar(&self) -> Option<&str> {
+        match &self.value {
+            Value::String(text) | Value::Number(text) => Some(text),
+            _ => None,
+        }
+    }
+
     /// Reports whether it is `null`.
     pub fn is_null(&self) -> bool {
         matches!(self.value, Value::Null)

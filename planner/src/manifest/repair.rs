@@ -143,10 +143,7 @@ impl Findings {
 
 /// Returns the text or number that a list item has under `keys[index]`, if there is such a key.
 fn read_key_part<'n>(item: &'n Node<'_>, keys: &[&str], index: usize) -> Option<&'n str> {
-    match item.get(keys.get(index..=index)?).map(|node| &node.value) {
-        Some(Value::String(text) | Value::Number(text)) => Some(text.as_ref()),
-        _ => None,
-    }
+    item.get(keys.get(index..=index)?)?.as_scalar()
 }
 
 /// Reports whether the value of an environment variable refers to the variable `name`.

@@ -62,14 +62,10 @@ impl Matched {
     }
 
     fn identity<'n>(self, item: &'n Node<'_>) -> Option<&'n str> {
-        let node = match self {
-            Self::Never => return None,
-            Self::ByKey(key) => item.get(&[key])?,
-            Self::ByValue => item,
-        };
-        match &node.value {
-            Value::String(text) | Value::Number(text) => Some(text),
-            _ => None,
+        match self {
+            Self::Never => None,
+            Self::ByKey(key) => item.get(&[key])?.as_scalar(),
+            Self::ByValue => item.as_scalar(),
         }
     }
 }
