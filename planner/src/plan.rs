@@ -428,11 +428,10 @@ fn refuse_design(
 /// Returns the ownership metadata of a design. A design needs an id that is a valid label value,
 /// because its objects are found by it.
 fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks {
-    let is_label = !id.is_empty()
-        && id.len() <= 63
+    let is_label = id.len() <= 63
         && id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
-        && id.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric())
-        && id.bytes().last().is_some_and(|b| b.is_ascii_alphanumeric());
+        && id.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && id.ends_with(|c: char| c.is_ascii_alphanumeric());
 
     let design = if is_label {
         id.to_string()

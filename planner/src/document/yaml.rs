@@ -174,10 +174,7 @@ impl<'t> YamlReader<'t, '_> {
                         continue;
                     }
                     self.remember(&node, anchor)?;
-                    let Some(key) = scalar::key(node.value) else {
-                        return Err(self.wrong(at, "a key must be a string"));
-                    };
-                    self.builder.key(key, at)?;
+                    self.key(node.value, at)?;
                 }
                 Event::Alias(anchor) => {
                     let key = self.builder.key_is_due();
@@ -189,10 +186,7 @@ impl<'t> YamlReader<'t, '_> {
                             self.finished(Node::new(node.at, value), 0)?;
                         }
                         (false, value) => self.finished(Node::new(at, value), 0)?,
-                        (true, value) => match scalar::key(value) {
-                            Some(key) => self.builder.key(key, at)?,
-                            None => return Err(self.wrong(at, "a key must be a string")),
-                        },
+                        (true, value) => self.key(value, at)?,
                     }
                 }
                 Event::SequenceStart(_, anchor, _) => self.open(source, at, false, anchor)?,
@@ -216,6 +210,11 @@ impl<'t> YamlReader<'t, '_> {
             }
         }
         Ok(())
+    }
+
+    fn key(&mut self, value: Value<'t>, at: At) -> Result<()> {
+        let key = scalar::key(value).ok_or_else(|| self.wrong(at, "a key must be a string"))?;
+        self.builder.key(key, at)
     }
 
     fn in_brackets(&self) -> bool {
@@ -339,7 +338,6 @@ impl<'t> YamlReader<'t, '_> {
         let mut todo = vec![(node, 0)];
         while let Some((node, depth)) = todo.pop() {
             size.values += 1;
-            size.height = size.height.max(depth);
             match &node.value {
                 Value::String(text) | Value::Number(text) => size.bytes += text.len(),
                 Value::List(list) => {

@@ -74,13 +74,11 @@ impl Address {
             Port::Other => None,
         };
 
-        let port_number = match number {
+        let port_number = match number.map(u16::try_from) {
             None => return Self::unusable(host, port, "the port is not a number"),
-            Some(0) => return Self::unusable(host, port, "port 0 is not a valid port"),
-            Some(number) => match u16::try_from(number) {
-                Ok(number) => number,
-                Err(_) => return Self::unusable(host, port, "the port is above 65535"),
-            },
+            Some(Ok(0)) => return Self::unusable(host, port, "port 0 is not a valid port"),
+            Some(Err(_)) => return Self::unusable(host, port, "the port is above 65535"),
+            Some(Ok(number)) => number,
         };
 
         match host_name(host) {

@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Address, EntrySource, FileName, ModelKind, Port, Protocol, Registrant};
+use crate::design::is_no_id;
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::problem::quoted;
 
@@ -127,7 +128,7 @@ impl Gathering {
             let registrant = registrant(map);
             self.understood += usize::from(registrant.is_some() || is_off(map));
             if let Some(registrant) = registrant {
-                self.connections.insert(id(map, &["id"]), registrant);
+                self.connections.insert(id(map, "id"), registrant);
             }
         }
         is_connection
@@ -176,18 +177,17 @@ impl Gathering {
 
         let embedded = ["registrant", "connection"].iter().find_map(|key| map.get(key)?.as_map());
         let registrant = sender.or_else(|| embedded.and_then(registrant));
-        let registrant_id =
-            ["connection_id", "connectionId", "registrantId"].iter().map(|key| id(map, &[key]));
-        let updated = ["updated_at", "updatedAt"]
-            .iter()
-            .map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
+        let mut registrant_ids =
+            ["connection_id", "connectionId", "registrantId"].into_iter().map(|key| id(map, key));
+        let mut times =
+            ["updated_at", "updatedAt"].into_iter().filter_map(|key| embedded?.str_at(&[key]));
 
         self.models.push(ExportedModel {
             name,
             version,
             registrant,
-            registrant_id: registrant_id.into_iter().find(|id| !id.is_empty()).unwrap_or_default(),
-            updated: updated.into_iter().find(|time| !time.is_empty()).unwrap_or_default(),
+            registrant_id: registrant_ids.find(|id| !id.is_empty()).unwrap_or_default(),
+            updated: times.find(|time| !time.is_empty()).unwrap_or_default().into(),
             kinds: components.iter().filter_map(|component| kind(component)).collect(),
             charts: [
                 read_chart_url(map),
@@ -294,8 +294,6 @@ fn text(map: &Map<'_>, keys: &[&str]) -> String {
 }
 
 /// Returns an id. The nil UUID counts as missing.
-fn id(map: &Map<'_>, keys: &[&str]) -> String {
-    Some(text(map, keys))
-        .filter(|id| id != "00000000-0000-0000-0000-000000000000")
-        .unwrap_or_default()
+fn id(map: &Map<'_>, key: &str) -> String {
+    map.str_at(&[key]).filter(|id| !is_no_id(id)).unwrap_or_default().to_owned()
 }
