@@ -331,7 +331,7 @@ impl fmt::Debug for Component<'_> {
 /// than the tree.
 pub(crate) fn read<'t>(
     root: Node<'t>,
-    text: Option<&Text<'t>>,
+    text: Option<Text<'t>>,
     limits: &Limits,
     budget: &Budget,
     problems: &mut Problems,
@@ -345,7 +345,7 @@ pub(crate) fn read<'t>(
     let components = map.get("components");
     let services = map.get("services").filter(|services| !services.is_null());
     let listed = components.is_some_and(|components| components.as_list().is_some());
-    let typos = typos::of_design(map, text.copied());
+    let typos = typos::of_design(map, text);
     let current = match (components, services) {
         (None, Some(_)) if foreign::is_compose(&root) => {
             problems.push(Problem::new(ProblemCode::NotADesign, "", root.at, foreign::COMPOSE));
@@ -372,11 +372,10 @@ pub(crate) fn read<'t>(
         false => reference::References::collect(&root, !current, limits, budget),
     };
     let Value::Map(map) = root.value else { return None };
-    let source = text.copied();
     let mut design = if current {
-        current::read(map, source, references, problems)
+        current::read(map, text, references, problems)
     } else {
-        legacy::read(map, root.at, source, references, problems)
+        legacy::read(map, root.at, text, references, problems)
     };
     design.components.typos = typos;
     Some(design)

@@ -264,9 +264,9 @@ fn planned(
     let are_manifests = matches!(content, InputContent::Manifests(_));
 
     let design = match content {
-        InputContent::Design(node) => node.and_then(|node| {
-            design::read(node, text.as_ref(), &options.limits, budget, &mut problems)
-        }),
+        InputContent::Design(node) => {
+            node.and_then(|node| design::read(node, text, &options.limits, budget, &mut problems))
+        }
         InputContent::Manifests(documents) => {
             let default_namespace = options.default_namespace.as_str();
             let problems = &mut problems;
@@ -282,7 +282,7 @@ fn planned(
     };
     budget.check()?;
     let Some(design) = design else {
-        return Err(refuse_design(problems, Vec::new(), text.as_ref(), origins));
+        return Err(refuse_design(problems, Vec::new(), text, origins));
     };
 
     for Doubt { at, field, message } in doubts {
@@ -378,7 +378,7 @@ fn planned(
 
     let addresses = drafts.bad_addresses();
     if !problems.is_empty() {
-        return Err(refuse_design(problems, addresses, text.as_ref(), origins));
+        return Err(refuse_design(problems, addresses, text, origins));
     }
     if !addresses.is_empty() && !options.dry_run {
         return Err(Refusal::Addresses(addresses));
@@ -406,7 +406,7 @@ fn planned(
         design_name: name.into_owned(),
         design_version: marks.version,
         set_aside,
-        warnings: warnings.into_sorted(text.as_ref(), origins),
+        warnings: warnings.into_sorted(text, origins),
         partial,
         steps,
     })
@@ -416,7 +416,7 @@ fn planned(
 fn refuse_design(
     problems: Problems,
     addresses: Vec<BadAddress>,
-    text: Option<&Text<'_>>,
+    text: Option<Text<'_>>,
     origins: &Origins,
 ) -> Refusal {
     let (mut problems, left_out) = problems.into_parts();

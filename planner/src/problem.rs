@@ -136,7 +136,7 @@ impl fmt::Display for Problem {
 }
 
 /// Sorts problems by position and, if the document is text, looks up their lines and columns.
-pub(crate) fn settle(problems: &mut [Problem], text: Option<&Text<'_>>) {
+pub(crate) fn settle(problems: &mut [Problem], text: Option<Text<'_>>) {
     problems.sort_by_key(|problem| problem.at);
     let Some(text) = text else { return };
     let mut asked: Vec<(At, &mut Option<Place>)> = Vec::with_capacity(problems.len());

@@ -19,7 +19,7 @@ const REF: &str = "$(#ref.";
 const USE: &str = "$(#use ";
 
 /// Reports whether a text contains no reference, not even one with escaped characters.
-pub(super) fn is_without(text: &Text<'_>) -> bool {
+pub(super) fn is_without(text: Text<'_>) -> bool {
     let escaped = || ["\\u", "\\U", "\\x", "\\\n", "\\\r"].iter().any(|part| text.contains(part));
     !(text.contains("$(#") || text.contains("\\") && escaped())
 }
@@ -342,9 +342,9 @@ mod tests {
             "- \"\\x24(#ref.a)\"",
             "- \"$(\\\n  #ref.a)\"",
         ] {
-            assert!(!is_without(&Text::new(text)), "{text}");
+            assert!(!is_without(Text::new(text)), "{text}");
         }
-        assert!(is_without(&Text::new("[\"$(HOME) \\n #ref.a\"]")));
+        assert!(is_without(Text::new("[\"$(HOME) \\n #ref.a\"]")));
     }
 
     #[test]

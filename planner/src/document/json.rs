@@ -381,7 +381,7 @@ mod tests {
     fn a_key_given_twice_is_reported_with_both_places() {
         let text = "{\"a\": {\"x\": 1,\n \"y\": 2,\n \"x\": 3}}";
         let mut problems = parse(text).expect_err("a duplicate key");
-        settle(&mut problems, Some(&Text::new(text)));
+        settle(&mut problems, Some(Text::new(text)));
         assert_eq!(problems.len(), 1);
         assert_eq!(problems[0].field, "a.x");
         assert!(
@@ -411,7 +411,7 @@ mod tests {
             ("{}\n// end", "line 2, column 1"),
         ] {
             let (node, mut problems) = crate::document::read(Text::new(text), &Limits::default());
-            settle(&mut problems, Some(&Text::new(text)));
+            settle(&mut problems, Some(Text::new(text)));
             assert!(node.is_none() && problems.len() == 1, "{text}");
             let message = problems[0].to_string();
             assert!(

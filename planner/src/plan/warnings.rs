@@ -35,7 +35,7 @@ impl Warnings {
 
     /// Returns the warnings in document order, with line and column if the document is text. If
     /// some were only counted, their number follows as a last warning.
-    pub(super) fn into_sorted(self, text: Option<&Text<'_>>, origins: &Origins) -> Vec<Warning> {
+    pub(super) fn into_sorted(self, text: Option<Text<'_>>, origins: &Origins) -> Vec<Warning> {
         let Self { kept: mut warnings, left_out, .. } = self;
         warnings.sort_by_key(|warning| warning.at);
 

@@ -230,7 +230,7 @@ impl LoadedEntries {
         let decoded = encoding::decode(bytes).map_err(|error| syntax_error(file, &error))?;
         let text = Text::new(&decoded);
         let (node, mut problems) = document::read(text, &LIMITS);
-        crate::problem::settle(&mut problems, Some(&text));
+        crate::problem::settle(&mut problems, Some(text));
         if let Some(problem) = problems.first() {
             return Err(syntax_error(file, problem));
         }
