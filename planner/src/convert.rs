@@ -173,14 +173,14 @@ impl Intake {
             .map(|registry| self::registry::values(registry, &mut mistakes, budget));
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
         let design = match source {
-            None if is_by_name => Some(DesignInput::Files(Vec::new())),
+            None if is_by_name => DesignInput::Files(Vec::new()),
             Some(v1::design::Source::Files(v1::Files { files })) => {
                 let bytes: usize = files.iter().map(|file| file.content.len()).sum();
                 if bytes > limits.bytes {
                     return Err(Unfit::TooLarge { bytes, limit: limits.bytes });
                 }
                 self::files(&files, &name, &mut mistakes);
-                Some(DesignInput::Files(files))
+                DesignInput::Files(files)
             }
             // The service replaces `files_by_cluster` with the files of one group.
             None | Some(v1::design::Source::FilesByCluster(_)) => {
@@ -188,22 +188,19 @@ impl Intake {
                     "design",
                     "the design is missing; set `document`, `structured` or `files`",
                 );
-                None
+                return Err(Unfit::Mistakes(mistakes.0));
             }
             Some(v1::design::Source::Document(text)) if text.len() > limits.bytes => {
                 return Err(Unfit::TooLarge { bytes: text.len(), limit: limits.bytes });
             }
-            Some(v1::design::Source::Document(text)) => Some(DesignInput::Text(text)),
+            Some(v1::design::Source::Document(text)) => DesignInput::Text(text),
             Some(v1::design::Source::Structured(structured)) => {
                 let (node, doubts) =
                     structured::tree(structured, &limits).map_err(Unfit::Design)?;
-                Some(DesignInput::Tree(node, doubts))
+                DesignInput::Tree(node, doubts)
             }
         };
-        let design = match design {
-            Some(design) if mistakes.0.is_empty() => design,
-            _ => return Err(Unfit::Mistakes(mistakes.0)),
-        };
+        mistakes.finish()?;
 
         let plan_options = PlanOptions {
             operation,
