@@ -75,7 +75,6 @@ pub(crate) struct Common {
 }
 
 /// The patches and images for some clusters.
-#[derive(Clone)]
 pub struct Variant {
     pub(crate) common: Arc<Common>,
     /// With one of the clusters.

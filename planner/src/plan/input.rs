@@ -290,11 +290,10 @@ pub(super) fn of_manifests<'t>(
         let Role::LeftOut(key) = manifests::role(&hook) else { continue };
         warnings.add(|| {
             let message = format!(
-                "{} {} is left out: its annotation `{}` is {}, which names an event that never \
-                 comes",
+                "{} {} is left out: its annotation `{key}` is {}, which names an event that \
+                 never comes",
                 shortened(&hook.kind),
                 quoted(&hook.name),
-                key,
                 quoted(manifests::annotation(&hook, key).unwrap_or_default())
             );
             let path = hook.path(hook.layout().annotations).key(key);
