@@ -27,7 +27,7 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-pub(crate) use self::layer::AuthLayer;
+pub(crate) use self::layer::Authenticate;
 pub use self::layer::Credential;
 use self::{cache::Cache, cluster::AuthCluster, token::Token};
 pub use permission::{Permission, Verb};

@@ -21,7 +21,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 use tonic::{Code, Status, body::Body};
-use tower::{Layer, Service};
+use tower::Service;
 
 use crate::{
     budget::Budget,
@@ -57,20 +57,9 @@ pub(crate) struct GuardState {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct GuardLayer(pub(crate) Arc<GuardState>);
-
-impl<S> Layer<S> for GuardLayer {
-    type Service = GuardService<S>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        GuardService { inner, watch: Arc::clone(&self.0) }
-    }
-}
-
-#[derive(Debug, Clone)]
 pub(crate) struct GuardService<S> {
-    inner: S,
-    watch: Arc<GuardState>,
+    pub(crate) inner: S,
+    pub(crate) watch: Arc<GuardState>,
 }
 
 impl<S> Service<Request<Body>> for GuardService<S>

@@ -21,21 +21,21 @@ use tonic::{
     service::{Routes, RoutesBuilder},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
-use tower::{Service, ServiceBuilder, util::BoxCloneSyncService};
+use tower::{Service, util::BoxCloneSyncService};
 
 pub use crate::accept::Listener;
 use crate::{
-    auth::{Auth, AuthLayer},
+    auth::{Auth, Authenticate},
     budget::Budget,
     config::{self, ServeArgs},
     connection::{self, Bounds},
-    guard::{GuardLayer, GuardState},
+    guard::{GuardService, GuardState},
     peers::Peers,
     shutdown::{LAST_WORDS, Shutdown},
     status::chain,
     tls,
-    trace::TraceLayer,
-    web::WebLayer,
+    trace::Trace,
+    web::Web,
 };
 
 /// Time limit for sending the last frames after all calls were ended.
@@ -257,15 +257,15 @@ impl Server {
             budget,
         });
         let bounds = Bounds::new(&args, peers, auth.is_some());
-        let service = ServiceBuilder::new()
-            // Outermost first: gRPC-Web is translated to gRPC before anything else, spans include
-            // calls that are refused, and only authenticated calls draw on the guard's memory
-            // budget.
-            .layer(WebLayer::new(&args.grpc_web_origins))
-            .layer(TraceLayer(Arc::clone(&watch)))
-            .layer(AuthLayer(auth, Arc::clone(&watch)))
-            .layer(GuardLayer(Arc::clone(&watch)))
-            .service(routes.routes().prepare());
+
+        // Innermost first: only authenticated calls draw on the guard's memory budget, spans
+        // include calls that are refused, and gRPC-Web is translated to gRPC before anything else.
+        let guarded = GuardService { inner: routes.routes().prepare(), watch: Arc::clone(&watch) };
+        let authenticated =
+            Authenticate { inner: guarded, auth: auth.map(Arc::new), watch: Arc::clone(&watch) };
+        let traced = Trace { inner: authenticated, watch: Arc::clone(&watch) };
+        let service = Web { inner: traced, origins: args.grpc_web_origins.as_slice().into() };
+
         if let Some(receiver) = in_process {
             receiver.send(BoxCloneSyncService::new(service.clone())).ok();
         }

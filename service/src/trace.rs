@@ -15,26 +15,15 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use http_body::{Frame, SizeHint};
 use tonic::{Code, Status, body::Body};
-use tower::{Layer, Service};
+use tower::Service;
 use tracing::{Instrument, Span, field::Empty};
 
 use crate::{attributes, guard::GuardState, metrics, rpc, telemetry};
 
 #[derive(Debug, Clone)]
-pub(crate) struct TraceLayer(pub(crate) Arc<GuardState>);
-
-impl<S> Layer<S> for TraceLayer {
-    type Service = Trace<S>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        Trace { inner, watch: Arc::clone(&self.0) }
-    }
-}
-
-#[derive(Debug, Clone)]
 pub(crate) struct Trace<S> {
-    inner: S,
-    watch: Arc<GuardState>,
+    pub(crate) inner: S,
+    pub(crate) watch: Arc<GuardState>,
 }
 
 impl<S> Service<Request<Body>> for Trace<S>

@@ -31,28 +31,10 @@ const REFUSED: &str = "this origin is not permitted; add it to --grpc-web-origin
 
 /// Layer that translates gRPC-Web calls to gRPC.
 #[derive(Debug, Clone)]
-pub(crate) struct WebLayer(Arc<[HeaderValue]>);
-
-impl WebLayer {
-    /// Creates a layer for web pages of the given origins.
-    pub(crate) fn new(origins: &[HeaderValue]) -> Self {
-        Self(origins.into())
-    }
-}
-
-impl<S> Layer<S> for WebLayer {
-    type Service = Web<S>;
-
-    fn layer(&self, inner: S) -> Web<S> {
-        Web { origins: Arc::clone(&self.0), inner }
-    }
-}
-
-/// Service of [`WebLayer`].
-#[derive(Debug, Clone)]
 pub(crate) struct Web<S> {
-    origins: Arc<[HeaderValue]>,
-    inner: S,
+    pub(crate) inner: S,
+    /// The origins of the web pages that may call.
+    pub(crate) origins: Arc<[HeaderValue]>,
 }
 
 impl<S> Service<Request<Body>> for Web<S>

@@ -10,7 +10,7 @@ use std::{
 use futures::future::{BoxFuture, Either};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use tonic::{Status, body::Body};
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Service, ServiceExt as _};
 use tracing::Span;
 
 use super::{Auth, Identity, certificate::ClientCertificate, log_denial, token::Token};
@@ -30,21 +30,10 @@ const HEALTH: &str = tonic_health::pb::health_server::SERVICE_NAME;
 
 /// Without an [`Auth`], the layer refuses only the calls of an [`OtherUser`].
 #[derive(Debug, Clone)]
-pub(crate) struct AuthLayer(pub(crate) Option<Auth>, pub(crate) Arc<GuardState>);
-
-impl<S> Layer<S> for AuthLayer {
-    type Service = Authenticate<S>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        Authenticate { inner, auth: self.0.clone().map(Arc::new), watch: Arc::clone(&self.1) }
-    }
-}
-
-#[derive(Debug, Clone)]
 pub(crate) struct Authenticate<S> {
-    inner: S,
-    auth: Option<Arc<Auth>>,
-    watch: Arc<GuardState>,
+    pub(crate) inner: S,
+    pub(crate) auth: Option<Arc<Auth>>,
+    pub(crate) watch: Arc<GuardState>,
 }
 
 impl<S> Service<Request<Body>> for Authenticate<S>
