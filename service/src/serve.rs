@@ -90,36 +90,37 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Server {
     args: ServeArgs,
-    shutdown: Shutdown,
+    watch: GuardState,
     tasks: TaskTracker,
-    services: Vec<&'static str>,
-    parent_later: Vec<&'static str>,
-    polled: Vec<&'static str>,
-    to_the_end: Vec<&'static str>,
     peers: Peers,
     auth: Option<Auth>,
-    ruled: Vec<&'static str>,
     routes: RoutesBuilder,
-    budget: Budget,
     in_process: Option<oneshot::Sender<InProcess>>,
 }
 
 impl Server {
     /// Creates a server without services.
     pub fn new(args: &ServeArgs, shutdown: Shutdown) -> Self {
-        Self {
-            args: args.clone(),
-            shutdown,
-            tasks: TaskTracker::new(),
+        let watch = GuardState {
             services: Vec::new(),
             parent_later: Vec::new(),
             polled: Vec::new(),
             to_the_end: Vec::new(),
+            ruled: None,
+            shutdown,
+            calls: TaskTracker::new(),
+            closing: CancellationToken::new(),
+            max_message_bytes: args.max_message_bytes(),
+            budget: Budget::new(args.max_held_bytes.bytes()),
+        };
+
+        Self {
+            args: args.clone(),
+            watch,
+            tasks: TaskTracker::new(),
             peers: Peers::All,
             auth: None,
-            ruled: Vec::new(),
             routes: Routes::builder(),
-            budget: Budget::new(args.max_held_bytes.bytes()),
             in_process: None,
         }
     }
@@ -127,7 +128,7 @@ impl Server {
     /// Returns the memory budget of all requests. The server counts received bytes in it; services
     /// count the data that they keep.
     pub fn budget(&self) -> Budget {
-        self.budget.clone()
+        self.watch.budget.clone()
     }
 
     /// Adds a service. Set the maximum message size on tonic's generated server, from
@@ -143,7 +144,7 @@ impl Server {
             + 'static,
         S::Future: Send + 'static,
     {
-        self.services.push(S::NAME);
+        self.watch.services.push(S::NAME);
         self.routes.add_service(service);
         self
     }
@@ -152,20 +153,20 @@ impl Server {
     /// span. If the metadata has no parent, the handler finds the span as
     /// [`Unparented`](crate::trace::Unparented) in the request's extensions.
     pub fn parent_in_first_message(mut self, path: &'static str) -> Self {
-        self.parent_later.push(path);
+        self.watch.parent_later.push(path);
         self
     }
 
     /// Registers the path of a method that clients poll. A call has a span only if it continues a
     /// trace.
     pub fn polled(mut self, path: &'static str) -> Self {
-        self.polled.push(path);
+        self.watch.polled.push(path);
         self
     }
 
     /// Registers the path of a method that is also served during a drain.
     pub fn to_the_end(mut self, path: &'static str) -> Self {
-        self.to_the_end.push(path);
+        self.watch.to_the_end.push(path);
         self
     }
 
@@ -179,14 +180,16 @@ impl Server {
     /// the paths of the methods that have a rule for who may call them; all other methods of the
     /// added services are denied.
     pub fn auth(mut self, auth: Option<Auth>, methods: &'static [&'static str]) -> Self {
+        self.watch.ruled = auth.is_some().then(|| methods.to_vec());
         self.auth = auth;
-        self.ruled = methods.to_vec();
         self
     }
 
     /// Adds to the `methods` of [`auth`](Self::auth), which must have been called before.
     pub fn with_rule(mut self, methods: &[&'static str]) -> Self {
-        self.ruled.extend(methods);
+        if let Some(ruled) = &mut self.watch.ruled {
+            ruled.extend(methods);
+        }
         self
     }
 
@@ -214,48 +217,23 @@ impl Server {
 
     /// Like [`serve`](Self::serve), with any source of connections.
     pub async fn serve_on(self, listener: Listener) -> Result<Drained, Error> {
-        let Self {
-            args,
-            shutdown,
-            tasks,
-            services,
-            parent_later,
-            polled,
-            to_the_end,
-            peers,
-            auth,
-            ruled,
-            mut routes,
-            budget,
-            in_process,
-        } = self;
+        let Self { args, watch, tasks, peers, auth, mut routes, in_process } = self;
         let address = listener.address().map_err(Error::Listener)?;
         args.check_address(address)?;
         let tls = tls::Tls::from_args(&args)
             .map_err(|error| Error::Tls { flag: error.flag(&args), why: chain(&error) })?;
 
         let health = HealthReporter::new();
-        for name in &services {
+        for name in &watch.services {
             health.set_service_status(name, ServingStatus::Serving).await;
         }
         routes.add_service(tonic_health::pb::health_server::HealthServer::new(
             tonic_health::server::HealthService::from_health_reporter(health.clone()),
         ));
-        routes.add_service(reflection(&services).build_v1().map_err(Error::Reflection)?);
-        routes.add_service(reflection(&services).build_v1alpha().map_err(Error::Reflection)?);
+        routes.add_service(reflection(&watch.services).build_v1().map_err(Error::Reflection)?);
+        routes.add_service(reflection(&watch.services).build_v1alpha().map_err(Error::Reflection)?);
 
-        let watch = Arc::new(GuardState {
-            services,
-            parent_later,
-            polled,
-            to_the_end,
-            ruled: auth.is_some().then_some(ruled),
-            shutdown,
-            calls: TaskTracker::new(),
-            closing: CancellationToken::new(),
-            max_message_bytes: args.max_message_bytes(),
-            budget,
-        });
+        let watch = Arc::new(watch);
         let bounds = Bounds::new(&args, peers, auth.is_some());
 
         // Innermost first: only authenticated calls draw on the guard's memory budget, spans
