@@ -29,7 +29,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 use tonic::body::Body;
-use tower::{Service, ServiceExt};
+use tower::{ServiceExt, util::BoxCloneSyncService};
 
 use crate::{
     accept::{Listener, Stream},
@@ -65,6 +65,9 @@ const UNREAD: usize = 128 * 1024;
 /// Minimum time between two warnings about refused connections.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
+/// All services of a server, behind their middleware.
+pub(crate) type Services = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
 /// Marks a call as open on its connection until dropped. Stored in the extensions of the request.
 #[derive(Debug, Clone)]
 pub(crate) struct OpenCall {
@@ -98,19 +101,13 @@ impl Bounds {
 }
 
 /// Accepts connections until `closing` is cancelled, then waits for the open ones to end.
-pub(crate) async fn serve<S>(
+pub(crate) async fn serve(
     mut listener: Listener,
     tls: Option<Tls>,
-    service: S,
+    service: Services,
     bounds: Bounds,
     closing: CancellationToken,
-) where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
-        + Clone
-        + Send
-        + 'static,
-    S::Future: Send,
-{
+) {
     let tls = tls.map(Arc::new);
     // Dropping the set aborts them.
     let mut connections = JoinSet::new();
@@ -162,14 +159,7 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run<S>(self, stream: Stream, tls: Option<Arc<Tls>>, service: S)
-    where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
-            + Clone
-            + Send
-            + 'static,
-        S::Future: Send,
-    {
+    async fn run(self, stream: Stream, tls: Option<Arc<Tls>>, service: Services) {
         match tls {
             None => self.begin(async { Ok((greet(stream).await?, None)) }, service).await,
             Some(tls) => {
@@ -188,16 +178,11 @@ impl Connection {
     }
 
     /// Serves the connection if the peer starts HTTP/2 in time.
-    async fn begin<S, IO>(
+    async fn begin<IO>(
         self,
         beginning: impl Future<Output = io::Result<(Option<Greeted<IO>>, Option<PeerCertificate>)>>,
-        service: S,
+        service: Services,
     ) where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
-            + Clone
-            + Send
-            + 'static,
-        S::Future: Send,
         IO: AsyncRead + AsyncWrite + Unpin + Send,
     {
         let peer = self.peer;
@@ -220,18 +205,12 @@ impl Connection {
         }
     }
 
-    async fn speak<S>(
+    async fn speak(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send,
         certificate: Option<PeerCertificate>,
-        service: S,
-    ) where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
-            + Clone
-            + Send
-            + 'static,
-        S::Future: Send,
-    {
+        service: Services,
+    ) {
         let calls = Calls::default();
         let opened = calls.clone();
         let other_user = self.other_user;

@@ -21,14 +21,14 @@ use tonic::{
     service::{Routes, RoutesBuilder},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
-use tower::{Service, util::BoxCloneSyncService};
+use tower::Service;
 
 pub use crate::accept::Listener;
 use crate::{
     auth::{Auth, Authenticate},
     budget::Budget,
     config::{self, ServeArgs},
-    connection::{self, Bounds},
+    connection::{self, Bounds, Services},
     guard::{GuardService, GuardState},
     peers::Peers,
     shutdown::{LAST_WORDS, Shutdown},
@@ -48,7 +48,7 @@ const LONGEST_LAST_CALL: Duration = Duration::from_secs(5);
 
 /// The services of a server for calls from its own process. Such a call is authenticated and
 /// limited like any other.
-pub type InProcess = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+pub type InProcess = Services;
 
 /// Result of a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -242,10 +242,11 @@ impl Server {
         let authenticated =
             Authenticate { inner: guarded, auth: auth.map(Arc::new), watch: Arc::clone(&watch) };
         let traced = Trace { inner: authenticated, watch: Arc::clone(&watch) };
-        let service = Web { inner: traced, origins: args.grpc_web_origins.as_slice().into() };
+        let web = Web { inner: traced, origins: args.grpc_web_origins.as_slice().into() };
+        let service = Services::new(web);
 
         if let Some(receiver) = in_process {
-            receiver.send(BoxCloneSyncService::new(service.clone())).ok();
+            receiver.send(service.clone()).ok();
         }
 
         crate::metrics::set_serving(true);
