@@ -13,10 +13,9 @@ use std::{
 
 use tokio::{
     signal::unix::{SignalKind, signal},
-    task::JoinHandle,
     time::Instant,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 /// Time between the last call and the end after an abort.
 pub(crate) const LAST_WORDS: Duration = Duration::from_millis(400);
@@ -25,22 +24,14 @@ pub(crate) const LAST_WORDS: Duration = Duration::from_millis(400);
 /// Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Shutdown {
-    steps: Steps,
-    // Ends the task that waits for signals when the last handle is dropped.
-    _signals: Option<Arc<AbortOnDrop>>,
-}
-
-#[derive(Debug, Clone, Default)]
-struct Steps {
     drain: CancellationToken,
     last_call: CancellationToken,
     abort: CancellationToken,
     /// Time at which all remaining work is cut off. Set by the last call.
     end: Arc<OnceLock<Instant>>,
+    // Ends the task that waits for signals when the last handle is dropped.
+    _signals: Option<Arc<AbortOnDropHandle<()>>>,
 }
-
-#[derive(Debug)]
-struct AbortOnDrop(JoinHandle<()>);
 
 impl Shutdown {
     /// Creates a handle that only [`drain`](Self::drain) and [`abort`](Self::abort) trigger, for
@@ -63,11 +54,12 @@ impl Shutdown {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
-        let steps = Steps::default();
+        let shutdown = Self::new();
         let task = tokio::spawn({
-            let steps = steps.clone();
+            // This clone does not own the task, which would otherwise keep itself alive.
+            let shutdown = shutdown.clone();
             async move {
-                for step in [Steps::drain, Steps::abort] {
+                for step in [Self::drain, Self::abort] {
                     let name = loop {
                         tokio::select! {
                             _ = terminate.recv() => break "SIGTERM",
@@ -81,83 +73,63 @@ impl Shutdown {
                         }
                     };
                     tracing::info!(signal = name, "received a signal");
-                    step(&steps);
+                    step(&shutdown);
                 }
             }
         });
-        Ok(Self { steps, _signals: Some(Arc::new(AbortOnDrop(task))) })
+        Ok(Self { _signals: Some(Arc::new(AbortOnDropHandle::new(task))), ..shutdown })
     }
 
     /// Starts the drain, as the first signal does.
     pub fn drain(&self) {
-        self.steps.drain();
+        self.drain.cancel();
     }
 
     /// Stops waiting, as the second signal does.
     pub fn abort(&self) {
-        self.steps.abort();
-    }
-
-    /// Triggers the last call. `left` is the time until all remaining work is cut off.
-    pub(crate) fn call_last(&self, left: Duration) {
-        self.steps.call_last(left);
-    }
-
-    /// Waits until the drain starts. Cancel-safe.
-    pub async fn draining(&self) {
-        self.steps.drain.cancelled().await;
-    }
-
-    /// Reports whether the drain has started.
-    pub fn is_draining(&self) -> bool {
-        self.steps.drain.is_cancelled()
-    }
-
-    /// Waits for the last call, after which the server stops waiting. Work that is still running
-    /// should report its state now. Cancel-safe.
-    pub async fn last_call(&self) {
-        self.steps.last_call.cancelled().await;
-    }
-
-    /// Returns the time until all remaining work is cut off; `None` before the last call.
-    pub fn time_left(&self) -> Option<Duration> {
-        self.steps.end.get().map(|end| end.saturating_duration_since(Instant::now()))
-    }
-
-    /// Waits until the program should stop at once. Cancel-safe.
-    pub async fn aborted(&self) {
-        self.steps.abort.cancelled().await;
-    }
-
-    /// Returns a token that is cancelled when the drain starts. Cancelling it has no effect on
-    /// others.
-    pub fn token(&self) -> CancellationToken {
-        self.steps.drain.child_token()
-    }
-}
-
-impl Steps {
-    fn drain(&self) {
-        self.drain.cancel();
-    }
-
-    fn call_last(&self, left: Duration) {
-        self.end.get_or_init(|| Instant::now() + left);
-        self.last_call.cancel();
-    }
-
-    fn abort(&self) {
         self.drain();
         // Before the last call, so that work which ends because of it does not count as having
         // ended by itself.
         self.abort.cancel();
         self.call_last(LAST_WORDS);
     }
-}
 
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
+    /// Triggers the last call. `left` is the time until all remaining work is cut off.
+    pub(crate) fn call_last(&self, left: Duration) {
+        self.end.get_or_init(|| Instant::now() + left);
+        self.last_call.cancel();
+    }
+
+    /// Waits until the drain starts. Cancel-safe.
+    pub async fn draining(&self) {
+        self.drain.cancelled().await;
+    }
+
+    /// Reports whether the drain has started.
+    pub fn is_draining(&self) -> bool {
+        self.drain.is_cancelled()
+    }
+
+    /// Waits for the last call, after which the server stops waiting. Work that is still running
+    /// should report its state now. Cancel-safe.
+    pub async fn last_call(&self) {
+        self.last_call.cancelled().await;
+    }
+
+    /// Returns the time until all remaining work is cut off; `None` before the last call.
+    pub fn time_left(&self) -> Option<Duration> {
+        self.end.get().map(|end| end.saturating_duration_since(Instant::now()))
+    }
+
+    /// Waits until the program should stop at once. Cancel-safe.
+    pub async fn aborted(&self) {
+        self.abort.cancelled().await;
+    }
+
+    /// Returns a token that is cancelled when the drain starts. Cancelling it has no effect on
+    /// others.
+    pub fn token(&self) -> CancellationToken {
+        self.drain.child_token()
     }
 }
 
