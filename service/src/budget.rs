@@ -14,12 +14,9 @@ use std::sync::{
 
 /// The bytes that all requests of a process may hold together. Clones share one budget.
 #[derive(Debug, Clone)]
-pub struct Budget(Arc<BudgetCounter>);
-
-#[derive(Debug)]
-struct BudgetCounter {
+pub struct Budget {
     total: usize,
-    held: AtomicUsize,
+    held: Arc<AtomicUsize>,
 }
 
 /// The part of a [`Budget`] that one request holds.
@@ -53,7 +50,7 @@ pub enum Exceeded {
 impl Budget {
     /// Creates a budget of `total` bytes.
     pub fn new(total: usize) -> Self {
-        Self(Arc::new(BudgetCounter { total, held: AtomicUsize::new(0) }))
+        Self { total, held: Arc::default() }
     }
 
     /// Opens the share of a request that may hold at most `most` bytes.
@@ -63,12 +60,12 @@ impl Budget {
 
     /// Returns the number of bytes that all requests may hold together.
     pub fn total(&self) -> usize {
-        self.0.total
+        self.total
     }
 
     /// Returns the number of bytes that all requests hold at the moment.
     pub fn held(&self) -> usize {
-        self.0.held.load(Ordering::Relaxed)
+        self.held.load(Ordering::Relaxed)
     }
 }
 
@@ -86,7 +83,7 @@ impl Share {
             return Err(Exceeded::Request { most: *most });
         }
 
-        let BudgetCounter { total, held: all } = &*budget.0;
+        let Budget { total, held: all } = &*budget;
         all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |all| {
             Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(new_held) <= *total)
         })
@@ -99,14 +96,14 @@ impl Share {
     /// summary of a run. It leaves less room for new requests until it is given back.
     pub fn take_anyway(&mut self, bytes: usize) {
         self.held += bytes;
-        self.budget.0.held.fetch_add(bytes, Ordering::Relaxed);
+        self.budget.held.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Gives back `bytes`, or all bytes held if there are fewer.
     pub fn give_back(&mut self, bytes: usize) {
         let bytes = bytes.min(self.held);
         self.held -= bytes;
-        self.budget.0.held.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.held.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Moves all bytes held to a new share, which can outlive this one.

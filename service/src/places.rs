@@ -13,13 +13,10 @@ const MOST: usize = 4096;
 
 /// Places for connections. Clones share the same places.
 #[derive(Debug, Clone)]
-pub(crate) struct Places(Arc<ConnectionLimiter>);
-
-#[derive(Debug)]
-struct ConnectionLimiter {
+pub(crate) struct Places {
     most: usize,
     most_per_peer: usize,
-    taken: Mutex<ConnectionCounts>,
+    taken: Arc<Mutex<ConnectionCounts>>,
 }
 
 #[derive(Debug, Default)]
@@ -53,19 +50,19 @@ impl Places {
             getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
         let most = most.unwrap_or_else(|| files.map_or(MOST, |files| MOST.min(files / 2))).max(1);
         let most_per_peer = most_per_peer.unwrap_or(most / 2).clamp(1, most);
-        Self(Arc::new(ConnectionLimiter { most, most_per_peer, taken: Mutex::default() }))
+        Self { most, most_per_peer, taken: Arc::default() }
     }
 
     /// Takes a place for a connection from `peer`.
     pub(crate) fn take(&self, peer: IpAddr) -> Result<ConnectionSlot, Full> {
         let peer = who(peer);
         let mut taken = self.taken();
-        if taken.all >= self.0.most {
-            return Err(Full::All(self.0.most));
+        if taken.all >= self.most {
+            return Err(Full::All(self.most));
         }
         let of_peer = taken.by_peer.entry(peer).or_default();
-        if *of_peer >= self.0.most_per_peer {
-            return Err(Full::Peer(self.0.most_per_peer));
+        if *of_peer >= self.most_per_peer {
+            return Err(Full::Peer(self.most_per_peer));
         }
         *of_peer += 1;
         taken.all += 1;
@@ -73,7 +70,7 @@ impl Places {
     }
 
     fn taken(&self) -> MutexGuard<'_, ConnectionCounts> {
-        self.0.taken.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.taken.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
@@ -119,7 +116,7 @@ mod tests {
 
     #[test]
     fn default_leaves_files_for_other_uses() {
-        let ConnectionLimiter { most, most_per_peer, .. } = *Places::new(None, None).0;
+        let Places { most, most_per_peer, .. } = Places::new(None, None);
         assert!(
             (1..=MOST).contains(&most) && most_per_peer <= most.div_ceil(2),
             "{most} {most_per_peer}"
