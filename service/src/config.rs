@@ -7,7 +7,7 @@ use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use clap::ValueEnum;
 use http::HeaderValue;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, filter::ParseError};
 
 /// The default of `--max-held-bytes`.
 pub const MAX_HELD_BYTES: ByteSize = ByteSize(1 << 30);
@@ -57,16 +57,29 @@ pub struct ServeArgs {
     pub insecure_listen: bool,
 
     /// Time for running calls to end after the first SIGTERM or SIGINT, such as 30s or 2m.
-    #[arg(long, env = "SWITCHYARD_GRACE_PERIOD", value_name = "DURATION", default_value_t)]
-    pub grace_period: GracePeriod,
+    // The default is the time that Kubernetes gives a pod between SIGTERM and SIGKILL.
+    #[arg(
+        long,
+        env = "SWITCHYARD_GRACE_PERIOD",
+        value_name = "DURATION",
+        default_value = "30s",
+        value_parser = humantime::parse_duration,
+    )]
+    grace_period: Duration,
 
     /// Format of log lines. Default: text on a terminal, json otherwise.
     #[arg(long, env = "SWITCHYARD_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
 
     /// Log filter: a level, or directives such as `info,switchyard_executor=debug`.
-    #[arg(long, env = "SWITCHYARD_LOG", value_name = "FILTER", default_value_t)]
-    pub log: LogFilter,
+    #[arg(
+        long,
+        env = "SWITCHYARD_LOG",
+        value_name = "FILTER",
+        default_value = "info",
+        value_parser = log_filter,
+    )]
+    pub log: String,
 
     /// Address and port that serve /metrics for Prometheus, in plaintext. Port 0 selects a free
     /// port. Default: off.
@@ -154,7 +167,7 @@ impl ServeArgs {
 
     /// Returns the time limit for a drain.
     pub fn grace_period(&self) -> Duration {
-        self.grace_period.0
+        self.grace_period
     }
 
     /// Checks that the flags are permitted together.
@@ -209,31 +222,6 @@ pub enum Error {
     },
 }
 
-/// Time limit for a drain. Default 30 s: the time that Kubernetes gives a pod between SIGTERM and
-/// SIGKILL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GracePeriod(pub Duration);
-
-impl Default for GracePeriod {
-    fn default() -> Self {
-        Self(Duration::from_secs(30))
-    }
-}
-
-impl FromStr for GracePeriod {
-    type Err = humantime::DurationError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        humantime::parse_duration(text).map(Self)
-    }
-}
-
-impl fmt::Display for GracePeriod {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        humantime::format_duration(self.0).fmt(f)
-    }
-}
-
 /// Format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
@@ -241,38 +229,6 @@ pub enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
-}
-
-/// Log filter in the syntax of `tracing_subscriber::EnvFilter`. Default `info`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogFilter(String);
-
-impl LogFilter {
-    pub(crate) fn to_env_filter(&self) -> EnvFilter {
-        // Already validated in `from_str`; `new` would silently skip invalid directives.
-        EnvFilter::new(&self.0)
-    }
-}
-
-impl Default for LogFilter {
-    fn default() -> Self {
-        Self("info".to_owned())
-    }
-}
-
-impl FromStr for LogFilter {
-    type Err = tracing_subscriber::filter::ParseError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        EnvFilter::try_new(text)?;
-        Ok(Self(text.to_owned()))
-    }
-}
-
-impl fmt::Display for LogFilter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }
 
 /// A number of bytes. Default 16 MiB: larger than any known design, and small enough for several at
@@ -340,6 +296,12 @@ impl fmt::Display for ByteSize {
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse()
         .map_err(|_| "expected an IP address and a port, such as 127.0.0.1:7001 or [::1]:7001")
+}
+
+/// Checks a log filter, because `EnvFilter::new` would silently skip invalid directives.
+fn log_filter(text: &str) -> Result<String, ParseError> {
+    EnvFilter::try_new(text)?;
+    Ok(text.to_owned())
 }
 
 /// Parses the origin of a web page as browsers send it. Refuses `*`, because every page that may
