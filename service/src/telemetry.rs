@@ -34,7 +34,10 @@ use opentelemetry_sdk::{
 };
 use tracing::{Instrument as _, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, filter::Targets, layer::SubscriberExt, registry::LookupSpan,
+    EnvFilter, Layer, Registry,
+    filter::{FilterExt as _, Targets},
+    layer::SubscriberExt,
+    registry::LookupSpan,
     util::SubscriberInitExt,
 };
 
@@ -148,7 +151,7 @@ fn install(
     };
     let provider = provider.build();
 
-    let logs = logs.with_filter(quiet::Quiet::new(filter));
+    let logs = logs.with_filter(filter.and(quiet::Quiet::default()));
     EXPORTS.get_or_init(|| exporting);
     let spans = if exporting { Level::DEBUG } else { Level::INFO };
     let installed =
