@@ -43,11 +43,7 @@ pub fn capped(text: &str, bytes: usize) -> String {
         return text.to_owned();
     }
 
-    let mut end = bytes.saturating_sub(ELLIPSIS.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-
+    let end = text.floor_char_boundary(bytes.saturating_sub(ELLIPSIS.len()));
     let mut cut = text[..end].to_owned();
     if bytes >= ELLIPSIS.len() {
         cut.push_str(ELLIPSIS);

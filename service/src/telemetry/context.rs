@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderValue};
 use opentelemetry::{
     Context,
-    propagation::{Extractor, TextMapPropagator},
+    propagation::TextMapPropagator,
     trace::{SpanContext, TraceContextExt},
 };
+use opentelemetry_http::HeaderExtractor;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use tonic::metadata::MetadataMap;
 use tracing::Span;
@@ -33,7 +34,7 @@ pub fn set_parent_from_plan(span: &Span, traceparent: &str) {
         if super::exports() { Cow::Borrowed(traceparent) } else { with_flags(traceparent, "00") };
     let mut headers = HeaderMap::with_capacity(1);
     if let Ok(value) = HeaderValue::from_str(&traceparent) {
-        headers.insert(HeaderName::from_static(TRACEPARENT), value);
+        headers.insert(TRACEPARENT, value);
     }
     set_parent(span, &headers);
 }
@@ -96,12 +97,12 @@ pub fn inject(span: &Span, headers: &mut HeaderMap) {
         if span.is_disabled() { span_context(&Span::current()) } else { span_context(span) };
     let Some(context) = context else { return };
     let traceparent = HeaderValue::from_str(&spelled(&context)).expect("hex digits and dashes");
-    headers.insert(HeaderName::from_static(TRACEPARENT), traceparent);
+    headers.insert(TRACEPARENT, traceparent);
     let tracestate = context.trace_state().header();
     if !tracestate.is_empty()
         && let Ok(tracestate) = HeaderValue::from_str(&tracestate)
     {
-        headers.insert(HeaderName::from_static(TRACESTATE), tracestate);
+        headers.insert(TRACESTATE, tracestate);
     }
 }
 
@@ -113,16 +114,7 @@ pub fn inject_current(headers: &mut HeaderMap) {
 /// Adds `traceparent` and `tracestate` to the metadata of an outgoing gRPC call, so that the call
 /// continues `span`.
 pub fn inject_metadata(span: &Span, metadata: &mut MetadataMap) {
-    let mut headers = HeaderMap::with_capacity(2);
-    inject(span, &mut headers);
-    for (name, value) in &headers {
-        if let (Ok(key), Ok(value)) = (
-            tonic::metadata::AsciiMetadataKey::from_bytes(name.as_str().as_bytes()),
-            tonic::metadata::AsciiMetadataValue::try_from(value.as_bytes()),
-        ) {
-            metadata.insert(key, value);
-        }
-    }
+    inject(span, metadata.as_mut());
 }
 
 /// Makes `span` continue the trace in `headers`. Returns `false` if there is none.
@@ -142,8 +134,8 @@ fn parent(headers: &HeaderMap) -> Option<Context> {
     }
     // With an empty context instead of the current one, so that an invalid header never results in
     // an unrelated parent.
-    let context =
-        TraceContextPropagator::new().extract_with_context(&Context::new(), &HeadersRead(headers));
+    let context = TraceContextPropagator::new()
+        .extract_with_context(&Context::new(), &HeaderExtractor(headers));
     context.span().span_context().is_valid().then_some(context)
 }
 
@@ -171,18 +163,6 @@ fn is_well_formed(traceparent: &str) -> bool {
 fn span_context(span: &Span) -> Option<SpanContext> {
     let context = span.context().span().span_context().clone();
     context.is_valid().then_some(context)
-}
-
-struct HeadersRead<'a>(&'a HeaderMap);
-
-impl Extractor for HeadersRead<'_> {
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).and_then(|value| value.to_str().ok())
-    }
-
-    fn keys(&self) -> Vec<&str> {
-        vec![TRACEPARENT, TRACESTATE]
-    }
 }
 
 #[cfg(test)]

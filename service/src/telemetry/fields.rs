@@ -7,7 +7,7 @@
 
 use std::{cell::Cell, fmt};
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use tracing::{
     field::{Field, Visit},
     span::Record,
@@ -114,16 +114,7 @@ impl Visit for Members {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.member(field, Shown(value));
-    }
-}
-
-/// Serialises a value as the text of its `Debug` output.
-struct Shown<'a>(&'a dyn fmt::Debug);
-
-impl Serialize for Shown<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&format_args!("{:?}", self.0))
+        self.member(field, format_args!("{value:?}"));
     }
 }
 
