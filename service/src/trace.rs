@@ -40,14 +40,13 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         // No spans for health probes and reflection, because there are too many of them. None for
         // unknown services either, because a caller could make up any number of span names.
         if !self.watch.is_work(request.uri().path()) {
             return Box::pin(self.inner.call(request));
         }
-        let mut request = request;
-        let span = span_for(&request);
+        let mut span = span_for(&request);
         let has_parent = telemetry::set_parent(&span, request.headers());
         let path = request.uri().path();
         if !has_parent && self.watch.polled.contains(&path) {
@@ -64,20 +63,17 @@ where
         if !has_parent && self.watch.names_parent_later(request.uri().path()) {
             // A span's parent cannot be changed once it was entered, so the handler gets this one
             // unentered.
-            request.extensions_mut().insert(Unparented(span.clone()));
-            let response_future = self.inner.call(request);
-            return Box::pin(async move {
-                let response = response_future.await?;
-                record.read(response.headers());
-                Ok(response.map(|inner| Body::new(TracedBody { inner, record, entered: false })))
-            });
+            request.extensions_mut().insert(Unparented(span));
+            span = Span::none();
         }
+
+        let scope = span.clone();
         let response_future = span.in_scope(|| self.inner.call(request));
         Box::pin(
             async move {
                 let response = response_future.await?;
                 record.read(response.headers());
-                Ok(response.map(|inner| Body::new(TracedBody { inner, record, entered: true })))
+                Ok(response.map(|inner| Body::new(TracedBody { inner, record, scope })))
             }
             .instrument(span),
         )
@@ -152,8 +148,8 @@ fn is_our_fault(code: Code) -> bool {
 struct TracedBody {
     inner: Body,
     record: CallRecorder,
-    /// Whether the span was entered before. If not, its parent can still change.
-    entered: bool,
+    /// The span in which the body is polled; disabled if the call's span is [`Unparented`].
+    scope: Span,
 }
 
 impl http_body::Body for TracedBody {
@@ -165,11 +161,7 @@ impl http_body::Body for TracedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
-        let frame = if this.entered {
-            ready!(this.record.span.in_scope(|| Pin::new(&mut this.inner).poll_frame(cx)))
-        } else {
-            ready!(Pin::new(&mut this.inner).poll_frame(cx))
-        };
+        let frame = ready!(this.scope.in_scope(|| Pin::new(&mut this.inner).poll_frame(cx)));
         if let Some(Ok(frame)) = &frame
             && let Some(trailers) = frame.trailers_ref()
         {
