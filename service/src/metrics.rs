@@ -61,14 +61,12 @@ pub enum Error {
     Exporter(#[source] opentelemetry_sdk::error::OTelSdkError),
 }
 
-/// HTTP endpoint for Prometheus.
-pub(crate) struct Endpoint {
-    listener: TcpListener,
-    registry: Registry,
-}
-
-/// Opens the address and enables all instruments of the process.
-pub(crate) async fn open(address: SocketAddr, resource: Resource) -> Result<Endpoint, Error> {
+/// Opens the address and enables all instruments of the process. Returns the HTTP endpoint for
+/// Prometheus, which serves requests for as long as it is polled.
+pub(crate) async fn open(
+    address: SocketAddr,
+    resource: Resource,
+) -> Result<impl Future<Output = Infallible>, Error> {
     let bind = |source| Error::Bind { address, source };
     let listener = TcpListener::bind(address).await.map_err(bind)?;
     let registry = Registry::new();
@@ -84,16 +82,9 @@ pub(crate) async fn open(address: SocketAddr, resource: Resource) -> Result<Endp
         address = %listener.local_addr().map_err(bind)?,
         "metrics are served at /metrics",
     );
-    Ok(Endpoint { listener, registry })
-}
 
-impl Endpoint {
-    /// Serves requests for as long as it is polled.
-    pub(crate) async fn serve(self) -> Infallible {
-        let Self { listener, registry } = self;
-        let respond = move |request, _| std::future::ready(respond(&registry, &request));
-        http1::serve(listener, Peers::All, respond).await
-    }
+    let respond = move |request, _| std::future::ready(respond(&registry, &request));
+    Ok(http1::serve(listener, Peers::All, respond))
 }
 
 fn respond(registry: &Registry, request: &Request) -> Response {

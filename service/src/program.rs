@@ -181,7 +181,7 @@ where
     };
     let metrics = async {
         match metrics {
-            Some(endpoint) => endpoint.serve().await,
+            Some(endpoint) => endpoint.await,
             None => std::future::pending().await,
         }
     };
