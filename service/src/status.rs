@@ -90,14 +90,8 @@ impl Refusal {
 
     /// Adds a `BadRequest` violation. `field` is a path in the document; `description` states the
     /// mistake and what to do.
-    pub fn violation(
-        mut self,
-        field: impl Into<String>,
-        description: impl Into<UserMessage>,
-    ) -> Self {
-        let description = self.quote(description);
-        self.violations.push(FieldViolation::new(field, description));
-        self
+    pub fn violation(self, field: impl Into<String>, description: impl Into<UserMessage>) -> Self {
+        self.violation_because(field, "", description)
     }
 
     /// Adds a `BadRequest` violation with a reason of its own, in UPPER_SNAKE_CASE.
