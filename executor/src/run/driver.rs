@@ -107,48 +107,38 @@ pub(crate) async fn run<F: Actions>(
     account: RunReport,
     actions: Arc<F>,
     limits: Clusters<Limit>,
-    mut controls: mpsc::Receiver<Control>,
+    controls: mpsc::Receiver<Control>,
     before_summary: impl AsyncFnOnce(RunEnding) -> Vec<UserMessage>,
 ) -> Finished {
-    let journal = &*account.journal.clone();
-    // Only work in flight sends updates, and the driver takes all of them before it lets that work
-    // go on.
-    let (updates, mut updated) = mpsc::unbounded_channel();
     if actions.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
 
     let own_rights =
         if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
-    let mut driver = Driver::new(actions, limits, account, updates, &own_rights);
+    let mut driver = Driver::new(actions, limits, account, controls, &own_rights);
 
     // A cancel that arrived while the run had no owner must take effect before any write.
     while driver.account.earlier.is_resumed
-        && let Ok(control) = controls.try_recv()
+        && let Ok(control) = driver.controls.try_recv()
     {
         driver.control(control);
     }
 
     let has_steps = !driver.plan.steps.is_empty();
     if !has_steps {
-        driver.hooks(Moment::Start, &mut controls, journal).await;
+        driver.hooks(Moment::Start).await;
     }
     if driver.plan.undeploys() && driver.plan.prunes() && driver.account.hooks.have_succeeded() {
-        driver
-            .search(
-                driver.actions.clone().before_steps(driver.stop.clone()),
-                &mut controls,
-                journal,
-            )
-            .await;
+        driver.search(driver.actions.clone().before_steps(driver.stop.clone())).await;
     }
 
     if driver.cancelled.is_cancelled() {
         driver.feed(ScheduleEvent::Cancel);
     }
     driver.feed(ScheduleEvent::Begin);
-    drive(&mut driver, &mut updated, &mut controls, journal).await;
-    driver.last_look(&mut updated, &mut controls, journal).await;
+    drive(&mut driver).await;
+    driver.last_look().await;
 
     if let Some(failed) = driver.account.cause_of_rollback(driver.schedule.failed()) {
         // If the checkpoint cannot be committed, the run has a new owner, which decides for itself.
@@ -158,39 +148,35 @@ pub(crate) async fn run<F: Actions>(
         }
 
         driver.turn_back(failed);
-        driver
-            .hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal)
-            .await;
+        driver.hooks(Moment::BeforeRollback(driver.account.cluster_states())).await;
 
         driver.begin_checking().await;
-        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        drive(&mut driver).await;
         driver.begin_restoring();
-        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        drive(&mut driver).await;
         driver.begin_deleting();
-        drive(&mut driver, &mut updated, &mut controls, journal).await;
+        drive(&mut driver).await;
         if driver.begin_awaiting_restored() {
-            drive(&mut driver, &mut updated, &mut controls, journal).await;
-            driver.last_look(&mut updated, &mut controls, journal).await;
+            drive(&mut driver).await;
+            driver.last_look().await;
         }
 
-        driver
-            .hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal)
-            .await;
+        driver.hooks(Moment::AfterRollback(driver.account.cluster_states())).await;
         // After a rollback the plan says nothing about what is left over, so there is no search.
         driver.account.pruned_earlier(false);
     } else {
         if !has_steps && verdict::decide(driver.account.facts()) == v1::Verdict::Succeeded {
-            driver.hooks(Moment::End, &mut controls, journal).await;
+            driver.hooks(Moment::End).await;
         }
         let search = driver
             .actions
             .clone()
             .left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
-        driver.search(search, &mut controls, journal).await;
+        driver.search(search).await;
         driver.account.search_ended();
     }
 
-    driver.end_hooks(&mut controls).await;
+    driver.end_hooks().await;
     let verdict = verdict::decide(driver.account.facts());
     let left_overs = &driver.account.left_overs;
     let warnings = before_summary(RunEnding {
@@ -208,25 +194,21 @@ pub(crate) async fn run<F: Actions>(
 }
 
 /// Executes the schedule's commands until it is finished.
-async fn drive<F: Actions>(
-    driver: &mut Driver<F>,
-    updated: &mut mpsc::UnboundedReceiver<Update>,
-    controls: &mut mpsc::Receiver<Control>,
-    journal: &Journal,
-) {
-    let mut publishing = pin!(publish(journal));
+async fn drive<F: Actions>(driver: &mut Driver<F>) {
+    let journal = driver.account.journal.clone();
+    let mut publishing = pin!(publish(&journal));
     let mut checks = progress::checks();
 
     while !driver.finished {
         let event = tokio::select! {
             // A cancel must not wait behind a flood of results.
             biased;
-            Some(control) = controls.recv() => driver.control(control),
-            Some(update) = updated.recv() => driver.update(update),
+            Some(control) = driver.controls.recv() => driver.control(control),
+            Some(update) = driver.updated.recv() => driver.update(update),
             Some((step, target, work, worked)) = driver.at_work.next() => {
                 // Updates that the work sent just before its end are handled first, because its
                 // result may be the last event of the run.
-                while let Ok(update) = updated.try_recv() {
+                while let Ok(update) = driver.updated.try_recv() {
                     if let Some(event) = driver.update(update) {
                         driver.feed(event);
                     }
@@ -349,8 +331,10 @@ struct Driver<F> {
     plan: Arc<Plan>,
     actions: Arc<F>,
     account: RunReport,
+    controls: mpsc::Receiver<Control>,
     /// Sender for the progress of work in flight.
     updates: mpsc::UnboundedSender<Update>,
+    updated: mpsc::UnboundedReceiver<Update>,
     schedule: Schedule,
     limits: Targets<Limit>,
     /// Work in flight, all in the run's task: responses that arrive together lead to requests that
@@ -382,7 +366,7 @@ impl<F: Actions> Driver<F> {
         actions: Arc<F>,
         limits: Clusters<Limit>,
         mut account: RunReport,
-        updates: mpsc::UnboundedSender<Update>,
+        controls: mpsc::Receiver<Control>,
         own_rights: &OwnRights,
     ) -> Self {
         let plan = account.plan.clone();
@@ -406,6 +390,10 @@ impl<F: Actions> Driver<F> {
             stop.cancel();
         }
 
+        // Only work in flight sends updates, and the driver takes all of them before it lets that
+        // work go on.
+        let (updates, updated) = mpsc::unbounded_channel();
+
         Self {
             schedule,
             limits,
@@ -425,7 +413,9 @@ impl<F: Actions> Driver<F> {
             plan,
             actions,
             account,
+            controls,
             updates,
+            updated,
         }
     }
 
@@ -516,20 +506,15 @@ impl<F: Actions> Driver<F> {
     }
 
     /// Waits for work on the objects that the plan no longer has, and reports its result.
-    async fn search(
-        &mut self,
-        search: impl Future<Output = LeftOverResults>,
-        controls: &mut mpsc::Receiver<Control>,
-        journal: &Journal,
-    ) {
-        journal.publish();
+    async fn search(&mut self, search: impl Future<Output = LeftOverResults>) {
+        self.account.journal.publish();
         let mut search = pin!(search);
         let abandoned = self.abandoned.clone();
 
         loop {
             tokio::select! {
                 biased;
-                Some(control) = controls.recv() => {
+                Some(control) = self.controls.recv() => {
                     self.control(control);
                 }
                 search = &mut search => return self.account.left_over(search),

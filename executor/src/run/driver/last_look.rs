@@ -3,24 +3,19 @@
 use std::pin::pin;
 
 use switchyard_proto::v1;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::time::Instant;
 
-use super::{Control, Driver, Stage, progress::REPORT_EVERY};
+use super::{Driver, Stage, progress::REPORT_EVERY};
 use crate::{
-    actions::{Actions, LostReadiness, Update},
+    actions::{Actions, LostReadiness},
     plan::target::Target,
-    run::{journal::Journal, report::Waiting, verdict},
+    run::{report::Waiting, verdict},
 };
 
 impl<F: Actions> Driver<F> {
     /// Takes the last look if the run waits for readiness, and would otherwise report a success or
     /// a rollback.
-    pub(super) async fn last_look(
-        &mut self,
-        updated: &mut mpsc::UnboundedReceiver<Update>,
-        controls: &mut mpsc::Receiver<Control>,
-        journal: &Journal,
-    ) {
+    pub(super) async fn last_look(&mut self) {
         let waits = self.plan.deploys() && self.plan.options.wait_until_ready;
         let claims_readiness = match self.stage {
             Stage::Forward => verdict::decide(self.account.facts()) == v1::Verdict::Succeeded,
@@ -36,17 +31,17 @@ impl<F: Actions> Driver<F> {
         loop {
             tokio::select! {
                 biased;
-                Some(control) = controls.recv() => drop(self.control(control)),
-                Some(update) = updated.recv() => {
+                Some(control) = self.controls.recv() => drop(self.control(control)),
+                Some(update) = self.updated.recv() => {
                     self.update(update);
-                    journal.publish();
+                    self.account.journal.publish();
                 }
                 () = abandoned.cancelled() => break,
                 () = &mut look => break,
             }
         }
 
-        while let Ok(update) = updated.try_recv() {
+        while let Ok(update) = self.updated.try_recv() {
             self.update(update);
         }
     }
