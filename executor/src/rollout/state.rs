@@ -271,6 +271,10 @@ impl RolloutClusterEntry {
 }
 
 impl RolloutLogEntry {
+    fn new(time: Timestamp, position: usize, part: RolloutPart) -> Self {
+        Self { time, position: position as u32, part: Some(part), consent: None }
+    }
+
     pub(crate) fn event(&self, sequence: u64) -> v1::WatchRolloutResponse {
         let event = self.part.as_ref().map(|part| match part {
             RolloutPart::Head(head) => Event::Rollout(head.info.clone()),
@@ -377,22 +381,12 @@ impl Machine {
         let mut entries = Vec::new();
         for (ix, stage) in self.stages.iter().enumerate() {
             if before.stages.get(ix) != Some(stage) {
-                entries.push(RolloutLogEntry {
-                    time,
-                    position: ix as u32,
-                    part: Some(RolloutPart::Stage(stage.clone())),
-                    consent: None,
-                });
+                entries.push(RolloutLogEntry::new(time, ix, RolloutPart::Stage(stage.clone())));
             }
         }
         entries.extend(self.cluster_entries(time));
         if self.head != before.head {
-            entries.push(RolloutLogEntry {
-                time,
-                position: 0,
-                part: Some(RolloutPart::Head(self.head.clone())),
-                consent: None,
-            });
+            entries.push(RolloutLogEntry::new(time, 0, RolloutPart::Head(self.head.clone())));
         }
         entries
     }
@@ -403,12 +397,7 @@ impl Machine {
         for (ix, before) in std::mem::take(&mut self.touched) {
             let cluster = &self.clusters[ix];
             if *cluster != before {
-                entries.push(RolloutLogEntry {
-                    time,
-                    position: ix as u32,
-                    part: Some(RolloutPart::Cluster(cluster.clone())),
-                    consent: None,
-                });
+                entries.push(RolloutLogEntry::new(time, ix, RolloutPart::Cluster(cluster.clone())));
             }
         }
         entries
