@@ -39,14 +39,17 @@ impl Store {
                    $3) ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = \
                    excluded.expires WHERE reservations.run_id = excluded.run_id OR \
                    reservations.expires <= {now}";
-        Ok(self.change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))]).await?
+        Ok(self
+            .database
+            .change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))])
+            .await?
             > 0)
     }
 
     /// Removes a reservation, if it is that of `run_id`.
     pub(crate) async fn unreserve(&self, request_id: &str, run_id: &str) -> Result<(), Error> {
         let sql = "DELETE FROM reservations WHERE request = $1 AND run_id = $2";
-        self.change(sql, &[Blob(&request(request_id)), Text(run_id)]).await.map(drop)
+        self.database.change(sql, &[Blob(&request(request_id)), Text(run_id)]).await.map(drop)
     }
 
     /// Lets a claim expire `term` from now.
@@ -91,7 +94,7 @@ impl Store {
         let sql = format!(
             "INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}"
         );
-        held(self.change(&sql, &claim.values()).await?)?;
+        held(self.database.change(&sql, &claim.values()).await?)?;
         self.former_owners(claim).await
     }
 
@@ -119,13 +122,13 @@ impl Store {
             "{change} WHERE run = (SELECT number FROM runs WHERE number = $1 AND id = $2) AND \
              epoch = $3"
         );
-        self.change(&sql, &claim.values()).await.map(drop)
+        self.database.change(&sql, &claim.values()).await.map(drop)
     }
 
     /// Gives a run up. Any executor can claim it at once.
     pub(crate) async fn release(&self, claim: &RunClaim) -> Result<(), Error> {
         let sql = format!("UPDATE runs SET owner = NULL, expires = 0 WHERE {HELD}");
-        held(self.change(&sql, &claim.values()).await?)
+        held(self.database.change(&sql, &claim.values()).await?)
     }
 
     /// Claims one run that is released or whose claim has expired. Only reads if there is none.
@@ -166,7 +169,7 @@ impl Store {
         let reason = self.keys.encrypt(place_of_reason(run_id), reason.as_bytes());
         let sql =
             "UPDATE runs SET cancel = $2 WHERE id = $1 AND cancel IS NULL AND finished IS NULL";
-        self.change(sql, &[Text(run_id), Blob(&reason)]).await.map(drop)
+        self.database.change(sql, &[Text(run_id), Blob(&reason)]).await.map(drop)
     }
 
     /// Returns all runs in progress, with the cancels for `owner`.
@@ -200,10 +203,6 @@ impl Store {
             Ok(reason) => String::from_utf8_lossy(&reason).into_owned(),
             Err(_) => "the reason cannot be read from the store".into(),
         }
-    }
-
-    async fn change(&self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
-        self.database.writer().await?.execute(sql, values).await
     }
 }
 

@@ -107,6 +107,11 @@ impl Database {
         self.session(ConnectionPurpose::Write).await
     }
 
+    /// Runs one statement as a transaction, and returns the number of rows that it changed.
+    pub(super) async fn change(&self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
+        self.writer().await?.execute(sql, values).await
+    }
+
     /// Begins a transaction whose statements all read the same state.
     pub(super) async fn snapshot(&self) -> Result<DatabaseSession<'_>, Error> {
         self.reader().await?.begin(self.dialect.begin_snapshot).await

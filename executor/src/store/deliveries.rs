@@ -113,13 +113,13 @@ impl Store {
              {OF_DELIVERY}"
         );
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number), Int(done)];
-        self.database.writer().await?.execute(&sql, &values).await.map(drop)
+        self.database.change(&sql, &values).await.map(drop)
     }
 
     /// Notes that the webhook has had the end of the rollout.
     pub(crate) async fn end_delivery(&self, delivery: &Delivery) -> Result<(), Error> {
         let sql = format!("DELETE FROM webhook_deliveries WHERE {OF_DELIVERY}");
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number)];
-        self.database.writer().await?.execute(&sql, &values).await.map(drop)
+        self.database.change(&sql, &values).await.map(drop)
     }
 }

@@ -83,7 +83,7 @@ impl Store {
             may_be_replaced("excluded.expires")
         );
         let values = [Blob(&receiver), Int(failures.into()), Int(scope as i64), Int(millis(left))];
-        self.database.writer().await?.execute(&sql, &values).await.map(drop)
+        self.database.change(&sql, &values).await.map(drop)
     }
 
     /// Notes that a receiver has accepted an event. A pause that it has asked for meanwhile stays.
@@ -92,7 +92,7 @@ impl Store {
             "DELETE FROM webhook_pauses WHERE receiver = $1 AND ({})",
             may_be_replaced("{now}")
         );
-        self.database.writer().await?.execute(&sql, &[Blob(&receiver)]).await.map(drop)
+        self.database.change(&sql, &[Blob(&receiver)]).await.map(drop)
     }
 
     /// Notes the failure of the event in this row of the log, in place of an earlier one.
@@ -113,7 +113,7 @@ impl Store {
             Int(failure.given_up.into()),
             Blob(&details),
         ];
-        self.database.writer().await?.execute(sql, &values).await.map(drop)
+        self.database.change(sql, &values).await.map(drop)
     }
 
     /// Returns the failures after the first `done` rows of the log, by their rows.

@@ -141,22 +141,20 @@ impl Store {
         condition: &str,
         age: i64,
         most: u64,
-    ) -> Result<u64, Error> {
+    ) -> Result<(), Error> {
         let any = format!("SELECT CAST(1 AS BIGINT) FROM {table} WHERE {condition} LIMIT 1");
         if self.database.reader().await?.row::<(i64,)>(&any, &[Int(age)]).await?.is_none() {
-            return Ok(0);
+            return Ok(());
         }
         let some =
             format!("SELECT {key} FROM {table} WHERE {condition} LIMIT {most} {{skip_locked}}");
         let sql = format!("DELETE FROM {table} WHERE {key} IN ({some})");
-        let mut all = 0;
         loop {
             let mut session = self.database.maintenance(LIMIT).await?;
             let deleted = session.execute(&sql, &[Int(age)]).await?;
             session.commit().await?;
-            all += deleted;
             if deleted < most {
-                return Ok(all);
+                return Ok(());
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -20,18 +20,17 @@ use super::{
 impl Store {
     /// Returns the run with this id.
     pub(crate) async fn find(&self, run_id: &str) -> Result<Option<v1::RunInfo>, Error> {
-        let mut session = self.database.reader().await?;
-        Ok(self.infos(&mut session, "id = $1", &[Text(run_id)]).await?.pop().map(|(_, info)| info))
+        self.info("id = $1", Text(run_id)).await
     }
 
     /// Returns the run that a request id has started.
     pub(crate) async fn requested(&self, request_id: &str) -> Result<Option<v1::RunInfo>, Error> {
+        self.info("request = $1", Blob(&request(request_id))).await
+    }
+
+    async fn info(&self, condition: &str, value: Value<'_>) -> Result<Option<v1::RunInfo>, Error> {
         let mut session = self.database.reader().await?;
-        Ok(self
-            .infos(&mut session, "request = $1", &[Blob(&request(request_id))])
-            .await?
-            .pop()
-            .map(|(_, info)| info))
+        Ok(self.infos(&mut session, condition, &[value]).await?.pop().map(|(_, info)| info))
     }
 
     /// Returns a run with its header and summary.

@@ -235,7 +235,7 @@ impl Store {
             Int(task.number.into()),
             Int(millis(pause)),
         ];
-        self.database.writer().await?.execute(&sql, &values).await.map(drop)
+        self.database.change(&sql, &values).await.map(drop)
     }
 
     /// Reports whether a rollout has tasks, and no executor has had one of them for this time.
