@@ -59,14 +59,14 @@ pub struct AuthArgs {
         requires = "auth_cluster",
         value_parser = NonEmptyStringValueParser::new(),
     )]
-    pub(crate) auth_audience: Vec<String>,
+    auth_audience: Vec<String>,
 
     /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or
     /// permission can still work. A denial is reused for at most 5s, except in lists. 0s: no cache.
     #[arg(long, env = "SWITCHYARD_AUTH_CACHE", value_name = "DURATION", help_heading = "Callers")]
     #[arg(default_value = "30s", requires = "auth_cluster")]
     #[arg(value_parser = humantime::parse_duration)]
-    pub(crate) auth_cache: Duration,
+    auth_cache: Duration,
 }
 
 impl Default for AuthArgs {

@@ -10,7 +10,7 @@ use crate::attributes::METER;
 
 /// Bucket boundaries for durations in seconds: those of the OpenTelemetry conventions for RPC and
 /// HTTP, extended to the duration of long runs.
-pub(crate) const SECONDS: [f64; 20] = [
+const SECONDS: [f64; 20] = [
     0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0, 30.0, 60.0,
     120.0, 300.0, 600.0, 1800.0,
 ];

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
 /// Name of the header or trailer with the status code.
-pub(crate) const GRPC_STATUS: &str = "grpc-status";
+const GRPC_STATUS: &str = "grpc-status";
 
 /// Splits the path of a call into service and method.
 pub(crate) fn split_path(path: &str) -> Option<(&str, &str)> {

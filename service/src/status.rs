@@ -39,7 +39,7 @@ fn with_preconditions(text: &str, preconditions: &[PreconditionViolation]) -> St
 }
 
 /// The domain of every `ErrorInfo` that Switchyard creates.
-pub(crate) const DOMAIN: &str = "switchyard";
+const DOMAIN: &str = "switchyard";
 
 /// Refusal of an RPC. Converted into a [`Status`] by [`into_status`](Self::into_status) or `?`.
 #[derive(Debug, Clone)]

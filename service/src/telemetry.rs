@@ -54,7 +54,7 @@ pub use context::{
 };
 
 /// Time limit for exporting the last spans.
-pub(crate) const FLUSH_LIMIT: Duration = Duration::from_secs(3);
+const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Targets that are left out of traces. The exporter itself uses these libraries, so tracing them
 /// would create new spans for every export, without end.

@@ -13,15 +13,13 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithTonicConf
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 // The variable for traces, and the one for all signals, which it overrides.
-pub(super) const ENDPOINT: [&str; 2] =
-    ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
-pub(super) const TIMEOUT: [&str; 2] =
-    ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
-pub(super) const AUTHORITY: [&str; 2] =
+const ENDPOINT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
+const TIMEOUT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
+const AUTHORITY: [&str; 2] =
     ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
-pub(super) const CLIENT_CERTIFICATE: [&str; 2] =
+const CLIENT_CERTIFICATE: [&str; 2] =
     ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE", "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"];
-pub(super) const CLIENT_KEY: [&str; 2] =
+const CLIENT_KEY: [&str; 2] =
     ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"];
 
 /// Reason why traces cannot be exported. Endpoints are left out, because they can contain a
@@ -117,9 +115,7 @@ fn pem(variables: [&'static str; 2]) -> Result<Option<Vec<u8>>, Trouble> {
     }
 }
 
-pub(super) fn first_of<const N: usize>(
-    variables: [&'static str; N],
-) -> Option<(&'static str, String)> {
+fn first_of<const N: usize>(variables: [&'static str; N]) -> Option<(&'static str, String)> {
     variables.into_iter().find_map(|variable| Some((variable, read(variable)?)))
 }
 
