@@ -92,7 +92,7 @@ impl Graph {
 
     /// Reports whether an edge between two components would add to this graph: they differ, and it
     /// has no such edge yet.
-    pub(crate) fn lacks(&self, first: u32, second: u32) -> bool {
+    pub(crate) fn is_new_edge(&self, first: u32, second: u32) -> bool {
         first != second && self.before(second).binary_search(&first).is_err()
     }
 

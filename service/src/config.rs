@@ -79,7 +79,7 @@ pub struct ServeArgs {
         default_value = "info",
         value_parser = log_filter,
     )]
-    pub log: String,
+    log: String,
 
     /// Address and port that serve /metrics for Prometheus, in plaintext. Port 0 selects a free
     /// port. Default: off.
@@ -163,6 +163,11 @@ impl ServeArgs {
     /// Returns the maximum size of a message in bytes, as tonic's generated servers expect it.
     pub fn max_message_bytes(&self) -> usize {
         self.max_message_bytes.bytes()
+    }
+
+    /// Returns the log filter, which was checked when the flag was parsed.
+    pub fn log_filter(&self) -> EnvFilter {
+        EnvFilter::new(&self.log)
     }
 
     /// Returns the time limit for a drain.

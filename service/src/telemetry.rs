@@ -83,12 +83,7 @@ pub struct Guard {
 /// A process has one subscriber. If there is already one, as in tests, it stays.
 pub fn init(program: &Program, args: &ServeArgs) -> Guard {
     let resource = resource(program.name, program.version);
-    install(
-        resource,
-        exporter::from_environment(),
-        logs(args.log_format),
-        EnvFilter::new(&args.log),
-    )
+    install(resource, exporter::from_environment(), logs(args.log_format), args.log_filter())
 }
 
 /// Runs `work` as one trace of a program that has no log, if the environment names an endpoint.

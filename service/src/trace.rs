@@ -46,7 +46,7 @@ where
         if !self.watch.is_work(request.uri().path()) {
             return Box::pin(self.inner.call(request));
         }
-        let mut span = span_for(&request);
+        let span = span_for(&request);
         let has_parent = telemetry::set_parent(&span, request.headers());
         let path = request.uri().path();
         if !has_parent && self.watch.polled.contains(&path) {
@@ -60,14 +60,16 @@ where
         };
         let mut record =
             CallRecorder { span: span.clone(), path, began: Instant::now(), code: None };
-        if !has_parent && self.watch.names_parent_later(request.uri().path()) {
+        let scope = if !has_parent && self.watch.names_parent_later(request.uri().path()) {
             // A span's parent cannot be changed once it was entered, so the handler gets this one
             // unentered.
             request.extensions_mut().insert(Unparented(span));
-            span = Span::none();
-        }
+            Span::none()
+        } else {
+            span
+        };
 
-        let scope = span.clone();
+        let span = scope.clone();
         let response_future = span.in_scope(|| self.inner.call(request));
         Box::pin(
             async move {

@@ -53,7 +53,7 @@ pub(crate) struct Listing {
     pub(crate) warning: String,
 }
 
-/// What a cluster has answered, or why it has not.
+/// A cluster's deployments, or the reason why they could not be listed.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) name: String,

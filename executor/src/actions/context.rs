@@ -32,7 +32,7 @@ use crate::{
         ownership::{self, meshery},
         readiness::output::OutputByteCount,
         responses::{
-            classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
+            classify::{self, Provided, Provider, Referred, Subject, Verdict},
             failure::{Failure, Reason},
         },
         resume::{Recorder, ResumeState},
@@ -273,15 +273,11 @@ impl Context {
         let provider = |step: StepIx| Provider {
             component: self.plan.steps[step].component.name.as_str(),
             // In a comparison, a step also fails if its object is only yet to be created.
-            state: match order
+            state: order
                 .without
                 .iter()
                 .find(|(without, _)| *without == step && !self.plan.compares)
-            {
-                None | Some((_, PredecessorState::Sound)) => ProviderState::Sound,
-                Some((_, PredecessorState::Failed)) => ProviderState::Failed,
-                Some((_, PredecessorState::Missing)) => ProviderState::Missing,
-            },
+                .map_or(PredecessorState::Sound, |(_, state)| *state),
         };
         let reference = |used: &plan::Reference| {
             let step = &self.plan.steps[used.by];
@@ -302,7 +298,7 @@ impl Context {
         let crd_of_another =
             at.and_then(|at| sources.provided_crd(at, subject.api_version, subject.kind));
         let of_another = crd_of_another
-            .map(|crd| Provider { component: &crd.deployment, state: ProviderState::Sound });
+            .map(|crd| Provider { component: &crd.deployment, state: PredecessorState::Sound });
         let provided = Provided {
             kind: object.kind_by.map(provider).or(of_another),
             namespace: object.namespace_by.map(provider),

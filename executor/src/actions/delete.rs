@@ -9,7 +9,7 @@ use super::{
     AttemptResult, UnitSuccess,
     gone::WorkloadNeeds,
     shared_map::{self, SharedMap},
-    task::{ObjectTask, after_lost_response, done, with_change},
+    task::{ObjectTask, after_lost_response, applied_object, done},
 };
 use crate::{
     kubernetes::objects::{Change, apply::AppliedObject, look_back, remove},
@@ -112,7 +112,7 @@ pub(super) fn into_attempt(
         Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };
 
-    let applied = AppliedObject { uid, ..with_change(&task.subject, change) };
+    let applied = AppliedObject { uid, ..applied_object(&task.subject, change) };
     let evidence = if proven_by_response { Evidence::Written } else { Evidence::Read };
     let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
     let mut result = Ok(UnitSuccess { shared_with, ..done(&task.subject, applied, evidence) });

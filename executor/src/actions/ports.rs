@@ -12,7 +12,7 @@ use super::{
     direct::DirectActions,
     inventory::Labelled,
     prune::Pruner,
-    task::{ObjectTask, done, with_change},
+    task::{ObjectTask, applied_object, done},
 };
 use crate::{
     kubernetes::objects::{Change, metadata::MetadataPatcher},
@@ -101,7 +101,7 @@ async fn make_room(
         return Err(classify::room_made(&task.subject, &names, plan.time_on_cluster()));
     }
     let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
-    let applied = with_change(&task.subject, change);
+    let applied = applied_object(&task.subject, change);
     let warning =
         format!("Service {names} would be pruned first, because it has the node port or address");
     Ok(AttemptResult::done(done(&task.subject, applied, Evidence::Read), 0).with_warning(warning))

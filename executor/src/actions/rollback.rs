@@ -73,7 +73,6 @@ pub(super) struct Formers {
 }
 
 /// An object before the run's first write to it.
-#[derive(Default)]
 pub(super) struct RollbackSnapshot {
     /// The object as JSON; `None` if it did not exist.
     object: Option<Bytes>,
@@ -251,7 +250,10 @@ impl Formers {
         let before = Arc::new(RollbackSnapshot {
             object,
             in_planned_version,
-            ..RollbackSnapshot::default()
+            restored: Default::default(),
+            written: Default::default(),
+            is_shared: Default::default(),
+            is_inherited: false,
         });
         Ok(self
             .all

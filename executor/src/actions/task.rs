@@ -405,7 +405,7 @@ pub(super) fn unchanged(
 }
 
 /// Returns an object of which only the change and the namespace are known.
-pub(super) fn with_change(subject: &Subject<'_>, change: Change) -> AppliedObject {
+pub(super) fn applied_object(subject: &Subject<'_>, change: Change) -> AppliedObject {
     AppliedObject { change, namespace: subject.namespace.to_owned(), ..AppliedObject::default() }
 }
 

@@ -374,8 +374,8 @@ fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
 }
 
-/// Waits until the child has ended. It is an error if it had to be asked to. `given` is the time
-/// that the call had at its start.
+/// Waits for the child to exit. Returns an error if it was terminated because of the deadline or a
+/// stop. `given` is the time that the call had at its start.
 async fn end(child: &mut Child, bounds: Bounds<'_>, given: Duration) -> Result<ExitStatus, Error> {
     let (error, killed_at) = tokio::select! {
         status = child.wait() => return Ok(status?),

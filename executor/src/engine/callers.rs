@@ -57,10 +57,11 @@ impl Callers {
         caller: Option<&Identity>,
         accepted: &Accepted,
     ) -> Result<(), Error> {
+        let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         let Accepted { plan, access, .. } = accepted;
         let needed =
             permissions::of_plan(plan.operation, plan.dry_run, plan.clusters.iter().zip(access));
-        self.require(caller, &needed).await
+        Ok(auth.require(caller, &needed).await?)
     }
 
     /// Checks that this executor may continue a run, and that its caller may still run it.

@@ -260,7 +260,7 @@ impl Runs {
         self.kept().values().rev().cloned().collect()
     }
 
-    /// Returns the runs that are in progress or still kept.
+    /// Locks the runs, and evicts those that are no longer kept.
     fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Run>>> {
         let mut runs = self.runs();
         evict(&mut runs);

@@ -568,7 +568,7 @@ impl Locks {
         error.map(|error| (name.clone(), error))
     }
 
-    /// No Leases: for a run that writes nothing, or that other executors need not be kept off.
+    /// Returns locks without Leases. A run that needs Leases adds them as it acquires them.
     /// `design_history` is the design's history on each cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, design_history: Vec<DesignHistory>) -> Self {
         Self {

@@ -20,6 +20,7 @@ pub(crate) enum UnitOutcome {
 pub(crate) enum PredecessorState {
     /// It succeeded, has not ended yet, or has no unit on this target.
     Sound,
+    /// It failed or, in a dry run, would fail.
     Failed,
     /// It was not attempted, or its outcome is unknown.
     Missing,

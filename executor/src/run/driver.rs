@@ -334,6 +334,7 @@ struct Driver<F> {
     controls: mpsc::Receiver<Control>,
     /// Sender for the progress of work in flight.
     updates: mpsc::UnboundedSender<Update>,
+    /// Receiver for `updates`.
     updated: mpsc::UnboundedReceiver<Update>,
     schedule: Schedule,
     limits: Targets<Limit>,

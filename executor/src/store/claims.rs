@@ -39,11 +39,9 @@ impl Store {
                    $3) ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = \
                    excluded.expires WHERE reservations.run_id = excluded.run_id OR \
                    reservations.expires <= {now}";
-        Ok(self
-            .database
-            .change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))])
-            .await?
-            > 0)
+        let values = [Blob(&request(request_id)), Text(run_id), Int(millis(term))];
+        let changed = self.database.change(sql, &values).await?;
+        Ok(changed > 0)
     }
 
     /// Removes a reservation, if it is that of `run_id`.

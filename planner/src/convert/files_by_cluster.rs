@@ -60,7 +60,8 @@ impl FilesByCluster {
                 mistakes.add("design.files_by_cluster.groups", message);
             }
         }
-        mistakes.finish().map(|()| all)
+        mistakes.finish()?;
+        Ok(all)
     }
 
     /// Divides some clusters by their files, and keeps their order.

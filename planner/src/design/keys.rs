@@ -53,7 +53,8 @@ fn tidy_map(
     }
     for Entry { key, node } in &mut map.0 {
         let key: &str = key;
-        if !users_own(parent, key, holds_data) {
+        let is_collection = matches!(node.value, Value::Map(_) | Value::List(_));
+        if is_collection && !users_own(parent, key, holds_data) {
             tidy_node(node, Some(key), &|| here().key(key), report);
         }
     }

@@ -42,8 +42,8 @@ pub(super) fn read<'t>(
     let services = match map.remove("services") {
         Some(Node { value: Value::Map(services), .. }) => services.0,
         Some(node) => {
-            problems
-                .push(Problem { at: at.max(node.at), ..wrong_type(&node, "services", "a map") });
+            let problem = wrong_type(&node, "services", "a map");
+            problems.push(Problem { at: at.max(node.at), ..problem });
             Vec::new()
         }
         None => Vec::new(),

@@ -136,6 +136,7 @@ impl<'t> ManifestReader<'_, 't> {
             }
         }
         let listed = Unread::Manifests(objects.into_iter());
+        // Manifests have no id, no name and no references of their own.
         let design = Design::new("".into(), "".into(), listed, Default::default(), self.source);
         Ok((design, LeftOut { hooks: never_run, repeated }))
     }

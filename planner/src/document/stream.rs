@@ -95,7 +95,7 @@ impl<'t> Stream<'t> {
         Ok(())
     }
 
-    /// Reads all documents of `text` as kubectl reads them.
+    /// Reads all documents of `text` in the stream's format.
     pub(crate) fn read_all(
         &mut self,
         text: &'t str,

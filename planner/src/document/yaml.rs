@@ -35,8 +35,8 @@ pub(super) enum Dialect {
     Design,
     /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as
     /// Helm charts often do. `<<` overwrites the keys before it and may be repeated, a comment
-    /// needs no space before it, and the last line has a line break. The format names the
-    /// exceptions.
+    /// needs no space before it, and the last line has a line break. See [`Format`] for the
+    /// differences in Helm and settings files.
     Kubectl(Format),
 }
 
@@ -371,6 +371,8 @@ impl<'t> YamlReader<'t, '_> {
             written.into_iter().enumerate().partition(|(_, entry)| is_merge(entry));
         let mut held: HashMap<Cow<'t, str>, usize> =
             map.iter().enumerate().map(|(index, (_, entry))| (entry.key.clone(), index)).collect();
+        let overwrites = matches!(self.dialect, Dialect::Kubectl(Format::Manifest | Format::Helm));
+
         for (place, Entry { node: merge, .. }) in merges {
             let sources = match merge.value {
                 Value::List(list) => list,
@@ -388,14 +390,7 @@ impl<'t> YamlReader<'t, '_> {
                 for entry in entries {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
                         index if index == map.len() => map.push((place, entry)),
-                        index
-                            if matches!(
-                                self.dialect,
-                                Dialect::Kubectl(Format::Manifest | Format::Helm)
-                            ) && map[index].0 < place =>
-                        {
-                            map[index] = (place, entry)
-                        }
+                        index if overwrites && map[index].0 < place => map[index] = (place, entry),
                         _ => {}
                     }
                 }

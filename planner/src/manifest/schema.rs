@@ -190,7 +190,11 @@ fn find_similar_kind(api_version: &str, kind: &str) -> Option<&'static str> {
 struct Walk(Vec<SchemaFinding>);
 
 impl Walk {
-    fn add(
+    fn add(&mut self, here: LazyPath<'_>, at: At, message: impl FnOnce(&Path) -> String) {
+        self.add_as(ProblemCode::WrongType, here, at, message);
+    }
+
+    fn add_as(
         &mut self,
         code: ProblemCode,
         here: LazyPath<'_>,
@@ -224,7 +228,7 @@ impl Walk {
                 _ => "",
             };
             let type_name = node.value.type_name();
-            return self.add(ProblemCode::WrongType, here, node.at, |path| {
+            return self.add(here, node.at, |path| {
                 format!("`{path}` is {type_name} and must be {wanted}{advice}")
             });
         }
@@ -247,15 +251,13 @@ impl Walk {
             Value::String(given)
                 if text(schema, "format") == Some("byte") && !values::is_base64(given) =>
             {
-                self.add(ProblemCode::WrongType, here, node.at, |path| {
-                    format!("`{path}` is not base64")
-                });
+                self.add(here, node.at, |path| format!("`{path}` is not base64"));
             }
             Value::String(given)
                 if names(schema, "enum").next().is_some()
                     && names(schema, "enum").all(|variant| variant != given) =>
             {
-                self.add(ProblemCode::WrongType, here, node.at, |path| {
+                self.add(here, node.at, |path| {
                     let allowed: Vec<_> = names(schema, "enum").take(20).map(quoted).collect();
                     format!("`{path}` must be one of {}", allowed.join(", "))
                 });
@@ -295,7 +297,7 @@ impl Walk {
             match (of_entry, all_fields) {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
                 (None, Some(all_fields)) => {
-                    self.add(ProblemCode::UnknownKey, here, entry.node.at, |_| {
+                    self.add_as(ProblemCode::UnknownKey, here, entry.node.at, |_| {
                         let similar = nearest(key, all_fields.keys());
                         let advice = similar
                             .map_or("the schema has no such field here".into(), |suggestion| {
@@ -312,7 +314,7 @@ impl Walk {
             .filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
         {
             if map.get(key).is_none() && schema.get(&["properties", key, "default"]).is_none() {
-                self.add(ProblemCode::WrongType, &|| here().key(key), at, |path| {
+                self.add(&|| here().key(key), at, |path| {
                     format!("`{path}` is missing, and the CRD requires it")
                 });
             }

@@ -131,9 +131,9 @@ impl Finder {
     fn container_port(&mut self, here: LazyPath<'_>, port: &Map<'_>) {
         for key in port.keys() {
             let check: ValueCheck = match key {
-                "containerPort" => required_port,
+                "containerPort" => port_number,
                 // Port 0 means that the container has no host port.
-                "hostPort" => optional_port,
+                "hostPort" => port_number_or_zero,
                 "name" => container_port_name,
                 _ => continue,
             };
@@ -144,8 +144,8 @@ impl Finder {
     fn service_port(&mut self, here: LazyPath<'_>, port: &Map<'_>) {
         for key in port.keys() {
             let check: ValueCheck = match key {
-                "port" => required_port,
-                "nodePort" => optional_port,
+                "port" => port_number,
+                "nodePort" => port_number_or_zero,
                 "targetPort" => target_port,
                 "name" => service_port_name,
                 _ => continue,
@@ -159,11 +159,11 @@ impl Finder {
             here,
             object,
             &["spec", "defaultBackend", "service", "port", "number"],
-            required_port,
+            port_number,
         );
         self.each(here, object, &["spec", "rules"], |finder, here, rule| {
             finder.each(here, rule, &["http", "paths"], |finder, here, path| {
-                finder.value(here, path, &["backend", "service", "port", "number"], required_port);
+                finder.value(here, path, &["backend", "service", "port", "number"], port_number);
             });
         });
     }
@@ -219,18 +219,18 @@ fn bytes(node: &Node<'_>) -> Option<&'static str> {
     (!is_base64(node.as_str()?)).then_some("is not base64, so the API server will reject it")
 }
 
-fn required_port(node: &Node<'_>) -> Option<&'static str> {
+fn port_number(node: &Node<'_>) -> Option<&'static str> {
     number_of_a_port(node, 1)
 }
 
-fn optional_port(node: &Node<'_>) -> Option<&'static str> {
+fn port_number_or_zero(node: &Node<'_>) -> Option<&'static str> {
     number_of_a_port(node, 0)
 }
 
 fn target_port(node: &Node<'_>) -> Option<&'static str> {
     match node.as_str() {
         Some(name) => (!name.is_empty() && !is_port_name(name)).then_some(TARGET_PORT),
-        None => optional_port(node),
+        None => port_number_or_zero(node),
     }
 }
 

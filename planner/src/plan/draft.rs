@@ -118,8 +118,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let installs_charts = options.charts && options.operation == Operation::Deploy;
         // An undeploy or a test without components works on what the clusters have, so there is
         // nothing that a variant could change.
-        let variant =
-            options.variant.as_ref().filter(|_| components.left() > 0 || options.deploys());
+        let uses_variant = components.left() > 0 || options.deploys();
+        let variant = if uses_variant { options.variant.as_ref() } else { None };
         let mut changes = variant.map(Variant::changes).unwrap_or_default();
         report_typos(components.typos(), None, rules, problems, warnings);
 

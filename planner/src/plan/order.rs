@@ -316,7 +316,7 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
         let of_namespace =
             draft.namespace.as_deref().and_then(|namespace| namespaces.get(namespace));
         for &before in of_kind.into_iter().chain(of_namespace) {
-            if declared.lacks(before, after) {
+            if declared.is_new_edge(before, after) {
                 candidates.push(Candidate { before, after });
             }
         }

@@ -105,7 +105,7 @@ fn with_phases(mut places: Vec<WavePhase>, edges: &Edges) -> Graph {
         }
     }
 
-    added.retain(|&(before, after)| edges.declared.lacks(before, after));
+    added.retain(|&(before, after)| edges.declared.is_new_edge(before, after));
     edges.implicit.with(added)
 }
 

@@ -28,7 +28,7 @@ struct WorkloadGroup {
 /// Adds the undeclared edges from each object to those that use it.
 pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
     let mut candidates = candidates(semantic);
-    candidates.retain(|candidate| edges.declared.lacks(candidate.before, candidate.after));
+    candidates.retain(|candidate| edges.declared.is_new_edge(candidate.before, candidate.after));
     if candidates.is_empty() {
         return;
     }

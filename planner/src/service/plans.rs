@@ -211,7 +211,8 @@ impl Planning<'_> {
 }
 
 /// Has the clusters record that the deployment has a fleet. The file's folder is left out, so that
-/// the plan is the same in every CI job, and a repeated request still joins its rollout.
+/// the plan is the same in every CI job, and a repeated request still joins its rollout. Call it
+/// only for a deploy.
 fn name_fleet(request: &mut PlanRequest) {
     let Some(fleet) = &request.fleet else { return };
     let file_name = match &fleet.source {

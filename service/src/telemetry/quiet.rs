@@ -14,7 +14,8 @@ use tracing_subscriber::layer::{Context, Filter};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Lets everything else pass, so it is meant to be combined with the filter of `--log`.
+/// Limits the exporter's warnings, and passes all other events. Combine it with the filter of
+/// `--log`.
 #[derive(Default)]
 pub(super) struct Quiet {
     /// Time of the last warning by kind, which is the event's name in the SDK: a closed set.

@@ -25,7 +25,7 @@ fn defaults_are_those_of_the_contract() {
     assert_eq!(args.listen.to_string(), "127.0.0.1:7001");
     assert_eq!(args.grace_period().as_secs(), 30);
     assert_eq!(args.max_message_bytes, ByteSize(16 << 20));
-    assert_eq!(args.log.to_string(), "info");
+    assert_eq!(args.log_filter().to_string(), "info");
     assert_eq!(args.log_format, None);
     assert!(!args.insecure_listen);
 }

@@ -7,8 +7,8 @@ use super::order::reversed;
 pub(crate) struct Schedule {
     /// For each deployment, those that wait for it.
     waiting: Vec<Vec<usize>>,
-    /// The deployments that were neither started nor skipped, each with the number of those that it
-    /// still waits for.
+    /// The number of unfinished dependencies of each deployment that was neither started nor
+    /// skipped, by its position.
     pending: BTreeMap<usize, usize>,
     ready: BTreeSet<usize>,
     /// Number of deployments that may still start beside those in progress.

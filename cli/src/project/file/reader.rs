@@ -213,6 +213,7 @@ impl<'a> ProjectReader<'a> {
         None
     }
 
+    /// Adds a `PROJECT_INVALID` problem.
     pub(super) fn report(&mut self, at: At, message: impl Display) {
         self.add(self.map.problem("PROJECT_INVALID", at, message.to_string()));
     }

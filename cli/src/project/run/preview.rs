@@ -250,7 +250,7 @@ impl<'a> Previewer<'a> {
             let reason = left_over.kept.as_ref().map(|kept| kept.reason.as_str());
             let is_full = reason == Some("FOREIGN_CONTENTS");
             let is_in_use = reason == Some("IN_USE");
-            let mut others = deleted_by_others(position, all);
+            let others = || left_overs_of_others(position, all);
             if is_kept {
                 continue;
             } else if is_undecided {
@@ -259,9 +259,9 @@ impl<'a> Previewer<'a> {
                 keep(left_over, "nothing of this deployment is deleted".into());
             } else if let Some(cause) = spare.get(&object) {
                 keep(left_over, why_spared(cause));
-            } else if is_full && others.any(|other| object.contains(other)) {
+            } else if is_full && others().any(|other| object.contains(other)) {
                 delete_once_empty(left_over);
-            } else if is_in_use && others.any(|other| may_use(other, &object)) {
+            } else if is_in_use && others().any(|other| may_use(other, &object)) {
                 delete_once_unused(left_over);
             }
         }
@@ -333,8 +333,8 @@ fn count_kept(preview: &mut RecordedRun) {
     }
 }
 
-/// Returns the objects that the other deployments would delete.
-fn deleted_by_others(
+/// Returns the left-overs of the other deployments.
+fn left_overs_of_others(
     position: usize,
     all: &[Option<Vec<Found>>],
 ) -> impl Iterator<Item = &ClusterObject> {
@@ -342,7 +342,8 @@ fn deleted_by_others(
     others.flat_map(|(_, found)| found.iter().flatten()).map(|found| &found.object)
 }
 
-/// Reports whether `user` is in the namespace of an object, and so may be one of its users.
+/// Reports whether `user` may use an object: it is on the same cluster, and in the same namespace
+/// unless the object is cluster-scoped.
 fn may_use(user: &ClusterObject, object: &ClusterObject) -> bool {
     user.cluster == object.cluster
         && (object.namespace.is_empty() || user.namespace == object.namespace)

@@ -29,18 +29,21 @@ impl ChartTask<'_> {
     /// Installs the chart, unless it is installed already.
     pub(super) async fn install(&self) -> Result<ChartResult, Failed> {
         let values = self.wanted()?;
-        let task = &ChartTask { values: values.as_ref(), ..*self };
-        let namespace = &task.key.namespace;
+        ChartTask { values: values.as_ref(), ..*self }.install_with_values().await
+    }
+
+    async fn install_with_values(&self) -> Result<ChartResult, Failed> {
+        let namespace = &self.key.namespace;
         if !self.installer.plan.options.upgrade_dependencies {
             // The chart's label identifies the release without fetching the chart.
-            let ours = task.releases(ReleaseFilter::OfChart).await?;
+            let ours = self.releases(ReleaseFilter::OfChart).await?;
             let there = ours.into_iter().find(|release| {
                 release.namespace == *namespace
                     && release.is_deployed()
                     && release.version_of(&release.name).is_some()
             });
             if let Some(release) = there {
-                let note = if task.has_other_values(&release).await? {
+                let note = if self.has_other_values(&release).await? {
                     message!(
                         "installed already, with other values; add {} to change them",
                         UPGRADE_DEPENDENCIES
@@ -51,13 +54,13 @@ impl ChartTask<'_> {
                 return Ok(unchanged(&release, note));
             }
         }
-        let chart = self.installer.fetch(task.key, task.bounds).await?;
+        let chart = self.installer.fetch(self.key, self.bounds).await?;
         let name = chart.about.name.as_str();
-        let releases = task.releases(ReleaseFilter::Anybodys).await?;
+        let releases = self.releases(ReleaseFilter::Anybodys).await?;
         let under_its_name =
             releases.iter().find(|release| release.name == name && release.namespace == *namespace);
         if let Some(release) = under_its_name {
-            return task
+            return self
                 .over(&chart, release)
                 .await
                 .map_err(|failed| Failed { release: name.into(), ..failed });
@@ -66,11 +69,11 @@ impl ChartTask<'_> {
             .iter()
             .filter(|release| release.is_deployed() && release.version_of(name).is_some())
         {
-            if release.namespace == *namespace || task.is_for_the_cluster(&chart, release).await? {
-                return task.left(release, task.elsewhere(release)).await;
+            if release.namespace == *namespace || self.is_for_the_cluster(&chart, release).await? {
+                return self.left(release, self.elsewhere(release)).await;
             }
         }
-        task.put(&chart, Put::Install).await
+        self.put(&chart, Put::Install).await
     }
 
     /// Handles a release that already has the chart's name.
@@ -89,8 +92,9 @@ impl ChartTask<'_> {
         match release.status.as_str() {
             "deployed" if upgrades => {
                 let recorded = self.recorded_values(release).await?;
-                let task = &ChartTask { recorded: Some(&recorded), ..*self };
-                task.upgrade(chart, release, there).await
+                ChartTask { recorded: Some(&recorded), ..*self }
+                    .upgrade(chart, release, there)
+                    .await
             }
             "deployed" => {
                 self.left(release, format!("installed already, from {}", release.chart)).await
@@ -103,21 +107,9 @@ impl ChartTask<'_> {
             )),
             "failed" => {
                 let recorded = self.recorded_values(release).await?;
-                let task = &ChartTask { recorded: Some(&recorded), ..*self };
-                let history = task.history(release).await?;
-                let worked_once = history.iter().any(|revision| revision.worked());
-                match history.last() {
-                    Some(last) if worked_once && !upgrades => {
-                        let why = task.secrets().render(&last.description);
-                        let text = message!(
-                            "the last upgrade of {place} failed: {why}; add {} to try it again",
-                            UPGRADE_DEPENDENCIES
-                        );
-                        Err(Failure::new(Reason::ChartFailed, text).into())
-                    }
-                    Some(_) if worked_once => task.upgrade(chart, release, there).await,
-                    _ => task.put(chart, Put::InstallAnew).await,
-                }
+                ChartTask { recorded: Some(&recorded), ..*self }
+                    .after_failure(chart, release, there)
+                    .await
             }
             // Only its history is left.
             "uninstalled" => self.put(chart, Put::InstallAnew).await,
@@ -143,9 +135,47 @@ impl ChartTask<'_> {
         }
     }
 
+    /// Handles a release of Switchyard whose last revision failed.
+    async fn after_failure(
+        &self,
+        chart: &Fetched,
+        release: &ListedRelease,
+        there: &str,
+    ) -> Result<ChartResult, Failed> {
+        let upgrades = self.installer.plan.options.upgrade_dependencies;
+        let place = self.place(release);
+
+        let history = self.history(release).await?;
+        let worked_once = history.iter().any(|revision| revision.worked());
+        match history.last() {
+            Some(last) if worked_once && !upgrades => {
+                let why = self.secrets().render(&last.description);
+                let text = message!(
+                    "the last upgrade of {place} failed: {why}; add {} to try it again",
+                    UPGRADE_DEPENDENCIES
+                );
+                Err(Failure::new(Reason::ChartFailed, text).into())
+            }
+            Some(_) if worked_once => self.upgrade(chart, release, there).await,
+            _ => self.put(chart, Put::InstallAnew).await,
+        }
+    }
+
     /// Upgrades a release that Switchyard installed, if its version or its values differ. It is
     /// only downgraded if the registry names the version beside the chart's URL.
     async fn upgrade(
+        &self,
+        chart: &Fetched,
+        release: &ListedRelease,
+        there: &str,
+    ) -> Result<ChartResult, Failed> {
+        let defaults = ReleaseValues::defaults();
+        let values =
+            if self.has_lost_its_values(release).await? { Some(&defaults) } else { self.values };
+        ChartTask { values, ..*self }.upgrade_with_values(chart, release, there).await
+    }
+
+    async fn upgrade_with_values(
         &self,
         chart: &Fetched,
         release: &ListedRelease,
@@ -157,16 +187,13 @@ impl ChartTask<'_> {
             // Helm accepts no such version.
             _ => Ordering::Greater,
         };
-        let defaults = ReleaseValues::defaults();
-        let values =
-            if self.has_lost_its_values(release).await? { Some(&defaults) } else { self.values };
-        let task = &ChartTask { values, ..*self };
-        let has_values =
-            values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
+        let has_values = self
+            .values
+            .is_none_or(|values| self.recorded.is_some_and(|recorded| values.are(recorded)));
         if release.is_deployed() && there == wanted && has_values {
             return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
         }
-        if !task.is_ours(release).await? {
+        if !self.is_ours(release).await? {
             let to = if there == wanted { "the registry's values" } else { wanted };
             let note = format!(
                 "installed already, from {}, but not by Switchyard: it is left as it is and not \
@@ -175,21 +202,21 @@ impl ChartTask<'_> {
             );
             return Ok(unchanged(release, note));
         }
-        if order == Ordering::Less && task.key.version.is_empty() {
+        if order == Ordering::Less && self.key.version.is_empty() {
             let text = format!(
                 "{} has version {there}, newer than {wanted} in the registry; it is left as it \
                  is. To downgrade it, name the version beside the chart's URL in the registry",
-                task.place(release)
+                self.place(release)
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
         }
-        let data = task.may_be_upgraded(chart, release).await?;
+        let data = self.may_be_upgraded(chart, release).await?;
         let put = match order {
             Ordering::Less => Put::Downgrade,
             _ if there == wanted && !has_values => Put::Values,
             _ => Put::Upgrade,
         };
-        task.deleting_data(&data, task.put(chart, put)).await
+        self.deleting_data(&data, self.put(chart, put)).await
     }
 
     /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped

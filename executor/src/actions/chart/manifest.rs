@@ -17,14 +17,14 @@ pub(super) struct ReleaseObject {
     pub(super) is_kept: bool,
 }
 
-/// Parses a manifest on a blocking thread: the largest have some MiB. `release` names it in errors.
-pub(super) async fn parse(manifest: String, release: &str) -> Result<Vec<ReleaseObject>, Failed> {
+/// Parses a manifest on a blocking thread: the largest have some MiB. `place` names it in errors.
+pub(super) async fn parse(manifest: String, place: &str) -> Result<Vec<ReleaseObject>, Failed> {
     let why = match tokio::task::spawn_blocking(move || read(&manifest)).await {
         Ok(Some(objects)) => return Ok(objects),
         Ok(None) => "a part of it is not valid YAML".to_owned(),
         Err(panic) => panic.to_string(),
     };
-    let text = format!("the manifest of {release} cannot be read: {why}");
+    let text = format!("the manifest of {place} cannot be read: {why}");
     Err(Failure::new(Reason::ChartFailed, text).into())
 }
 

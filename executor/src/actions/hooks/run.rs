@@ -23,7 +23,7 @@ use crate::{
         hook_state::EndOf,
         manifests::without_records,
         output::Output,
-        task::{done, unchanged, with_change},
+        task::{applied_object, done, unchanged},
     },
     kubernetes::objects::{
         Change, Cluster,
@@ -269,7 +269,7 @@ impl HookRun<'_> {
             }
         }
         let change = if is_new { Change::Created } else { Change::Configured };
-        let applied = with_change(&patch.subject, change);
+        let applied = applied_object(&patch.subject, change);
         Ok(done(&patch.subject, applied, Evidence::Read))
     }
 

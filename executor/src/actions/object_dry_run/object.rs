@@ -24,7 +24,7 @@ use crate::{
         task::{
             ObjectTask,
             adoption::{self, Permission},
-            done, unchanged, with_change,
+            applied_object, done, unchanged,
         },
     },
     kubernetes::objects::{
@@ -155,7 +155,7 @@ pub(super) async fn deploy(
                 && let Some(checked) = Box::pin(schemas.check_if_redefined(task)).await =>
         {
             warnings.push(checked?.into());
-            let applied = with_change(&task.subject, Change::Created);
+            let applied = applied_object(&task.subject, Change::Created);
             Ok(task
                 .read()
                 .await?

@@ -22,7 +22,7 @@ use crate::{
         AttemptRequest, AttemptResult, and_more,
         context::Context,
         shared_map::{self, SharedMap},
-        task::{ObjectTask, done, namespace_of, with_change},
+        task::{ObjectTask, applied_object, done, namespace_of},
     },
     kubernetes::objects::{
         Change, Cluster,
@@ -180,7 +180,7 @@ impl CrdSchemas {
         if !causes.is_empty() {
             return AttemptResult::ended(does_not_match(&subject, owner, causes));
         }
-        let applied = with_change(&subject, Change::Created);
+        let applied = applied_object(&subject, Change::Created);
         let note = format!(
             "as checked against the schema of {owner}, because kind {} does not exist before the \
              run; {NOT_CHECKED}",

@@ -84,7 +84,7 @@ impl Executor {
                         the fleet `approval: true`";
             return Err(refuse::request("digest", what));
         }
-        let rollouts = self.stored()?;
+        let rollouts = self.stored_rollouts()?;
         let (identity, credential) = caller.unzip();
 
         let parts = for_start_rollout(request, messages);

@@ -75,7 +75,8 @@ pub(super) async fn get(
         }
         Ok::<_, intake::Error>((source, manifests, intake))
     });
-    let (source, manifests, intake) = opening.await.map_err(|_| internal().into_status())??;
+    let opened = opening.await.map_err(|_| internal().into_status())?;
+    let (source, manifests, intake) = opened?;
     let first = GetRevisionResponse { source: Some(source), manifest: String::new() };
     let objects =
         manifests.into_iter().map(|manifest| GetRevisionResponse { source: None, manifest });

@@ -33,7 +33,7 @@ const MOST_CLUSTERS: usize = 3 * 1024 * 1024;
 const MAX_REASON: usize = 256;
 
 impl Executor {
-    pub(super) fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
+    pub(super) fn stored_rollouts(&self) -> Result<&rollouts::Rollouts, Error> {
         self.rollouts.as_deref().ok_or_else(Error::no_store_for_rollouts)
     }
 
@@ -44,7 +44,7 @@ impl Executor {
         order: RolloutCommand,
     ) -> Result<Option<v1::RolloutInfo>, Status> {
         let caller = caller(&self.engine, request)?;
-        Ok(Some(self.stored()?.order(caller.as_deref(), id, order).await?))
+        Ok(Some(self.stored_rollouts()?.order(caller.as_deref(), id, order).await?))
     }
 }
 
@@ -91,7 +91,7 @@ impl RolloutService for Executor {
         &self,
         request: Request<Streaming<KeptStartRolloutRequest>>,
     ) -> Result<Response<v1::StartRolloutResponse>, Status> {
-        let stored = self.stored()?;
+        let stored = self.stored_rollouts()?;
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, requests) = request.into_parts();
         let waiting = extensions.remove::<Received>();
@@ -110,7 +110,7 @@ impl RolloutService for Executor {
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) =
             request.into_parts();
-        let (rollout, sight) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
+        let (rollout, sight) = self.stored_rollouts()?.read(caller.as_deref(), &rollout_id).await?;
         let last = rollout.last_sequence().await?;
         if after_sequence > last {
             let text = format!(
@@ -171,7 +171,7 @@ impl RolloutService for Executor {
     ) -> Result<Response<v1::GetRolloutResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let (rollout, sight) =
-            self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
+            self.stored_rollouts()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
         let mut state = rollout.state().await?;
         state.clusters.iter_mut().for_each(|cluster| sight.limit(cluster));
         state.failed_deliveries.iter_mut().for_each(|delivery| sight.limit_delivery(delivery));
@@ -188,8 +188,10 @@ impl RolloutService for Executor {
         request: Request<v1::GetDeniedActionsRequest>,
     ) -> Result<Response<v1::GetDeniedActionsResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let denied =
-            self.stored()?.denied(caller.as_deref(), &request.get_ref().rollout_id).await?;
+        let denied = self
+            .stored_rollouts()?
+            .denied(caller.as_deref(), &request.get_ref().rollout_id)
+            .await?;
         let actions = denied.into_iter().map(i32::from).collect();
         Ok(Response::new(v1::GetDeniedActionsResponse { actions }))
     }
@@ -203,7 +205,7 @@ impl RolloutService for Executor {
         let engine = self.engine.clone();
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, request) = request.into_parts();
-        let found = self.stored()?.diffs(caller.as_deref(), &request).await?;
+        let found = self.stored_rollouts()?.diffs(caller.as_deref(), &request).await?;
         let found = found.ok_or_else(|| {
             refuse::request("stage", "the rollout has no such stage; GetRollout lists its stages")
         })?;
@@ -243,7 +245,7 @@ impl RolloutService for Executor {
         let before = before.map_err(|_| {
             refuse::request("page_token", "must be the `next_page_token` of the page before")
         })?;
-        Ok(Response::new(self.stored()?.list(caller.as_deref(), &request, before).await?))
+        Ok(Response::new(self.stored_rollouts()?.list(caller.as_deref(), &request, before).await?))
     }
 
     async fn approve_rollout(

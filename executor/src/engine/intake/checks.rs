@@ -16,7 +16,7 @@ use super::{Error, invalid, known, start};
 const MAX_BYTES: usize = 512 << 10;
 
 /// The labels of clusters, by the names of these.
-type Labels<'a> = HashMap<&'a str, BTreeMap<String, String>>;
+pub(crate) type Labels<'a> = HashMap<&'a str, BTreeMap<String, String>>;
 
 pub(crate) fn labels(strategy: &v1::Strategy) -> Labels<'_> {
     let sorted = |cluster: &v1::FleetCluster| cluster.labels.clone().into_iter().collect();

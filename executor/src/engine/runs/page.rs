@@ -17,7 +17,7 @@ const MOST: usize = 1000;
 const FEW: usize = 10;
 
 /// An invalid field of a request, and what is wrong with it.
-type Mistake = (&'static str, &'static str);
+pub(crate) type Mistake = (&'static str, &'static str);
 
 /// A valid request for a page.
 pub(crate) struct RunPageRequest<'a> {

@@ -41,7 +41,8 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// Returns a namespaced kind that is known without discovery. It is only good for paths.
+    /// Returns a namespaced kind that is known without discovery.
+    /// `has_status` is always false, so do not use the result to judge readiness.
     pub(crate) fn namespaced(plural: &str) -> Self {
         Self { plural: plural.into(), namespaced: true, has_status: false }
     }

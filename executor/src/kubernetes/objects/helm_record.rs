@@ -4,9 +4,12 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Kind, ListError},
+    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
 };
-use crate::{kubernetes::client::read_error::ReadError, wire::Metadata};
+use crate::{
+    kubernetes::client::read_error::ReadError,
+    wire::{Bare, List, Metadata},
+};
 
 /// Reports whether a namespace has a release with this name that was not uninstalled. Credentials
 /// that may not list a kind could not use helm with it either, so that kind counts as empty.
@@ -16,15 +19,12 @@ pub(crate) async fn has_release(
     name: &str,
     deadline: Instant,
 ) -> Result<bool, ReadError> {
+    let secrets = Kind::built_in("v1", "Secret", "secrets");
+    let config_maps = Kind::built_in("v1", "ConfigMap", "configmaps");
+
     let (in_secrets, in_config_maps) = tokio::try_join!(
-        is_kept_in(cluster, Kind::built_in("v1", "Secret", "secrets"), namespace, name, deadline),
-        is_kept_in(
-            cluster,
-            Kind::built_in("v1", "ConfigMap", "configmaps"),
-            namespace,
-            name,
-            deadline
-        )
+        is_kept_in(cluster, secrets, namespace, name, deadline),
+        is_kept_in(cluster, config_maps, namespace, name, deadline)
     )?;
     Ok(in_secrets || in_config_maps)
 }
@@ -36,14 +36,20 @@ async fn is_kept_in(
     name: &str,
     deadline: Instant,
 ) -> Result<bool, ReadError> {
-    let records =
-        match listing::labelled(cluster, &kind, namespace, ("owner", "helm"), deadline).await {
-            Err(ListError::Forbidden(_)) => return Ok(false),
-            listed => listed?,
-        };
+    let selector = ListSelector::Label(("owner", "helm"));
+    let ask = Ask { accept: METADATA_LIST, selector, whole: true };
+    let listing =
+        listing::pages(cluster, &kind, namespace, ask, deadline, |all: &mut Vec<_>, reply| {
+            let page: List<Bare> = listing::page(&kind, reply)?;
+            all.extend(page.items.iter().filter_map(|item| revision(&item.metadata, name)));
+            Ok(page.next())
+        });
 
-    let newest = records.iter().filter_map(|record| revision(record, name)).max();
-    Ok(newest.is_some_and(|(_, is_there)| is_there))
+    match listing.await {
+        Ok(revisions) => Ok(revisions.iter().max().is_some_and(|(_, is_there)| *is_there)),
+        Err(ListError::Forbidden(_)) => Ok(false),
+        Err(ListError::Failed(why)) => Err(why),
+    }
 }
 
 /// Returns the number of a revision of the release `name`, and whether it has left the release in

@@ -459,13 +459,17 @@ impl LeaseClaim {
                 },
             };
 
-            // This run created the Lease, and has done nothing.
-            let is_unused = end == ReleaseReason::NotBegun && taken.before.is_none();
-            let reply = match &self.record {
-                Some(record) if end != ReleaseReason::AllGone && !is_unused => {
+            let reply = match (&self.record, end) {
+                (None, _) | (_, ReleaseReason::AllGone) => {
+                    self.remove(cluster, &taken, deadline).await?
+                }
+                // This run created the Lease.
+                (_, ReleaseReason::NotBegun) if taken.before.is_none() => {
+                    self.remove(cluster, &taken, deadline).await?
+                }
+                (Some(record), end) => {
                     self.patch(cluster, &self.release_patch(record, end), deadline).await?
                 }
-                _ => self.remove(cluster, &taken, deadline).await?,
             };
 
             match reply.status {

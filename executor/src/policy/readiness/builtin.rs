@@ -59,7 +59,7 @@ pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
         "numberAvailable",
         "succeeded",
     ];
-    FIELDS.map(|field| count(workload, field))
+    FIELDS.map(|field| status_count(workload, field))
 }
 
 /// Why a workload that is ready has no pod of its present version.
@@ -78,10 +78,10 @@ pub(crate) fn idleness(object: &Value) -> Option<Idle> {
     }
 
     let is_not_updated = match (text(&object["apiVersion"]), text(&object["kind"])) {
-        ("apps/v1", "StatefulSet") => count(object, "updatedReplicas") == 0,
+        ("apps/v1", "StatefulSet") => status_count(object, "updatedReplicas") == 0,
         ("apps/v1", "DaemonSet") => {
-            count(object, "updatedNumberScheduled") == 0
-                && count(object, "desiredNumberScheduled") != 0
+            status_count(object, "updatedNumberScheduled") == 0
+                && status_count(object, "desiredNumberScheduled") != 0
         }
         _ => false,
     };
@@ -99,9 +99,9 @@ fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<Readiness
 
 fn deployment(object: &Value) -> ReadinessState {
     let wanted = wanted_replicas(object);
-    let updated = count(object, "updatedReplicas");
-    let all = count(object, "replicas");
-    let available = count(object, "availableReplicas");
+    let updated = status_count(object, "updatedReplicas");
+    let all = status_count(object, "replicas");
+    let available = status_count(object, "availableReplicas");
 
     let waits = if updated < wanted {
         format!("{updated} of {wanted} replicas are updated")
@@ -127,7 +127,7 @@ fn deployment(object: &Value) -> ReadinessState {
 
 /// Returns the reason to wait while a workload is being scaled down.
 fn surplus(object: &Value) -> Option<String> {
-    let all = count(object, "replicas");
+    let all = status_count(object, "replicas");
     let wanted = wanted_replicas(object);
     (all > wanted).then(|| format!("it is being scaled down from {all} to {wanted} replicas"))
 }
@@ -142,13 +142,13 @@ fn with_replica_failure(object: &Value, text: String) -> String {
 
 fn stateful_set(object: &Value) -> ReadinessState {
     let wanted = wanted_replicas(object);
-    let ready = count(object, "readyReplicas");
+    let ready = status_count(object, "readyReplicas");
     if ready < wanted {
         return ReadinessState::Progressing(format!("{ready} of {wanted} replicas are ready"));
     }
 
     // A pod is available once it has been ready for `minReadySeconds`.
-    let available = count(object, "availableReplicas");
+    let available = status_count(object, "availableReplicas");
     if available < wanted {
         return ReadinessState::Progressing(format!(
             "{available} of {wanted} replicas are available"
@@ -166,7 +166,7 @@ fn stateful_set(object: &Value) -> ReadinessState {
     }
 
     let kept = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
-    let updated = count(object, "updatedReplicas");
+    let updated = status_count(object, "updatedReplicas");
     let due = (wanted - kept).max(0);
     // The pods are counted, because after a rollback the current revision is already the wanted
     // revision, while pods may still be on another.
@@ -177,9 +177,9 @@ fn stateful_set(object: &Value) -> ReadinessState {
 }
 
 fn daemon_set(object: &Value) -> ReadinessState {
-    let wanted = count(object, "desiredNumberScheduled");
-    let updated = count(object, "updatedNumberScheduled");
-    let available = count(object, "numberAvailable");
+    let wanted = status_count(object, "desiredNumberScheduled");
+    let updated = status_count(object, "updatedNumberScheduled");
+    let available = status_count(object, "numberAvailable");
     if object["spec"]["updateStrategy"]["type"] != "OnDelete" && updated < wanted {
         ReadinessState::Progressing(format!("its pods are updated on {updated} of {wanted} nodes"))
     } else if available < wanted {
@@ -193,7 +193,7 @@ fn daemon_set(object: &Value) -> ReadinessState {
 
 fn replicas(object: &Value) -> ReadinessState {
     let wanted = wanted_replicas(object);
-    let available = count(object, "availableReplicas");
+    let available = status_count(object, "availableReplicas");
     if available < wanted {
         ReadinessState::Progressing(with_replica_failure(
             object,
@@ -218,8 +218,8 @@ fn job(object: &Value) -> ReadinessState {
     }
 
     let wanted = object["spec"]["completions"].as_i64().unwrap_or(1);
-    let done = count(object, "succeeded");
-    let failed = count(object, "failed");
+    let done = status_count(object, "succeeded");
+    let failed = status_count(object, "failed");
     ReadinessState::Progressing(format!(
         "{done} of {wanted} pods have succeeded, {failed} have failed"
     ))
@@ -294,7 +294,7 @@ fn once_observed(object: &Value, judge: fn(&Value) -> ReadinessState) -> Readine
 }
 
 /// Returns a count in the status, which omits the counts that are zero.
-fn count(object: &Value, field: &str) -> i64 {
+fn status_count(object: &Value, field: &str) -> i64 {
     object["status"][field].as_i64().unwrap_or(0)
 }
 

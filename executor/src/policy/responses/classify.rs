@@ -27,8 +27,7 @@ pub(crate) use self::{
     helm::{helm_failed, object_in_the_way},
     no_response::{NoResponse, Obstacle, RequestEffect, classify_no_response, lock_lost, unread},
     provided::{
-        Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_dry_run,
-        webhook_undetermined,
+        Provided, Provider, Referred, in_light_of, in_light_of_dry_run, webhook_undetermined,
     },
     response::{ErrorResponse, classify_response},
 };
@@ -61,7 +60,7 @@ impl Verdict {
         Self::Refused(Failure::new(reason, message))
     }
 
-    /// Returns the verdict that retries after the usual pause, if no response was lost.
+    /// Returns a verdict that retries after the usual pause. Do not use it after a lost response.
     fn again(failure: Failure, retry_policy: RetryPolicy) -> Self {
         Self::Again { failure, after: None, retry_policy, lost: false }
     }

@@ -13,11 +13,8 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Provider<'a> {
     pub(crate) component: &'a str,
-    pub(crate) state: ProviderState,
+    pub(crate) state: PredecessorState,
 }
-
-/// State of a provider on the cluster in question.
-pub(crate) type ProviderState = PredecessorState;
 
 /// An object that a component refers to by name, and the component that creates it.
 #[derive(Clone, Debug)]
@@ -76,9 +73,9 @@ pub(crate) fn in_light_of(
     };
 
     let how = match state {
-        ProviderState::Sound => return verdict,
-        ProviderState::Failed => "failed",
-        ProviderState::Missing => "did not succeed",
+        PredecessorState::Sound => return verdict,
+        PredecessorState::Failed => "failed",
+        PredecessorState::Missing => "did not succeed",
     };
     let message = format!("{what} object {component}, which {how} on cluster {}", subject.cluster);
     refused(verdict.failure().clone(), message)
@@ -99,7 +96,7 @@ pub(crate) fn in_light_of_dry_run(
     };
 
     match by {
-        Some(Provider { component, state: ProviderState::Failed }) => {
+        Some(Provider { component, state: PredecessorState::Failed }) => {
             let message = format!(
                 "{what} object {component}, which would fail itself on cluster {}",
                 subject.cluster
@@ -207,8 +204,8 @@ mod tests {
             &in_light_of_dry_run(Provided::default(), unknown(), &subject()),
             Reason::KindUnknown,
         );
-        assert_again(&judged(ProviderState::Sound, false), Reason::KindUnknown, false);
-        for state in [ProviderState::Failed, ProviderState::Missing] {
+        assert_again(&judged(PredecessorState::Sound, false), Reason::KindUnknown, false);
+        for state in [PredecessorState::Failed, PredecessorState::Missing] {
             let verdict = judged(state, false);
             assert_refused(&verdict, Reason::KindUnknown);
             assert!(matches!(
@@ -216,14 +213,14 @@ mod tests {
                 Verdict::Refused(failure) if failure.message.contains("object definition"),
             ));
         }
-        assert!(matches!(judged(ProviderState::Sound, true), Verdict::Unknown(_)));
-        assert!(matches!(judged(ProviderState::Missing, true), Verdict::Unknown(_)));
-        assert_refused(&judged(ProviderState::Failed, true), Reason::KindUnknown);
+        assert!(matches!(judged(PredecessorState::Sound, true), Verdict::Unknown(_)));
+        assert!(matches!(judged(PredecessorState::Missing, true), Verdict::Unknown(_)));
+        assert_refused(&judged(PredecessorState::Failed, true), Reason::KindUnknown);
     }
 
     #[test]
     fn missing_object_is_found_by_what_the_api_server_calls_it() {
-        let by = Provider { component: "other", state: ProviderState::Failed };
+        let by = Provider { component: "other", state: PredecessorState::Failed };
         let judged = |kind: &str, said: &str| {
             let referred = [Referred { kind: kind.into(), name: "robot".into(), by }];
             let missing = Verdict::Refused(Failure::new(Reason::NotFound, said));
