@@ -3,6 +3,9 @@
 //!
 //! `ARCHITECTURE.md` says how the modules work together.
 
+// The compiler proves that the future of a step is `Send` by descending into each call it awaits.
+#![recursion_limit = "256"]
+
 mod actions;
 mod api;
 mod clients;

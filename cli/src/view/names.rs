@@ -67,7 +67,7 @@ impl Label {
 
     pub(crate) fn of_step(step: &PlanStep) -> Self {
         match &step.object {
-            Some(object) => Self::of_object(object),
+            Some(object) => Self::new(&object.kind, &object.namespace, &object.name),
             None => Self::of_component(&step.id, step.component.as_ref()),
         }
     }

@@ -84,8 +84,8 @@ fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
                  ADAPTER_PROTOCOL_PROCESS_OAM",
                 quoted(other)
             );
-            Error::new(fields.path.clone().key("protocol"), message)
-        })?,
+            return Err(Error::new(fields.path.clone().key("protocol"), message));
+        }
     };
 
     let address = Address::new(&fields.text("host")?, &port);

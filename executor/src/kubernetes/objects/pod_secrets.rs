@@ -60,11 +60,11 @@ pub(super) async fn of(
         let present = match read {
             Ok(Some(secret)) => secret,
             Ok(None) if reference.is_optional => continue,
-            Ok(None) => return Err(unknown("no longer exists")),
+            Ok(None) => return Err(unknown(UnknownSecretCause::Gone)),
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
-                return Err(unknown("the credentials may not read"));
+                return Err(unknown(UnknownSecretCause::Forbidden));
             }
-            Err(_) => return Err(unknown("could not be read")),
+            Err(_) => return Err(unknown(UnknownSecretCause::Unreadable)),
         };
 
         let versions: Vec<_> =

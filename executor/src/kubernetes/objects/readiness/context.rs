@@ -45,7 +45,7 @@ pub(super) async fn hints(
     let plural = &resource.plural;
     let api_version = subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
-    let once = lock(&cluster.crd_hints).entry(key).or_default().clone();
+    let once = lock(&cluster.crd_hints.0).entry(key).or_default().clone();
 
     once.get_or_init(|| read_hints(cluster, api_version, plural, deadline)).await.clone()
 }
