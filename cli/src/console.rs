@@ -18,15 +18,11 @@ mod steering;
 mod viewer;
 
 use std::{
-    collections::BTreeSet,
-    convert::Infallible,
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    collections::BTreeSet, convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration,
 };
 
 use http::{HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
 use switchyard_service::{
     http1::{self, Request, Response},
     peers::Peers,
@@ -174,7 +170,7 @@ impl Console {
     pub(crate) async fn continued_rollouts(&self) -> BTreeSet<String> {
         self.orders.close();
         self.orders.wait().await;
-        self.continued.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.continued.lock().clone()
     }
 
     async fn respond(self: Arc<Self>, request: Request) -> Response {
@@ -256,7 +252,7 @@ impl Console {
             let viewer = console.source.viewer(token).await?;
             let outcome = order.give(&viewer, &id).await?;
             if order.continues_the_rollout() {
-                console.continued.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+                console.continued.lock().insert(id);
             }
             Ok(outcome)
         });

@@ -2,8 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Weak},
 };
+
+use parking_lot::Mutex;
 
 /// Map of shared values that does not keep them alive.
 #[derive(Debug)]
@@ -20,7 +22,7 @@ impl<K, V> Default for InUse<K, V> {
 impl<K: Ord, V> InUse<K, V> {
     /// Returns the value in use for `key`, or a new one. It is dropped with its last user.
     pub(crate) fn get(&self, key: K, new: impl FnOnce() -> V) -> Arc<V> {
-        let mut values = self.values();
+        let mut values = self.values.lock();
         values.retain(|_, value| value.strong_count() > 0);
         if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
             return value;
@@ -32,17 +34,21 @@ impl<K: Ord, V> InUse<K, V> {
 
     /// Reports whether a value for `key` is in use.
     pub(crate) fn has(&self, key: &K) -> bool {
-        self.values().get(key).is_some_and(|value| value.strong_count() > 0)
+        self.values.lock().get(key).is_some_and(|value| value.strong_count() > 0)
     }
 
     /// Returns the number of values in use whose key is `wanted`.
     pub(crate) fn count(&self, wanted: impl Fn(&K) -> bool) -> usize {
-        self.values().iter().filter(|(key, value)| wanted(key) && value.strong_count() > 0).count()
+        self.values
+            .lock()
+            .iter()
+            .filter(|(key, value)| wanted(key) && value.strong_count() > 0)
+            .count()
     }
 
     /// Returns the values in use.
     pub(crate) fn all(&self) -> Vec<Arc<V>> {
-        self.values().values().filter_map(Weak::upgrade).collect()
+        self.values.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     /// Returns the values in use, each with its key.
@@ -50,14 +56,11 @@ impl<K: Ord, V> InUse<K, V> {
     where
         K: Clone,
     {
-        self.values()
+        self.values
+            .lock()
             .iter()
             .filter_map(|(key, value)| Some((key.clone(), value.upgrade()?)))
             .collect()
-    }
-
-    fn values(&self) -> MutexGuard<'_, BTreeMap<K, Weak<V>>> {
-        self.values.lock().expect("nothing panics while it holds the lock")
     }
 }
 

@@ -10,9 +10,10 @@
 //! [`crate::plan`] then returns the reason. Planning ends the same way when its caller has gone.
 //! There is no clock here: a caller with a time limit calls [`Budget::stop`].
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, OnceLock, PoisonError};
 
+use parking_lot::Mutex;
 use switchyard_service::budget::{self, Exceeded, Share};
 
 /// Bytes that every request may take, however small it is.
@@ -212,7 +213,7 @@ impl Budget {
 
     fn take(&self, bytes: u64) -> Result<(), Exceeded> {
         let Some(share) = &self.share else { return Ok(()) };
-        share.lock().unwrap_or_else(PoisonError::into_inner).take(bytes as usize)
+        share.lock().take(bytes as usize)
     }
 
     /// Returns the limit in bytes.

@@ -3,9 +3,10 @@
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 /// Default maximum number of connections.
@@ -56,7 +57,7 @@ impl Places {
     /// Takes a place for a connection from `peer`.
     pub(crate) fn take(&self, peer: IpAddr) -> Result<ConnectionSlot, Full> {
         let peer = who(peer);
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         if taken.all >= self.most {
             return Err(Full::All(self.most));
         }
@@ -67,10 +68,6 @@ impl Places {
         *of_peer += 1;
         taken.all += 1;
         Ok(ConnectionSlot { places: self.clone(), peer })
-    }
-
-    fn taken(&self) -> MutexGuard<'_, ConnectionCounts> {
-        self.taken.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
@@ -85,7 +82,7 @@ fn who(address: IpAddr) -> IpAddr {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken();
+        let mut taken = self.places.taken.lock();
         taken.all -= 1;
         if let Some(of_peer) = taken.by_peer.get_mut(&self.peer) {
             *of_peer -= 1;

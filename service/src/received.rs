@@ -7,7 +7,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, ready},
@@ -16,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use http::Request;
 use http_body::{Body as _, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::{Duration, sleep};
 use tonic::{Status, body::Body};
 
@@ -60,7 +61,7 @@ impl Received {
     /// Stops counting the message received so far. Called by the handler, which counts the message
     /// itself from then on.
     pub fn taken_out(&self) {
-        let mut share = self.share();
+        let mut share = self.0.share.lock();
         let held = share.held();
         share.give_back(held);
     }
@@ -75,16 +76,12 @@ impl Received {
     }
 
     fn hold(&self, bytes: usize) -> Result<(), Exceeded> {
-        let mut share = self.share();
+        let mut share = self.0.share.lock();
         if share.held() + bytes <= ALWAYS {
             share.take_anyway(bytes);
             return Ok(());
         }
         share.take(bytes)
-    }
-
-    fn share(&self) -> MutexGuard<'_, Share> {
-        self.0.share.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 

@@ -5,12 +5,13 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicI64, Ordering},
     },
     time::{Duration, SystemTime},
 };
 
+use parking_lot::Mutex;
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -153,7 +154,7 @@ impl Tls {
     /// Returns the configuration for the next connection. If changed files are invalid, logs a
     /// warning and keeps the previous configuration.
     fn current(&self, now: Instant) -> Arc<ServerConfig> {
-        let mut current = self.current.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut current = self.current.lock();
         if now.duration_since(current.looked) >= LOOK_EVERY {
             current.looked = now;
             let stamp = self.files.stamp();

@@ -5,9 +5,10 @@ use std::{
     env, fs,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_proto::v1::{
     ExecutorServiceGetCapabilitiesRequest, ExecutorServiceGetCapabilitiesResponse,
@@ -339,7 +340,7 @@ impl Executor {
 
     /// Returns the place of the client for a context, so that the command makes it once.
     pub(crate) fn client_cell(&self, context: &str) -> Arc<OnceCell<kube::Client>> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         clients.entry(context.into()).or_default().clone()
     }
 

@@ -4,15 +4,13 @@
 //! can connect there. So a request must name the console as its host, must not come from another
 //! site, and must prove who sends it.
 
-use std::{
-    net::SocketAddr,
-    sync::{Mutex, PoisonError},
-};
+use std::net::SocketAddr;
 
 use http::{
     HeaderMap, HeaderValue, Method, StatusCode,
     header::{AUTHORIZATION, COOKIE, HOST, ORIGIN},
 };
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 /// How a request proves who sends it.
@@ -62,7 +60,7 @@ impl Guard {
         match self.login {
             Login::Token => format!("{origin}/"),
             Login::Code => {
-                let code = self.code.lock().unwrap_or_else(PoisonError::into_inner);
+                let code = self.code.lock();
                 format!("{origin}/?code={code}")
             }
         }
@@ -127,7 +125,7 @@ impl Guard {
 
     /// Replaces the code if it is `given`, so that one from a history or a log opens nothing.
     fn use_up(&self, given: &str) -> bool {
-        let mut code = self.code.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut code = self.code.lock();
         let is_right = is_same(given, &code);
         if is_right {
             *code = secret();

@@ -6,10 +6,11 @@
 use std::{
     any::{Any, TypeId},
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -107,7 +108,7 @@ impl Readings {
     }
 
     fn slots(&self) -> MutexGuard<'_, HashMap<(TypeId, Vec<String>), Slot>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,12 +4,10 @@
 //! Variables are replaced in a parsed file, and the result goes to the planner as JSON. Each value
 //! gets a line of its own there, so the line of a problem names the value.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use switchyard_planner::{
     document::{self, At, Node, Text, Value, form},
     encoding,
@@ -201,7 +199,7 @@ impl SourceMap {
     }
 
     fn files(&self) -> MutexGuard<'_, SourceFiles> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

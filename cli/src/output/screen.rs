@@ -2,11 +2,12 @@
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -76,7 +77,7 @@ impl Screen {
     /// Returns a screen that shows nothing, for reading files that the command is not about.
     pub(crate) fn muted() -> Self {
         let screen = Self::default();
-        screen.state().is_muted = true;
+        screen.state.lock().is_muted = true;
         screen
     }
 
@@ -107,32 +108,32 @@ impl Screen {
 
     /// Notes values that were encrypted. No later output has them.
     pub(crate) fn hide(&self, values: &[String]) {
-        self.state().hidden.add(values);
+        self.state.lock().hidden.add(values);
     }
 
     /// Notes a text that was not encrypted, such as the project's file.
     pub(crate) fn know_as_public(&self, text: &str) {
-        self.state().hidden.add_public(text);
+        self.state.lock().hidden.add_public(text);
     }
 
     /// Lets the results have secret values from now on, as `--show-secrets` asks.
     pub(crate) fn show_secrets(&self) {
-        self.state().shows_secrets = true;
+        self.state.lock().shows_secrets = true;
     }
 
     pub(crate) fn hides_values(&self) -> bool {
-        !self.state().hidden.is_empty()
+        !self.state.lock().hidden.is_empty()
     }
 
     /// Returns a text without the values that were encrypted, short ones included. This is for
     /// lines of files and the output of other programs, before they are cut or wrapped.
     pub(crate) fn masked(&self, text: &str) -> String {
-        self.state().hidden.mask_quotation(text)
+        self.state.lock().hidden.mask_quotation(text)
     }
 
     /// Returns a text as it may leave the process.
     pub(crate) fn for_output(&self, text: &str) -> String {
-        self.state().hidden.mask_output(text)
+        self.state.lock().hidden.mask_output(text)
     }
 
     /// Writes lines to standard output.
@@ -152,7 +153,7 @@ impl Screen {
     /// Writes lines to standard error unless this method has written the same text before. The
     /// plans of one command have most of their warnings in common.
     pub(crate) fn note_once(&self, text: String) {
-        if self.state().noted.insert(text.clone()) {
+        if self.state.lock().noted.insert(text.clone()) {
             self.note(&text);
         }
     }
@@ -177,7 +178,7 @@ impl Screen {
     /// deployments. Their output would otherwise come between a preview and its question.
     pub(crate) async fn turn(&self) -> Turn<'_> {
         let held = self.turn.lock().await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(bar) = &state.progress
             && self.is_tagged()
         {
@@ -192,10 +193,10 @@ impl Screen {
     }
 
     fn write(&self, stream: Stream, text: String) {
-        if self.state().is_muted {
+        if self.state.lock().is_muted {
             return;
         }
-        if let Some(held_back) = &mut self.state().held_back
+        if let Some(held_back) = &mut self.state.lock().held_back
             && self.is_tagged()
             && held_back.asking != self.tag
         {
@@ -203,7 +204,7 @@ impl Screen {
             return;
         }
 
-        let is_asked_for = matches!(stream, Stream::Output) && self.state().shows_secrets;
+        let is_asked_for = matches!(stream, Stream::Output) && self.state.lock().shows_secrets;
         let text = if is_asked_for { text } else { self.for_output(&text) };
         match stream {
             Stream::Output => {
@@ -212,11 +213,11 @@ impl Screen {
                 if let Some(error) =
                     written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
                 {
-                    self.state().error.get_or_insert(error);
+                    self.state.lock().error.get_or_insert(error);
                 }
             }
             Stream::Error => {
-                self.state().last_note = Some(Instant::now());
+                self.state.lock().last_note = Some(Instant::now());
                 // There is no other place to report a failure.
                 self.above_progress(|| anstream::stderr().write_all(text.as_bytes())).ok();
             }
@@ -234,14 +235,14 @@ impl Screen {
             let mut silent_since = Instant::now();
             loop {
                 sleep_until(silent_since + LONGEST_SILENCE).await;
-                let last_note = self.state().last_note.unwrap_or(silent_since);
+                let last_note = self.state.lock().last_note.unwrap_or(silent_since);
                 if last_note > silent_since {
                     silent_since = last_note;
                     continue;
                 }
 
                 silent_since = Instant::now();
-                if self.state().progress.is_none() {
+                if self.state.lock().progress.is_none() {
                     self.note(&reminder().await);
                 }
             }
@@ -254,12 +255,12 @@ impl Screen {
     }
 
     pub(crate) fn check(&self) -> io::Result<()> {
-        self.state().error.take().map_or(Ok(()), Err)
+        self.state.lock().error.take().map_or(Ok(()), Err)
     }
 
     /// Starts a progress bar below the output, if there is a terminal for it.
     pub(crate) fn begin_progress(&self, length: u64) -> Option<ProgressBar> {
-        if self.is_tagged() || self.state().is_muted {
+        if self.is_tagged() || self.state.lock().is_muted {
             return None;
         }
 
@@ -272,20 +273,20 @@ impl Screen {
             .expect("the template is valid");
         bar.set_style(style.progress_chars("━╸─"));
         bar.enable_steady_tick(TICK);
-        self.state().progress = Some(bar.clone());
+        self.state.lock().progress = Some(bar.clone());
         Some(bar)
     }
 
     pub(crate) fn end_progress(&self) {
         if !self.is_tagged()
-            && let Some(bar) = self.state().progress.take()
+            && let Some(bar) = self.state.lock().progress.take()
         {
             bar.finish_and_clear();
         }
     }
 
     pub(super) fn has_progress(&self) -> bool {
-        self.state().progress.is_some()
+        self.state.lock().progress.is_some()
     }
 
     /// Shows below the progress bar of a project what the deployment of this screen does.
@@ -298,13 +299,13 @@ impl Screen {
     /// done.
     pub(crate) fn end_activity(&self) {
         self.change_board(Board::remove);
-        if let Some(bar) = &self.state().progress {
+        if let Some(bar) = &self.state.lock().progress {
             bar.inc(1);
         }
     }
 
     fn change_board(&self, change: impl FnOnce(&mut Board, &Tag)) {
-        let ScreenState { progress, board, .. } = &mut *self.state();
+        let ScreenState { progress, board, .. } = &mut *self.state.lock();
         if let Some((bar, tag)) = progress.as_ref().zip(self.tag.as_ref()) {
             change(board, tag);
             bar.set_message(board.lines());
@@ -312,26 +313,22 @@ impl Screen {
     }
 
     fn above_progress<T>(&self, write: impl FnOnce() -> T) -> T {
-        let progress = self.state().progress.clone();
+        let progress = self.state.lock().progress.clone();
         match progress {
             Some(bar) => bar.suspend(write),
             None => write(),
         }
     }
-
-    fn state(&self) -> MutexGuard<'_, ScreenState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let held_back = self.screen.state().held_back.take();
+        let held_back = self.screen.state.lock().held_back.take();
         for (stream, text) in held_back.into_iter().flat_map(|held_back| held_back.texts) {
             self.screen.write(stream, text);
         }
 
-        let ScreenState { progress, board, .. } = &mut *self.screen.state();
+        let ScreenState { progress, board, .. } = &mut *self.screen.state.lock();
         if let Some(bar) = progress.as_ref().filter(|bar| bar.is_hidden()) {
             let done = bar.position();
             bar.set_draw_target(ProgressDrawTarget::stderr());

@@ -17,10 +17,11 @@ mod values;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use switchyard_proto::v1::{self, Change};
 use switchyard_service::{attributes as common, message::UserMessage};
 use tokio::{
@@ -334,7 +335,7 @@ impl ChartInstaller {
     /// Records that a step no longer needs the chart, unless its object is kept. Returns the
     /// components that still do, in any namespace.
     fn without(&self, key: &ChartKey, step: StepIx) -> Vec<&str> {
-        let mut left = self.left.lock().expect("nothing panics while it holds the lock");
+        let mut left = self.left.lock();
         let left = left.entry((key.cluster, key.identity())).or_default();
         if !self.state.stays(step, key.cluster) {
             left.remove(&step);

@@ -1,10 +1,8 @@
 //! Adds the content of the objects that would be created to the results of a preview.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard},
-};
+use std::collections::HashMap;
 
+use parking_lot::Mutex;
 use switchyard_proto::v1::{Change, Standing};
 
 use super::{AttemptRequest, AttemptResult, direct::DirectActions, inventory::deadline_of};
@@ -51,21 +49,17 @@ impl NewObjectContents {
 
         let Some(object) = direct.cx.work(order).object() else { return };
         let variant = (order.step, object.variant);
-        let left_out = self.lock().left_out.get(&variant).copied();
+        let left_out = self.0.lock().left_out.get(&variant).copied();
         let content = match left_out {
             Some(lines_left_out) => ObjectContent { text: String::new(), lines_left_out },
             None => {
-                let is_full = self.lock().is_full();
+                let is_full = self.0.lock().is_full();
                 let most = if is_full { 0 } else { MOST_OF_OBJECT };
                 let content = Box::pin(masked(direct, (object, at), order, most)).await;
-                self.lock().admit(variant, content)
+                self.0.lock().admit(variant, content)
             }
         };
         attempt.observed.get_or_insert_default().content = content;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ContentAccount> {
-        self.0.lock().expect("nothing panics while it holds the lock")
     }
 }
 

@@ -5,11 +5,9 @@ mod complete;
 mod unit;
 mod writer;
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashSet, sync::Arc};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 use switchyard_service::message::UserMessage;
@@ -112,8 +110,7 @@ impl Deploy {
             unit.touch(false);
         }
         if done.change == v1::Change::Configured && task.object.head.is_crd() {
-            let mut updated =
-                self.updated_crds.lock().expect("nothing panics while it holds the lock");
+            let mut updated = self.updated_crds.lock();
             updated.insert(task.unit());
         }
         Ok(attempt)
@@ -121,7 +118,7 @@ impl Deploy {
 
     /// Reports whether the run has changed the CRD of the object's kind.
     fn has_updated_crd(&self, task: &ObjectTask<'_>) -> bool {
-        let updated = self.updated_crds.lock().expect("nothing panics while it holds the lock");
+        let updated = self.updated_crds.lock();
         task.object.kind_by.is_some_and(|crd| updated.contains(&(crd, task.at)))
     }
 
@@ -129,7 +126,7 @@ impl Deploy {
     /// nor anything that it comes after may have changed the cluster since.
     fn is_proof_current(&self, ObjectTask { cx, order, at, .. }: &ObjectTask<'_>) -> bool {
         let steps = &cx.plan.steps;
-        let units = self.units.lock().expect("nothing panics while it holds the lock");
+        let units = self.units.lock();
         let is_touched = |before: StepIx| {
             matches!(steps[before].first(), Work::Adapter(_))
                 || units.get(&(before, *at)).is_some_and(|unit| unit.is_touched())

@@ -199,7 +199,7 @@ impl DirectActions {
     ) -> ObjectTask<'a> {
         let cx = &self.cx;
         ObjectTask {
-            without_nulls: std::sync::Mutex::default(),
+            without_nulls: parking_lot::Mutex::default(),
             cx,
             inventory: &self.inventory,
             cluster: cx.cluster(at),

@@ -1,7 +1,8 @@
 //! What a run remembers of its hooks.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{ObjectId, namespaces::Namespaces};
@@ -102,10 +103,7 @@ impl HookState {
         }
 
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
-            let temporary = self.clusters[*at]
-                .temporary
-                .get_mut()
-                .expect("nothing panics while it holds the lock");
+            let temporary = self.clusters[*at].temporary.get_mut();
             temporary.push((done.object.clone().into(), EndOf::of(done)));
         }
     }

@@ -16,10 +16,11 @@ mod unowned;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Mutex, OnceLock},
+    sync::OnceLock,
 };
 
 use futures::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::Prune;
 use switchyard_service::budget::{Budget, Share};

@@ -161,12 +161,7 @@ impl<'a> Pruner<'a> {
                 .boxed()
                 .await;
         }
-        let mut ahead = self
-            .direct
-            .left_overs
-            .pruned_ahead
-            .lock()
-            .expect("nothing panics while it holds the lock");
+        let mut ahead = self.direct.left_overs.pruned_ahead.lock();
         ahead.extend(found);
         ahead
             .iter()
@@ -184,12 +179,7 @@ impl<'a> Pruner<'a> {
                 self.stop.run_until_cancelled(self.direct.digest().boxed()).await.flatten();
         }
 
-        let mut ahead = self
-            .direct
-            .left_overs
-            .pruned_ahead
-            .lock()
-            .expect("nothing panics while it holds the lock");
+        let mut ahead = self.direct.left_overs.pruned_ahead.lock();
         search.found.splice(..0, ahead.drain(..));
         search.warnings.extend(self.about_other_namespaces());
         search
@@ -407,13 +397,7 @@ impl<'a> Pruner<'a> {
         dropped: &Dropped,
         mut objects: Vec<&Labelled>,
     ) -> Vec<LeftOver> {
-        objects.retain(|object| {
-            dropped
-                .reported
-                .lock()
-                .expect("nothing panics while it holds the lock")
-                .insert(object.metadata.uid.clone())
-        });
+        objects.retain(|object| dropped.reported.lock().insert(object.metadata.uid.clone()));
         objects.retain(|object| !self.is_of_a_namesake(at, object));
         // The result of their Namespace or CRD has named them.
         objects.retain(|object| {

@@ -1,11 +1,8 @@
 //! When a run has found each of its objects ready.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, time::SystemTime};
 
+use parking_lot::{Mutex, MutexGuard};
 use switchyard_proto::v1::{Change, Readiness};
 use tokio::time::{Duration, Instant};
 
@@ -108,7 +105,7 @@ impl ReadyObservations {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ClusterIx, BTreeMap<StepIx, ReadyObservation>>> {
-        self.0.lock().expect("nothing panics while it holds the lock")
+        self.0.lock()
     }
 }
 

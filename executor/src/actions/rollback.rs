@@ -13,12 +13,13 @@ mod restore;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::{Value, value::RawValue};
 use switchyard_proto::v1::{self, Evidence};
 use switchyard_service::{message, message::UserMessage};
@@ -172,7 +173,7 @@ impl Formers {
     }
 
     fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<RollbackSnapshot>> {
-        self.all.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
+        self.all.lock().get(&at).cloned()
     }
 
     /// Reports whether the run has set out to write an object that did not exist.
@@ -255,13 +256,7 @@ impl Formers {
             is_shared: Default::default(),
             is_inherited: false,
         });
-        Ok(self
-            .all
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .entry(task.unit())
-            .or_insert(before)
-            .clone())
+        Ok(self.all.lock().entry(task.unit()).or_insert(before).clone())
     }
 
     /// Corrects a result by the state that an earlier owner of the run had found. Reports whether

@@ -1,9 +1,8 @@
 //! What a preview has shown, as far as its digest depends on it.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard},
-};
+use std::collections::HashMap;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::live_state::ObjectUnit;
 
@@ -22,6 +21,6 @@ pub(super) struct ShownUnit {
 
 impl ShownUnits {
     pub(super) fn lock(&self) -> MutexGuard<'_, HashMap<ObjectUnit, ShownUnit>> {
-        self.0.lock().expect("nothing panics while it holds the lock")
+        self.0.lock()
     }
 }

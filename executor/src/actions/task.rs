@@ -3,9 +3,10 @@
 
 pub(super) mod adoption;
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use tokio::sync::OnceCell;
@@ -243,9 +244,7 @@ impl<'a> ObjectTask<'a> {
     /// the cluster is unknown.
     pub(super) async fn manifest(&self) -> Bytes {
         let Self { cx, object, order, cluster, .. } = self;
-        if let Some(manifest) =
-            self.without_nulls.lock().expect("nothing panics while it holds the lock").clone()
-        {
+        if let Some(manifest) = self.without_nulls.lock().clone() {
             return manifest;
         }
         let prepare = async || {

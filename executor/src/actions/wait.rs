@@ -51,11 +51,7 @@ pub(super) async fn conclude(
     let waits = task.is_awaited();
     if waits {
         let changed = (applied.change != Change::Unchanged).then(Instant::now);
-        task.cx
-            .changed
-            .lock()
-            .expect("nothing panics while it holds the lock")
-            .insert(task.unit(), changed);
+        task.cx.changed.lock().insert(task.unit(), changed);
     }
     let readiness = if task.object.head.is_crd() {
         Box::pin(until_served(task, evidence)).await?;
@@ -113,7 +109,7 @@ pub(super) fn is_intended(cx: &Context, (step, at): (StepIx, ClusterIx), stop: S
 
 /// Returns when the run has last changed a ConfigMap or Secret that the object uses.
 fn settings_changed(task: &ObjectTask<'_>) -> Option<Instant> {
-    let changed = task.cx.changed.lock().expect("nothing panics while it holds the lock");
+    let changed = task.cx.changed.lock();
     let settings = task.object.refers_to.iter().filter(|used| {
         let object = task.cx.plan.steps[used.by].object_on(task.at);
         object.is_some_and(|object| matches!(&*object.head.kind, "ConfigMap" | "Secret"))
@@ -329,7 +325,7 @@ pub(super) fn last_other_change(
     (own, at): (StepIx, ClusterIx),
     assumed: Instant,
 ) -> Option<Instant> {
-    let changed = cx.changed.lock().expect("nothing panics while it holds the lock");
+    let changed = cx.changed.lock();
     // These steps do not start before the wait ends.
     let mut later = HashSet::from([own]);
     let mut last = cx.earlier.is_resumed.then_some(assumed);

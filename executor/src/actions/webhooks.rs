@@ -120,7 +120,7 @@ impl RefusedWrite<'_> {
             return self.cx.ready_observations.wait_ended(unit);
         }
 
-        let changed = self.cx.changed.lock().expect("nothing panics while it holds the lock");
+        let changed = self.cx.changed.lock();
         changed.get(&unit).map(|at| at.unwrap_or(self.first_attempt()))
     }
 

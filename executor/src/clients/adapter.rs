@@ -14,16 +14,18 @@ use std::{
     collections::BTreeMap,
     net::IpAddr,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use prost::Message;
 use switchyard_proto::{
     meshes::{ProcessOamRequest, ProvisionRequest, mesh_service_client::MeshServiceClient},
     v1::AdapterProtocol,
 };
+pub(crate) use switchyard_service::address_pattern as allow;
 use switchyard_service::{attributes as common, telemetry};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -32,8 +34,6 @@ use tonic::{
     transport::{Channel, ClientTlsConfig},
 };
 use tracing::{Instrument, field::Empty};
-
-pub(crate) use switchyard_service::address_pattern as allow;
 
 use self::{allow::AddressPattern, dial::Line};
 use crate::{clients::addresses::Reach, mask::Unmasked};
@@ -212,7 +212,7 @@ impl Adapters {
     /// Returns the adapter at `host:port`.
     pub(crate) fn at(&self, host: &str, port: u16) -> Arc<Adapter> {
         let address = address(host, port.into());
-        let mut cache = self.known.lock().expect("nothing panics while it holds the lock");
+        let mut cache = self.known.lock();
         if cache.adapters.len() >= KNOWN && !cache.adapters.contains_key(&address) {
             cache.forget();
         }
@@ -507,7 +507,7 @@ mod tests {
         let used = adapters.at("used", 1);
         *adapters.at("resting", 1).turn.try_lock().unwrap() = Some(Instant::now());
         (0..4 * KNOWN).for_each(|ix| drop(adapters.at(&format!("mesh{ix}"), 1)));
-        let known = adapters.known.lock().unwrap();
+        let known = adapters.known.lock();
         assert!(
             known.adapters.len() <= KNOWN + 2 && known.turns.len() <= KNOWN + 2,
             "{}",

@@ -4,13 +4,14 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use switchyard_service::checks::{Address, AddressError};
 use tokio::{sync::Semaphore, time::timeout};
@@ -114,7 +115,7 @@ impl Servers {
         if self.unlisted == UnlistedUrlPolicy::Refused {
             return Err(ServerError::Unlisted(url.to_owned()));
         }
-        let mut others = self.others.lock().expect("nothing panics while it holds the lock");
+        let mut others = self.others.lock();
         if !others.contains_key(url) {
             let server = PrometheusServer::new(
                 PrometheusSettings { url: url.to_owned(), ..PrometheusSettings::default() },

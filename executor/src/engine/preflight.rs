@@ -4,14 +4,11 @@
 //! arriving. They only read. With authentication they wait for the whole plan, because its last
 //! part can still change which permissions it needs.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use http::{HeaderValue, header::USER_AGENT};
+use parking_lot::Mutex;
 use switchyard_proto::v1::{ClusterInfo, Operation};
 use switchyard_service::{
     auth::Identity,
@@ -107,12 +104,12 @@ impl EarlyPreflight {
         {
             preflight.begin_one(context, AccessSource::Name);
         }
-        *self.lock() = Some(preflight);
+        *self.0.lock() = Some(preflight);
     }
 
     /// Begins to list the CRDs of a design on those of these contexts whose checks have begun.
     pub(crate) fn list_crds(&self, design_id: &str, contexts: &[String]) {
-        if let Some(preflight) = self.lock().as_mut() {
+        if let Some(preflight) = self.0.lock().as_mut() {
             for context in contexts {
                 preflight.list_crds(design_id, context);
             }
@@ -121,7 +118,7 @@ impl EarlyPreflight {
 
     /// Returns the checks of a new run, with those that have begun.
     pub(crate) fn take(&self, engine: &Arc<Engine>, caller: Option<Arc<Identity>>) -> Preflight {
-        match self.lock().take() {
+        match self.0.lock().take() {
             Some(begun) => Preflight { caller, ..begun },
             None => Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller),
         }
@@ -129,11 +126,7 @@ impl EarlyPreflight {
 
     /// Stops the checks that no run has taken over.
     pub(crate) fn stop(&self) {
-        self.lock().take();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Preflight>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().take();
     }
 }
 

@@ -25,9 +25,10 @@ mod webhooks;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, atomic::AtomicUsize},
+    sync::{Arc, atomic::AtomicUsize},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::{diffs::StageDiffs, log::Rollout};
@@ -90,10 +91,7 @@ impl Rollouts {
     /// Has this executor look for the tasks of a rollout now.
     fn take_up(&self, rollout: &Rollout) {
         if self.history.role == ProgramKind::Command {
-            self.queues
-                .lock()
-                .expect("nothing panics while it holds the lock")
-                .insert(rollout.key.number);
+            self.queues.lock().insert(rollout.key.number);
         }
         self.wake.notify_one();
     }

@@ -6,18 +6,20 @@ mod page;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use prost_types::Timestamp;
 use switchyard_proto::{Kept, v1};
 use switchyard_service::{budget::Budget, status::capped};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+pub(crate) use self::page::RunPageRequest;
 use super::{
     error::Error,
     permissions::{Origin, request_key},
@@ -29,8 +31,6 @@ use crate::{
     policy::deployment::describe,
     run::{driver::Control, journal::Journal, report::Finished},
 };
-
-pub(crate) use self::page::RunPageRequest;
 
 /// Maximum number of finished runs that are kept.
 const KEPT_RUNS: usize = 100;
@@ -238,12 +238,12 @@ impl Runs {
 
     /// Drops a run from memory. Later calls about it go to the store.
     pub(crate) fn forget(&self, run: &Run) {
-        self.runs().remove(&run.number);
+        self.runs.lock().remove(&run.number);
     }
 
     /// Returns how many more runs may begin.
     pub(crate) fn room(&self) -> usize {
-        self.most.saturating_sub(self.runs().values().filter(|run| run.is_going()).count())
+        self.most.saturating_sub(self.runs.lock().values().filter(|run| run.is_going()).count())
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -262,13 +262,9 @@ impl Runs {
 
     /// Locks the runs, and evicts those that are no longer kept.
     fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Run>>> {
-        let mut runs = self.runs();
+        let mut runs = self.runs.lock();
         evict(&mut runs);
         runs
-    }
-
-    fn runs(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Run>>> {
-        self.runs.lock().expect("nothing panics while it holds the lock")
     }
 }
 
@@ -278,7 +274,7 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     let mut bytes = 0;
     let mut gone = Vec::new();
     for run in runs.values().rev() {
-        let Some(ended) = *run.ended() else { continue };
+        let Some(ended) = *run.ended.lock() else { continue };
         if run.journal.is_stored() {
             continue;
         }
@@ -370,15 +366,15 @@ impl Run {
     pub(crate) fn end(&self, finished: Option<Finished>) {
         let (verdict, state) =
             finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
-        *self.ended() = Some(RunCompletion::now(verdict, state));
-        *self.slot.lock().expect("nothing panics while it holds the lock") = None;
+        *self.ended.lock() = Some(RunCompletion::now(verdict, state));
+        *self.slot.lock() = None;
         self.journal.close();
     }
 
     /// Returns the run as a message, with all of its clusters. Of a stored run, the store has the
     /// true one.
     pub(crate) fn info(&self) -> v1::RunInfo {
-        let ended = *self.ended();
+        let ended = *self.ended.lock();
         // A client can have the summary a moment before the run is marked as ended.
         let ended = ended.or_else(|| {
             self.journal
@@ -395,11 +391,7 @@ impl Run {
     }
 
     fn is_going(&self) -> bool {
-        self.ended().is_none()
-    }
-
-    fn ended(&self) -> MutexGuard<'_, Option<RunCompletion>> {
-        self.ended.lock().expect("nothing panics while it holds the lock")
+        self.ended.lock().is_none()
     }
 }
 

@@ -40,7 +40,7 @@ mod watch;
 use std::{
     collections::BTreeSet,
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
 use tokio::sync::OnceCell;
@@ -159,8 +159,4 @@ impl Deref for Cluster {
     fn deref(&self) -> &Connection {
         &self.connection
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it holds the lock")
 }

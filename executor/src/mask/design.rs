@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use switchyard_proto::v1::PlanSource;
 
@@ -69,7 +70,7 @@ impl OfDesign {
 
     /// Adds values that were encrypted for an earlier revision. Objects may still have them.
     pub(crate) fn add_former_encrypted(&self, values: Vec<String>) {
-        let mut former = self.former();
+        let mut former = self.former.lock();
         former.encrypted.extend(values);
         former.values = None;
     }
@@ -86,7 +87,7 @@ impl OfDesign {
             "data": secret["data"],
         }));
 
-        let former = &mut *self.former();
+        let former = &mut *self.former.lock();
         let place = [cluster, namespace, name].map(String::from);
         match former.first.get(&place) {
             Some(first) if *first == secret || former.later.contains(&secret) => return,
@@ -98,12 +99,12 @@ impl OfDesign {
 
     /// Returns the Secret with this cluster, namespace and name as it was first added.
     pub(crate) fn former_secret(&self, place: [&str; 3]) -> Option<Value> {
-        self.former().first.get(&place.map(String::from)).map(|secret| Value::clone(secret))
+        self.former.lock().first.get(&place.map(String::from)).map(|secret| Value::clone(secret))
     }
 
     /// Returns the planned and the former values.
     pub(crate) fn secrets(&self) -> Secrets {
-        let FormerSecrets { first, later, encrypted, values } = &mut *self.former();
+        let FormerSecrets { first, later, encrypted, values } = &mut *self.former.lock();
         let former = values.get_or_insert_with(|| {
             let secrets: Vec<_> = first.values().chain(&*later).cloned().collect();
             let of_chart = if secrets.is_empty() { None } else { self.of_chart.clone() };
@@ -121,10 +122,6 @@ impl OfDesign {
     /// Returns only the planned values, which are the same in every run of a plan.
     pub(super) fn planned(&self) -> Secrets {
         self.planned.clone()
-    }
-
-    fn former(&self) -> MutexGuard<'_, FormerSecrets> {
-        self.former.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,11 +11,9 @@
 mod commit;
 pub(crate) mod fit;
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard},
-    time::SystemTime,
-};
+use std::{sync::Arc, time::SystemTime};
 
+use parking_lot::Mutex;
 use prost::Message;
 use prost_types::Timestamp;
 use switchyard_proto::{
@@ -117,7 +115,7 @@ impl Journal {
     /// [`publish`](Self::publish). Sequence numbers start at 1 and have no gaps.
     pub(crate) fn append(&self, mut event: Event) {
         let time = Some(Timestamp::from(SystemTime::now()));
-        let mut events = self.events();
+        let mut events = self.events.lock();
         events.complete |= matches!(&event, Event::Summary(summary) if summary.complete);
 
         event.visit_messages(&mut |_, options| {
@@ -148,7 +146,7 @@ impl Journal {
     /// so that events of one moment are read as one batch: waking, sending and receiving for each
     /// event costs more than the event itself.
     pub(crate) fn publish(&self) {
-        let mut events = self.events();
+        let mut events = self.events.lock();
         let length = events.kept.len();
         if let Some(pending) = &mut events.pending {
             pending.published = length;
@@ -161,7 +159,7 @@ impl Journal {
 
     /// Reports whether there are events that readers do not see yet.
     pub(crate) fn has_unpublished(&self) -> bool {
-        let events = self.events();
+        let events = self.events.lock();
         let published = events
             .pending
             .as_ref()
@@ -171,7 +169,7 @@ impl Journal {
 
     /// Publishes all events and marks the journal as complete.
     pub(crate) fn close(&self) {
-        if let Some(pending) = &mut self.events().pending {
+        if let Some(pending) = &mut self.events.lock().pending {
             pending.ends = true;
             return self.hurry();
         }
@@ -182,25 +180,25 @@ impl Journal {
     /// Returns the sequence number of the newest event, of a stored run the newest committed one,
     /// or 0 if there is none.
     pub(crate) fn last_sequence(&self) -> u64 {
-        let events = self.events();
+        let events = self.events.lock();
         (if events.pending.is_some() { self.progress.borrow().length } else { events.kept.len() })
             as u64
     }
 
     /// Returns the number of events, committed or not.
     pub(crate) fn appended(&self) -> u64 {
-        self.events().kept.len() as u64
+        self.events.lock().kept.len() as u64
     }
 
     /// Returns the memory that the events take, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.events().share.held()
+        self.events.lock().share.held()
     }
 
     /// Returns the summary of a run that has ended. If it takes several messages, only the rows of
     /// the first are included, and `complete` is false.
     pub(crate) fn summary(&self) -> Option<RunSummary> {
-        let events = self.events();
+        let events = self.events.lock();
         if !events.complete {
             return None;
         }
@@ -221,7 +219,7 @@ impl Journal {
 
     /// Reports whether the run has written its complete summary.
     fn is_complete(&self) -> bool {
-        self.events().complete
+        self.events.lock().complete
     }
 
     /// Returns a reader for the events after sequence number `after`, or `None` if the journal has
@@ -240,10 +238,6 @@ impl Journal {
             has_read: false,
             progress: self.progress.subscribe(),
         }
-    }
-
-    fn events(&self) -> MutexGuard<'_, JournalEvents> {
-        self.events.lock().expect("nothing panics while it holds the lock")
     }
 }
 
@@ -270,7 +264,7 @@ impl JournalReader {
             before < BATCH_BYTES
         };
         let batch: Vec<_> = {
-            let events = self.journal.events();
+            let events = self.journal.events.lock();
             events.kept[next..progress.length.min(next + BATCH)]
                 .iter()
                 .take_while(fits)

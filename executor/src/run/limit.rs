@@ -11,9 +11,11 @@
 //! use.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 use crate::in_use::InUse;
 
@@ -122,7 +124,7 @@ impl Limit {
     pub(crate) fn record_response(&self, response: ResponseSample) {
         if let Self::Shared(share) = self {
             let is_capped = share.most.is_some_and(|most| most < share.fair());
-            let mut server = lock(&share.server);
+            let mut server = share.server.lock();
             // A cap of the caller or of the executor says nothing about what the server can handle.
             let is_capped = is_capped || server.portion() < server.adaptive.bound;
             let response = match response {
@@ -141,14 +143,14 @@ impl Share {
     /// Returns an equal share of the bound. A run that is not busy yet is counted too, since it is
     /// about to be.
     fn fair(&self) -> usize {
-        let server = &*lock(&self.server);
+        let server = &*self.server.lock();
         server.adaptive.bound.min(server.portion()) / (server.busy + usize::from(!self.is_busy))
     }
 
     fn set_busy(&mut self, is_busy: bool) {
         if self.is_busy != is_busy {
             self.is_busy = is_busy;
-            let busy = &mut lock(&self.server).busy;
+            let busy = &mut self.server.lock().busy;
             *busy = if is_busy { *busy + 1 } else { *busy - 1 };
         }
     }
@@ -158,10 +160,6 @@ impl Drop for Share {
     fn drop(&mut self) {
         self.set_busy(false);
     }
-}
-
-fn lock(server: &Mutex<ServerLimit>) -> MutexGuard<'_, ServerLimit> {
-    server.lock().expect("nothing panics while it holds the lock")
 }
 
 /// Slow start, then small steps up and down, and multiplicative decrease.

@@ -3,11 +3,9 @@
 //! General pools report a refused connection as a timeout, leave an abandoned statement running on
 //! the server, and find dead connections one at a time, which takes longer than a claim lasts.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
@@ -95,7 +93,7 @@ impl Pool {
         limit: Duration,
     ) -> Result<BorrowedConnection, DriverError> {
         let (idle, dead) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.idle.retain(|(_, since)| self.file.is_some() || since.elapsed() < IDLE);
             (state.idle.pop(), state.dead.clone())
         };
@@ -113,7 +111,7 @@ impl Pool {
         }
         let began = Instant::now();
         let connection = DatabaseConnection::open(location, limit).await?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // The server is not merely slow, so the statements on the other connections would wait in
         // vain too.
         if was_silent && began.elapsed() < PING / 4 && !dead.is_cancelled() {
@@ -128,12 +126,12 @@ impl Pool {
         &self,
         BorrowedConnection { connection, dead, place }: BorrowedConnection,
     ) {
-        self.state().idle.extend((!dead.is_cancelled()).then(|| (connection, Instant::now())));
+        self.state.lock().idle.extend((!dead.is_cancelled()).then(|| (connection, Instant::now())));
         drop(place);
     }
 
     pub(super) fn drop_idle(&self) {
-        self.state().idle.clear();
+        self.state.lock().idle.clear();
     }
 
     /// Waits for the connections in use, and closes all. The last one to a SQLite file empties its
@@ -143,14 +141,10 @@ impl Pool {
             let _all = places.acquire_many(*size).await;
             places.close();
         }
-        let idle = std::mem::take(&mut self.state().idle);
+        let idle = std::mem::take(&mut self.state.lock().idle);
         for (connection, _) in idle {
             connection.close().await;
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().expect("nothing panics while it holds the lock")
     }
 }
 

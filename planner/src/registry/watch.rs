@@ -1,12 +1,14 @@
 //! Reloads the planner's registry when its file changes.
 
 use std::path::PathBuf;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::RwLock;
+use switchyard_service::status::chain;
 
 use super::Registry;
 use super::file::{self, Error, Paths, Stamp};
-use switchyard_service::status::chain;
 
 /// A registry that can be replaced while it is in use.
 #[derive(Debug, Clone)]
@@ -20,11 +22,11 @@ impl Shared {
 
     /// Returns the current registry. A plan uses one version from start to end.
     pub fn now(&self) -> Arc<Registry> {
-        Arc::clone(&self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     fn replace(&self, registry: Registry) {
-        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Arc::new(registry);
+        *self.0.write() = Arc::new(registry);
     }
 }
 

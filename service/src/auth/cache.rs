@@ -3,14 +3,10 @@
 //! Anybody can send any number of invalid tokens. So denials are kept apart from grants, and the
 //! renewal of a grant does not wait in the same queue as the review of an unknown key.
 
-use std::{
-    collections::HashMap,
-    panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::{
     sync::Semaphore,
@@ -72,7 +68,7 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
     /// Reports whether the last response for a key was a denial, and is younger than the lifetime
     /// of a grant.
     pub(super) fn was_denied(&self, key: &ReviewCacheKey) -> bool {
-        self.state().denials.younger_than(self.lifetime, key).is_some()
+        self.state.lock().denials.younger_than(self.lifetime, key).is_some()
     }
 
     /// Returns the cached response for a key. Without one, waits for the review in progress for
@@ -83,7 +79,7 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         review: impl Future<Output = ReviewResult<T>> + Send + 'static,
     ) -> ReviewResult<T> {
         let pending = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(grant) = state.grants.younger_than(self.lifetime, &key) {
                 return Ok(Some(grant.clone()));
             }
@@ -126,7 +122,7 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         let response = response.await.unwrap_or_else(|_| Err(timed_out()));
         crate::metrics::reviewed(1, response.is_ok());
 
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.pending.remove(&key);
         match &response {
             Ok(Some(grant)) => {
@@ -140,10 +136,6 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
             Err(_) => {}
         }
         response
-    }
-
-    fn state(&self) -> MutexGuard<'_, ReviewCacheState<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -193,8 +185,8 @@ mod tests {
         for number in 0..ENTRIES + 10 {
             assert_eq!(cache.get(numbered(number), ready(Ok(None))).await.unwrap(), None);
         }
-        assert!(cache.state().denials.0.len() <= ENTRIES);
-        assert!(cache.state().pending.is_empty());
+        assert!(cache.state.lock().denials.0.len() <= ENTRIES);
+        assert!(cache.state.lock().pending.is_empty());
         assert_eq!(cache.get(key(b"known"), ready(Ok(Some(2)))).await.unwrap(), Some(1));
     }
 
@@ -202,8 +194,8 @@ mod tests {
     async fn a_denial_is_reused_for_a_shorter_time_than_a_grant() {
         let cache = Cache::new(HOUR);
         let asked = Instant::now() - DENIAL_LIFETIME;
-        cache.state().grants.insert(key(b"granted"), asked, 1);
-        cache.state().denials.insert(key(b"denied"), asked, ());
+        cache.state.lock().grants.insert(key(b"granted"), asked, 1);
+        cache.state.lock().denials.insert(key(b"denied"), asked, ());
         assert_eq!(cache.get(key(b"granted"), ready(Ok(Some(2)))).await.unwrap(), Some(1));
         assert_eq!(cache.get(key(b"denied"), ready(Ok(Some(2)))).await.unwrap(), Some(2));
     }

@@ -1,17 +1,14 @@
 //! The bearer token of a kubeconfig's user. kube sends a token file as it is, and so fails on its
 //! final line break.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use http::{HeaderValue, Request, header::AUTHORIZATION};
 use kube::{
     client::{AuthError, ConfigExt, middleware::AuthLayer},
     config::AuthInfo,
 };
+use parking_lot::Mutex;
 use secrecy::ExposeSecret;
 use tokio::time::Instant;
 
@@ -91,7 +88,7 @@ impl Bearer {
             None => return request,
             Some(TokenSource::Inline(value)) => value.clone(),
             Some(TokenSource::File(file)) => {
-                let mut last = file.1.lock().expect("nothing panics while it holds the lock");
+                let mut last = file.1.lock();
                 if last.1.elapsed() >= REREAD {
                     *last = (read(&file.0).unwrap_or_else(|_| last.0.clone()), Instant::now());
                 }

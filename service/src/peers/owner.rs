@@ -68,15 +68,14 @@ fn of_socket(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
 /// of file descriptors.
 #[cfg(target_os = "linux")]
 fn ask_kernel(request: &[u8]) -> io::Result<Vec<u8>> {
-    use std::sync::Mutex;
-
     use netlink_sys::Socket;
+    use parking_lot::Mutex;
 
     const NETLINK_SOCK_DIAG: i32 = 4;
     static SOCKET: Mutex<Option<Socket>> = Mutex::new(None);
 
     // After an error the socket is closed, so no answer is ever read for the wrong request.
-    let mut kept = SOCKET.lock().expect("nothing panics while it holds the lock");
+    let mut kept = SOCKET.lock();
     let kernel = kept.take().map_or_else(|| Socket::new(NETLINK_SOCK_DIAG), Ok)?;
 
     // The kernel answers before `send` returns, so nothing blocks.

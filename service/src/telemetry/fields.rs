@@ -120,11 +120,9 @@ impl Visit for Members {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io,
-        sync::{Arc, Mutex},
-    };
+    use std::{io, sync::Arc};
 
+    use parking_lot::Mutex;
     use serde_json::{Value, json};
     use tracing_subscriber::{Layer, Registry, layer::SubscriberExt, registry::LookupSpan};
 
@@ -146,7 +144,7 @@ mod tests {
                 .get::<FormattedFields<Appended>>()
                 .unwrap()
                 .fields
-                .clone_into(&mut self.0.lock().unwrap());
+                .clone_into(&mut self.0.lock());
         }
     }
 
@@ -159,7 +157,7 @@ mod tests {
             Registry::default().with(kept.clone()).with(logs),
             || drop(make()),
         );
-        kept.0.lock().unwrap().split_off(0)
+        kept.0.lock().split_off(0)
     }
 
     #[test]

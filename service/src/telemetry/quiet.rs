@@ -5,10 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tracing::{Event, Level, Metadata, level_filters::LevelFilter, subscriber::Interest};
 use tracing_subscriber::layer::{Context, Filter};
 
@@ -25,7 +25,7 @@ pub(super) struct Quiet {
 impl Quiet {
     /// Reports whether a warning of this kind may be logged now. If so, records the time.
     fn may_warn(&self, kind: &'static str, now: Instant) -> bool {
-        let mut last = self.last.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut last = self.last.lock();
         if last.get(kind).is_some_and(|last| now.duration_since(*last) < INTERVAL) {
             return false;
         }

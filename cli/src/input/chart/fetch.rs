@@ -7,9 +7,10 @@ use std::{
     fs,
     path::{Path, PathBuf},
     slice,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde_json::json;
 use switchyard_proto::{presentable, without_userinfo};
 use tempfile::TempDir;
@@ -258,13 +259,7 @@ impl Download<'_> {
         let file = write(settings, "repositories.yaml", &json!({"repositories": [repository]}))?;
 
         let key = digest::of([repository.to_string()]);
-        let cell = indexes
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key)
-            .or_default()
-            .clone();
+        let cell = indexes.0.lock().entry(key).or_default().clone();
         let cache = cell.get_or_try_init(|| self.download_index(url, &file)).await?;
         pull.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", cache.path());
         Ok(())

@@ -3,10 +3,11 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock, Mutex, PoisonError},
+    sync::{Arc, LazyLock},
     thread,
 };
 
+use parking_lot::Mutex;
 use switchyard_executor::embedded;
 use tokio::{
     process::Command,
@@ -52,7 +53,7 @@ impl Helm {
     /// `program` is the value of `--helm`.
     pub(crate) fn new(program: Option<&Path>, kubeconfig: Option<PathBuf>) -> Self {
         let program = program.unwrap_or(Path::new("helm")).to_owned();
-        let mut versions = VERSIONS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = VERSIONS.lock();
         let version = versions.entry(program.clone()).or_default().clone();
         Self { program, kubeconfig, version }
     }

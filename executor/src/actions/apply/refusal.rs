@@ -7,7 +7,6 @@
 use std::sync::OnceLock;
 
 use serde_json::{Value, json};
-
 use switchyard_service::{message, message::UserMessage};
 
 use crate::{
@@ -98,8 +97,7 @@ pub(super) async fn drop_nulls(task: &ObjectTask<'_>, invalid: &Failure) -> Opti
         return None;
     }
 
-    *task.without_nulls.lock().expect("nothing panics while it holds the lock") =
-        Some(manifest.to_string().into());
+    *task.without_nulls.lock() = Some(manifest.to_string().into());
     Some(capped(&format!(
         "null was left out, because the schema does not allow it in {}",
         fields.join(", ")

@@ -1,11 +1,9 @@
 //! Checks what would be lost with the objects that helm removes: data, and the objects of others in
 //! CRDs and namespaces. Each check returns the volumes whose data helm may delete.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, OnceLock},
-};
+use std::{collections::BTreeSet, sync::OnceLock};
 
+use parking_lot::Mutex;
 use switchyard_proto::v1::{KeepReason, ObjectRef};
 use switchyard_service::{
     message,
@@ -154,8 +152,7 @@ impl ChartTask<'_> {
         let deleted_data = Mutex::new(Vec::new());
         let judge = |object: Live<'_>| {
             if object.holds_data() {
-                let mut deleted =
-                    deleted_data.lock().expect("nothing panics while it holds the lock");
+                let mut deleted = deleted_data.lock();
                 deleted.push(object.reference());
             }
             match is_of_release(object.metadata, &release.name, &release.namespace) {
@@ -209,7 +206,7 @@ impl ChartTask<'_> {
             }
         }
 
-        Ok(deleted_data.into_inner().expect("nothing panics while it holds the lock"))
+        Ok(deleted_data.into_inner())
     }
 }
 

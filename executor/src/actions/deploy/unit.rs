@@ -1,10 +1,9 @@
 //! What the attempts of one step on one cluster have done so far, which the response to the last
 //! write does not show.
 
-use std::sync::{
-    Mutex, MutexGuard,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::{
     kubernetes::objects::{
@@ -47,23 +46,23 @@ impl DeployUnit {
 
     /// Records a change by an attempt that then failed. The first one counts.
     pub(super) fn changed(&self, change: Change) {
-        self.earlier().get_or_insert(EarlierWrite::Changed(change));
+        self.earlier.lock().get_or_insert(EarlierWrite::Changed(change));
     }
 
     pub(super) fn deleted(&self, uid: String, is_gone: bool) {
-        *self.earlier() = Some(EarlierWrite::Deleted { uid, is_gone });
+        *self.earlier.lock() = Some(EarlierWrite::Deleted { uid, is_gone });
     }
 
     /// Returns what the step is known to have changed before its last write.
     pub(super) fn change(&self) -> Option<Change> {
-        match self.earlier().as_ref()? {
+        match self.earlier.lock().as_ref()? {
             EarlierWrite::Changed(change) => Some(*change),
             EarlierWrite::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
         }
     }
 
     pub(super) fn has_deleted(&self) -> bool {
-        matches!(*self.earlier(), Some(EarlierWrite::Deleted { .. }))
+        matches!(*self.earlier.lock(), Some(EarlierWrite::Deleted { .. }))
     }
 
     /// Corrects a result by what the step has done before, and reports whether the object was
@@ -72,7 +71,7 @@ impl DeployUnit {
         &self,
         PatchOutcome { result, warnings }: &mut PatchOutcome<AppliedObject>,
     ) -> bool {
-        match (&*self.earlier(), result) {
+        match (&*self.earlier.lock(), result) {
             (Some(EarlierWrite::Changed(change)), Ok(applied)) => applied.change = *change,
             (Some(EarlierWrite::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
                 applied.change = Change::Configured;
@@ -85,9 +84,5 @@ impl DeployUnit {
             _ => {}
         }
         false
-    }
-
-    fn earlier(&self) -> MutexGuard<'_, Option<EarlierWrite>> {
-        self.earlier.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -333,7 +333,7 @@ impl HookRun<'_> {
     ) -> Result<UnitSuccess, Verdict> {
         let HookRunner { direct, at, state, .. } = self.runner;
         let object = &self.hook.object;
-        let temporary = || state.temporary.lock().expect("nothing panics while it holds the lock");
+        let temporary = || state.temporary.lock();
         log.changed = Some(applied.change.into());
         self.order.iter().for_each(|order| order.progress.written());
         let ended = match object.head.is_crd() {
@@ -524,8 +524,7 @@ impl HookRunner<'_> {
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for
     /// each that stays.
     pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<UserMessage> {
-        let temporary =
-            || self.state.temporary.lock().expect("nothing panics while it holds the lock");
+        let temporary = || self.state.temporary.lock();
         let objects: Vec<_> = temporary()
             .extract_if(.., |(_, when)| *when <= now)
             .map(|(object, _)| object)

@@ -2,9 +2,10 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::Value;
 use switchyard_service::budget::Share;
@@ -172,13 +173,7 @@ impl<'a> InventoryItemReader<'a> {
             tracking,
             ..InventoryObject::default()
         };
-        let has_memory = || {
-            self.memory
-                .lock()
-                .expect("nothing panics while it holds the lock")
-                .take(text.len())
-                .is_ok()
-        };
+        let has_memory = || self.memory.lock().take(text.len()).is_ok();
         let seen = match cx.plan.undeploys() {
             true => InventoryObject { labelled: Some(labelled()), ..seen },
             false => self.prover.check(step, (object, is_hashed), seen, has_memory),

@@ -7,10 +7,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use futures::{
@@ -18,6 +15,7 @@ use futures::{
     future::{OptionFuture, join, join_all},
     stream,
 };
+use parking_lot::Mutex;
 use switchyard_proto::{
     references,
     v1::{Change, KeepReason},

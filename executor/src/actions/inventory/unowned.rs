@@ -3,10 +3,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::Inventory;
@@ -38,7 +39,7 @@ pub(super) struct UnownedLists(Mutex<HashMap<Collection, (Instant, Names)>>);
 
 impl UnownedLists {
     fn current(&self, collection: Collection) -> Names {
-        let mut lists = self.0.lock().expect("nothing panics while it holds the lock");
+        let mut lists = self.0.lock();
         let new = || (Instant::now(), Names::default());
         let latest = lists.entry(collection).or_insert_with(new);
         if latest.0.elapsed() > FRESH {

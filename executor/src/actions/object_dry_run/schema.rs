@@ -3,12 +3,10 @@
 //! only asked whether the namespace exists. The same schema decides on an object that the cluster
 //! refuses while the run would change its CRD.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use switchyard_service::message;
@@ -101,7 +99,7 @@ impl<'a> Crd<'a> {
 impl CrdSchemas {
     /// Notes that a step would change its object on a cluster.
     pub(in crate::actions) fn note_change(&self, unit: (StepIx, ClusterIx)) {
-        self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
+        self.changed.lock().insert(unit);
     }
 
     /// Checks an object against the CRD in the design if the run would change that CRD, or against
@@ -112,11 +110,7 @@ impl CrdSchemas {
     ) -> Option<Result<String, Verdict>> {
         let crd = Crd::of(task.cx, task.object, task.at)?;
         if let CrdId::OfStep { step, .. } = crd.id
-            && !self
-                .changed
-                .lock()
-                .expect("nothing panics while it holds the lock")
-                .contains(&(step, task.at))
+            && !self.changed.lock().contains(&(step, task.at))
         {
             return None;
         }

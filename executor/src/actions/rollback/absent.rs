@@ -5,10 +5,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -76,6 +77,6 @@ impl NameListCache {
     }
 
     fn next(&self) -> MutexGuard<'_, HashMap<Collection, Option<CollectionNamesCell>>> {
-        self.0.lock().expect("nothing panics while it holds the lock")
+        self.0.lock()
     }
 }

@@ -93,7 +93,7 @@ impl Queue {
             TaskKind::Recheck => RECHECKS,
         };
         let mut own = BTreeSet::new();
-        let queues = queues.lock().expect("nothing panics while it holds the lock").clone();
+        let queues = queues.lock().clone();
         for queue in queues {
             own.extend(
                 history.counted(

@@ -88,7 +88,7 @@ impl Rollouts {
         });
         let mut warnings: Vec<_> =
             join_all(Vec::from_iter(sending)).await.into_iter().flatten().collect();
-        warnings.append(&mut self.refusals.lock().expect("nothing panics while it holds the lock"));
+        warnings.append(&mut self.refusals.lock());
         let given_up = self.given_up.swap(0, Ordering::Relaxed);
         if given_up > 0 {
             let days = MAX_AGE.as_secs() / (24 * 3600);
@@ -107,7 +107,7 @@ impl Rollouts {
     /// which only another command knows.
     async fn left_to_other_commands(&self) -> Result<Vec<String>, store::Error> {
         let store = &self.history.store;
-        let steered = self.queues.lock().expect("nothing panics while it holds the lock").clone();
+        let steered = self.queues.lock().clone();
         let mut warnings = Vec::new();
         for number in steered {
             if store.is_due_for_others(number, &self.history.subscribers()).await?

@@ -93,7 +93,7 @@ fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
     let v1::ListRunsRequest { design_id, cluster, labels, going_on, name, run_id_prefix, .. } =
         request;
     let info = &run.at_start;
-    let ended = *run.ended();
+    let ended = *run.ended.lock();
     (design_id.is_empty() || info.design.as_ref().is_some_and(|design| design.id == *design_id))
         && (name.is_empty()
             || info

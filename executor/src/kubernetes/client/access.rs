@@ -13,13 +13,10 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    path::Path,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use kube::config::{AuthInfo, Config, ExecAuthCluster, Kubeconfig};
+use parking_lot::Mutex;
 use secrecy::ExposeSecret;
 use sha2::{Digest, Sha256};
 use switchyard_service::{
@@ -457,7 +454,7 @@ impl Access {
     /// Returns the plugin that the context already has, with its credential, unless the kubeconfig
     /// now describes another plugin.
     fn plugin(&self, context: &str, new: Plugin) -> Arc<Plugin> {
-        let mut plugins = self.plugins.lock().expect("nothing panics while it holds the lock");
+        let mut plugins = self.plugins.lock();
         if plugins.get(context).is_some_and(|cached| !cached.is_like(&new)) {
             plugins.remove(context);
         }

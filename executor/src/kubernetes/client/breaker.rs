@@ -1,8 +1,7 @@
 //! Circuit breaker for connections: stops dialling a cluster that does not respond, so that its
 //! steps fail fast and the server is not overloaded.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 
 use crate::{mask::Unmasked, policy::responses::classify::Obstacle};
@@ -47,7 +46,7 @@ impl Breaker {
     /// Checks whether a connection may be tried now. After a pause, one attempt is allowed and
     /// starts the next pause.
     pub(crate) fn permit(&self, now: Instant) -> Result<(), BreakerOpenError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.error.failures < FAILURES {
             return Ok(());
         }
@@ -63,21 +62,17 @@ impl Breaker {
 
     /// Records a successful connection.
     pub(crate) fn closed(&self) {
-        *self.state() = BreakerState::default();
+        *self.state.lock() = BreakerState::default();
     }
 
     /// Records a failed connection.
     pub(crate) fn failed(&self, obstacle: Obstacle, why: Unmasked, now: Instant) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let failures = state.error.failures + 1;
         state.error = BreakerOpenError { obstacle, why, failures };
         if failures >= FAILURES {
             state.next_try = Some(now + PAUSE);
         }
-    }
-
-    fn state(&self) -> std::sync::MutexGuard<'_, BreakerState> {
-        self.state.lock().expect("nothing panics while it holds the lock")
     }
 }
 

@@ -14,13 +14,14 @@ mod plain;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
 use http::{Request, header};
 use kube::client::Body;
+use parking_lot::Mutex;
 use tokio::{
     sync::OnceCell,
     time::{Duration, Instant, timeout_at},
@@ -132,7 +133,7 @@ pub(crate) type Asker = [u8; 32];
 impl DiscoveryCache {
     /// Returns the cached discovery for this access, or an empty one.
     pub(crate) fn of(&self, asker: Asker) -> Arc<Discovery> {
-        let mut clusters = self.clusters.lock().expect("nothing panics while it holds the lock");
+        let mut clusters = self.clusters.lock();
         clusters.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
 
         if clusters.len() >= KEPT
@@ -212,7 +213,7 @@ impl Connection {
 
     /// Drops the cached kinds of all versions of a named group.
     pub(crate) fn forget_group(&self, name: &str) {
-        let mut cache = self.discovery.known();
+        let mut cache = self.discovery.known.lock();
         for (_, cell) in cache.iter_mut().filter(|(api_version, _)| group(api_version) == name) {
             *cell = Cell::default();
         }
@@ -226,7 +227,7 @@ impl Discovery {
         api_version: &str,
         deadline: Instant,
     ) -> Result<Arc<CachedGroupVersion>, Error> {
-        let existing = self.known().get(api_version).cloned();
+        let existing = self.known.lock().get(api_version).cloned();
         let cell = match existing {
             Some(cell) => cell,
             None => {
@@ -236,7 +237,7 @@ impl Discovery {
                         self.all.get_or_init(|| Box::pin(self.ask_for_all(cluster, deadline)));
                     timeout_at(deadline, all).await.ok();
                 }
-                self.known().entry(api_version.to_owned()).or_default().clone()
+                self.known.lock().entry(api_version.to_owned()).or_default().clone()
             }
         };
 
@@ -264,7 +265,7 @@ impl Discovery {
         let asked = Instant::now();
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
 
-        let mut cache = self.known();
+        let mut cache = self.known.lock();
         for group in &groups {
             for version in &group.versions {
                 let cell = cache.entry(group.api_version(version)).or_default();
@@ -278,23 +279,19 @@ impl Discovery {
 
     /// Drops the cached kinds of a group version, but keeps its entry.
     pub(super) fn forget(&self, api_version: &str) {
-        if let Some(cell) = self.known().get_mut(api_version) {
+        if let Some(cell) = self.known.lock().get_mut(api_version) {
             *cell = Cell::default();
         }
     }
 
     fn forget_stale(&self, api_version: &str, stale: &Arc<CachedGroupVersion>) {
-        let mut cache = self.known();
+        let mut cache = self.known.lock();
         if cache
             .get(api_version)
             .is_some_and(|cell| cell.get().is_some_and(|cached| Arc::ptr_eq(cached, stale)))
         {
             cache.insert(api_version.to_owned(), Cell::default());
         }
-    }
-
-    fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Cell>> {
-        self.known.lock().expect("nothing panics while it holds the lock")
     }
 }
 

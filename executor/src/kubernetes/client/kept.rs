@@ -1,11 +1,9 @@
 //! Connections that many short runs share. A handshake and a check for each would cost more than
 //! the runs themselves.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
@@ -44,11 +42,11 @@ pub(crate) struct SharedConnection {
 
 impl KeptConnections {
     pub(crate) fn begin(&self, runs: ConnectionUse) {
-        *self.lock() = Some(ByContext { runs, kept: HashMap::new() });
+        *self.0.lock() = Some(ByContext { runs, kept: HashMap::new() });
     }
 
     pub(crate) fn have_begun(&self) -> bool {
-        self.lock().is_some()
+        self.0.lock().is_some()
     }
 
     /// Returns `None` if each run makes its own connection to this cluster.
@@ -57,7 +55,7 @@ impl KeptConnections {
             return None;
         }
 
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let ByContext { runs, kept } = all.as_mut()?;
         let connection = kept.entry(name.to_owned()).or_insert_with(|| {
             Arc::new(SharedConnection {
@@ -67,10 +65,6 @@ impl KeptConnections {
             })
         });
         Some(connection.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<ByContext>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,7 +9,7 @@
 use std::{
     io,
     process::{ExitStatus, Stdio},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -21,6 +21,7 @@ use kube::{
     client::Body,
     config::{AuthInfo, ExecAuthCluster, ExecConfig, ExecInteractiveMode},
 };
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -228,22 +229,20 @@ impl Plugin {
 
     /// Returns the secrets of the current credential, to redact them.
     pub(crate) fn secrets(&self) -> Secrets {
-        let Some(credential) = self.state().credential.clone() else { return Secrets::default() };
+        let Some(credential) = self.state.lock().credential.clone() else {
+            return Secrets::default();
+        };
         let key = credential.certificate.as_ref().map(|(_, key)| key);
         Secrets::of_values(credential.token.iter().chain(key).map(|secret| secret.expose_secret()))
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, PluginState> {
-        self.state.lock().expect("nothing panics while it holds the lock")
-    }
-
     fn fresh(&self) -> Option<Arc<PluginCredential>> {
-        self.state().credential.clone().filter(|credential| credential.lasts(MARGIN))
+        self.state.lock().credential.clone().filter(|credential| credential.lasts(MARGIN))
     }
 
     /// Drops a credential that an API server rejected, unless it has been replaced already.
     fn reject(&self, rejected: &Arc<PluginCredential>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.credential.as_ref().is_some_and(|credential| Arc::ptr_eq(credential, rejected)) {
             state.credential = None;
         }
@@ -254,14 +253,14 @@ impl Plugin {
         if let Some(credential) = self.fresh() {
             return Ok(credential);
         }
-        if let Some((when, error)) = &self.state().failed
+        if let Some((when, error)) = &self.state.lock().failed
             && *when >= asked
         {
             return Err(error.clone());
         }
 
         let made = self.run().await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match made {
             Ok(credential) => Ok(state.credential.insert(Arc::new(credential)).clone()),
             Err(error) => {

@@ -6,10 +6,11 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll},
 };
 
+use parking_lot::Mutex;
 use tower::Service;
 
 /// Number of pending requests on a connection before another one is used. A near server never
@@ -33,8 +34,7 @@ impl<S> Spread<S> {
     }
 
     fn choose(&self) -> Arc<S> {
-        let mut connections =
-            self.connections.lock().expect("nothing panics while it holds the lock");
+        let mut connections = self.connections.lock();
         if let Some(connection) =
             connections.iter().find(|connection| Arc::strong_count(connection) <= self.most)
         {

@@ -4,13 +4,14 @@
 //! The list begins before the run has its lock, so the run uses it only if the Lease shows that no
 //! other run came in between.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use switchyard_service::budget::{Budget, Share};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Cluster, holdings, lease::LastRun, listing::Kind, lock};
+use super::{Cluster, holdings, lease::LastRun, listing::Kind};
 use crate::{
     kubernetes::client::discovery::Resource,
     policy::proof::{DESIGN_LABEL, schemas},
@@ -76,7 +77,7 @@ pub(crate) async fn list(
 
 impl PrefetchedCrds {
     pub(crate) fn set(&self, list: AbortOnDropHandle<Option<CrdList>>) {
-        *lock(&self.list) = Some(list);
+        *self.list.lock() = Some(list);
     }
 
     /// Notes that the run has acquired its Lease, and which run had it before.
@@ -96,7 +97,7 @@ impl PrefetchedCrds {
             return None;
         }
 
-        let list = lock(&self.list).take()?;
+        let list = self.list.lock().take()?;
         let list = timeout_at(deadline, list)
             .await
             .ok()?

@@ -7,14 +7,15 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Cluster, lock,
+    Cluster,
     watch::{self, ObjectEvent, WatchStart},
 };
 use crate::{
@@ -75,7 +76,7 @@ impl DeletionWatches {
         let version = version.parse().ok()?;
         let key = [subject.api_version, &resource.plural, subject.namespace].map(str::to_owned);
 
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         if watches.len() >= MOST && !watches.contains_key(&key) {
             return None;
         }
@@ -83,7 +84,7 @@ impl DeletionWatches {
         let watch = watches
             .entry(key)
             .or_insert_with(|| DeletionWatch::open(cluster, subject, resource, version));
-        lock(&watch.seen).end_of(uid, version)
+        watch.seen.lock().end_of(uid, version)
     }
 }
 
@@ -95,8 +96,8 @@ impl DeletionWatch {
         let start = WatchStart::After(since.to_string());
         let task = watch::spawn(cluster, subject, resource, start, move |event| match event {
             ObjectEvent::Changed(_) => {}
-            ObjectEvent::Deleted(IdentityItem { metadata }) => lock(&shared).delete(metadata.uid),
-            ObjectEvent::Ended => lock(&shared).end(),
+            ObjectEvent::Deleted(IdentityItem { metadata }) => shared.lock().delete(metadata.uid),
+            ObjectEvent::Ended => shared.lock().end(),
         });
         Self { seen, _task: task }
     }

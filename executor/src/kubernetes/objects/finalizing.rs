@@ -1,18 +1,15 @@
 //! Finds the objects that an operator still has to finalize. If the operator is deleted first, they
 //! stay Terminating for ever, and so do their CRD and their Namespace.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
-    sync::Mutex,
-};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{
     Cluster, contents,
     listing::{self, Kind, ListError},
-    lock,
 };
 use crate::{
     kubernetes::client::{
@@ -56,14 +53,14 @@ impl Finalizing {
                 && owned.live().has_finalizer_of_an_operator()
         });
 
-        let mut started = lock(&self.0);
+        let mut started = self.0.lock();
         started.count += 1;
         started.owned.extend(going.map(FinalizedObject::of));
     }
 
     /// Returns the number of custom resources that the run has deleted.
     pub(crate) fn deletions(&self) -> usize {
-        lock(&self.0).count
+        self.0.lock().count
     }
 }
 
@@ -87,7 +84,7 @@ pub(crate) async fn of_deleted_owners(
     deadline: Instant,
 ) -> Result<Option<String>, ReadError> {
     loop {
-        let mut awaited = lock(&cluster.finalizing.0).owned.clone();
+        let mut awaited = cluster.finalizing.0.lock().owned.clone();
         let Some(FinalizedObject { kind, namespace, .. }) = awaited.last().cloned() else {
             return Ok(None);
         };
@@ -100,7 +97,7 @@ pub(crate) async fn of_deleted_owners(
         }
 
         let gone: HashSet<&str> = awaited.iter().map(|object| &*object.uid).collect();
-        lock(&cluster.finalizing.0).owned.retain(|object| !gone.contains(&*object.uid));
+        cluster.finalizing.0.lock().owned.retain(|object| !gone.contains(&*object.uid));
     }
 }
 

@@ -12,14 +12,11 @@
 pub(crate) mod list;
 pub(crate) mod record;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use http::{Method, Request, StatusCode, header};
 use kube::client::Body;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -28,7 +25,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use self::record::{DEPLOYMENTS, HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
 pub(crate) use self::record::{KindInventory, Kinds, LastRun};
-use super::{Cluster, lock, object};
+use super::{Cluster, object};
 use crate::{
     kubernetes::client::{Deadline, Reply, discovery::Resource},
     policy::{
@@ -140,11 +137,11 @@ pub(crate) struct LeftBehind(Arc<Mutex<BTreeMap<String, Instant>>>);
 impl LeftBehind {
     /// Remembers a holder until its Leases have expired.
     pub(crate) fn add(&self, holder: &str) {
-        lock(&self.0).insert(holder.to_owned(), Instant::now() + TERM);
+        self.0.lock().insert(holder.to_owned(), Instant::now() + TERM);
     }
 
     fn holds(&self, holder: &str) -> bool {
-        let mut holders = lock(&self.0);
+        let mut holders = self.0.lock();
         holders.retain(|_, until| Instant::now() < *until);
         holders.contains_key(holder)
     }

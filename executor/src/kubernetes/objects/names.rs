@@ -3,15 +3,15 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{
     Cluster,
     lease::{self, LeaseClaim},
-    lock,
 };
 use crate::policy::{deployment::describe, responses::failure::capped};
 
@@ -27,7 +27,7 @@ impl Cluster {
     /// Names the deployment of a design that has an object in `namespace`, or only the design if no
     /// Lease records a name.
     pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
-        let once = lock(&self.names.by_design).entry(design.into()).or_default().clone();
+        let once = self.names.by_design.lock().entry(design.into()).or_default().clone();
 
         let named = once.get_or_init(|| {
             Box::pin(async {

@@ -3,15 +3,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Cluster, lock,
+    Cluster,
     watch::{self, ObjectEvent, WatchSelector, WatchStart},
 };
 use crate::{
@@ -125,7 +126,7 @@ impl Watches {
             )
         });
 
-        let seen = lock(&watch.objects).entry(namespace, subject.name).subscribe();
+        let seen = watch.objects.lock().entry(namespace, subject.name).subscribe();
         Looks { seen, fresh: true, is_wide, _watch: watch }
     }
 
@@ -134,7 +135,7 @@ impl Watches {
     fn has_many(&self, kind: &WatchedKind) -> bool {
         self.open.count(|(watched, namespace)| watched == kind && !namespace.is_empty())
             >= NAMESPACES
-            && !lock(&self.narrow).contains(kind)
+            && !self.narrow.lock().contains(kind)
     }
 }
 
@@ -179,17 +180,17 @@ fn record_event(
     match event {
         ObjectEvent::Changed(object) => {
             let object = Arc::new(object);
-            lock(objects).set(&object, WatchedObjectState::There(object.clone()));
+            objects.lock().set(&object, WatchedObjectState::There(object.clone()));
         }
         ObjectEvent::Deleted(object) => {
             let object = Arc::new(object);
-            lock(objects).set(&object, WatchedObjectState::Gone(object.clone()));
+            objects.lock().set(&object, WatchedObjectState::Gone(object.clone()));
         }
         ObjectEvent::Ended => {
             if let Some((narrow, kind)) = refused {
-                lock(narrow).insert(kind.clone());
+                narrow.lock().insert(kind.clone());
             }
-            lock(objects).refuse();
+            objects.lock().refuse();
         }
     }
 }

@@ -196,12 +196,10 @@ async fn follow<T: WatchedObject>(
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        convert::Infallible,
-        sync::{Arc, Mutex},
-    };
+    use std::{convert::Infallible, sync::Arc};
 
     use kube::client::Body;
+    use parking_lot::Mutex;
     use serde_json::json;
 
     use super::*;
@@ -237,7 +235,6 @@ mod tests {
         let server = tower::service_fn(move |request: Request<Body>| {
             noted
                 .lock()
-                .unwrap()
                 .push(request.uri().query().unwrap().rsplit('&').next().unwrap().to_owned());
             let (code, body) = responses.next().expect("the watch has ended");
             let response =
@@ -247,7 +244,7 @@ mod tests {
         let client = kube::Client::new(server, "default");
         follow(client, "/api/v1/pods".into(), HeaderMap::new(), start, |event| events.push(event))
             .await;
-        let asked = asked.lock().unwrap().clone();
+        let asked = asked.lock().clone();
         (asked, events)
     }
 

@@ -4,11 +4,12 @@
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use switchyard_proto::v1::{DeletedData, KeepReason, ObjectRef};
 use switchyard_service::message;
 
@@ -138,7 +139,7 @@ impl DeletionState {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<ClusterDeletionState>> {
-        self.clusters.lock().expect("nothing panics while it holds the lock")
+        self.clusters.lock()
     }
 
     /// Records what the lists have shown: the origins of the plan's objects, and the objects that

@@ -2,8 +2,9 @@
 
 mod resumed;
 
-use std::{sync::Mutex, time::Duration};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use switchyard_proto::v1::{
     DeploymentState, Outcome, Verdict as RunVerdict, execute_response::Event as Entry,
 };
@@ -37,7 +38,7 @@ impl Actions for Scripted {
         let Target::Cluster(ClusterIx(cluster)) = order.target else {
             panic!("there are no adapters here")
         };
-        self.started.lock().unwrap().push((name.clone(), cluster));
+        self.started.lock().push((name.clone(), cluster));
         assert_ne!(name, "panics", "as the test wants it");
         let (takes, result) = (self.script)(&name, cluster, order.attempt);
         sleep(takes).await;
@@ -81,7 +82,7 @@ impl Actions for Scripted {
             panic!("there are no adapters here")
         };
         let (takes, result) = (self.script)(&format!("undo {name}"), cluster, order.attempt);
-        self.started.lock().unwrap().push((format!("undo {name}"), cluster));
+        self.started.lock().push((format!("undo {name}"), cluster));
         sleep(takes).await;
         let done = UnitSuccess::new(v1::Change::Removed, None);
         AttemptResult::new(result.map(|()| done), 1, Vec::new())
@@ -264,7 +265,7 @@ async fn carry_out_within(
     )
     .await;
     journal.close();
-    let started = actions.started.lock().unwrap().clone();
+    let started = actions.started.lock().clone();
     (read(journal.read_all()).await, started)
 }
 

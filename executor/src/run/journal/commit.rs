@@ -59,7 +59,7 @@ impl Journal {
         journal.progress.send_modify(|progress| {
             (progress.length, progress.checkpoints) = (length, checkpoints)
         });
-        let mut own = journal.events();
+        let mut own = journal.events.lock();
         own.share.take_anyway(events.iter().map(|event| event.encoded_len() + OVERHEAD).sum());
         for mut event in events.iter().filter_map(|event| event.message().ok()) {
             event.visit_messages(&mut |_, options| {
@@ -73,7 +73,7 @@ impl Journal {
     }
 
     pub(crate) fn is_stored(&self) -> bool {
-        self.events().pending.is_some()
+        self.events.lock().pending.is_some()
     }
 
     /// Returns the recorder for the run's checkpoints.
@@ -96,7 +96,7 @@ impl Journal {
     /// Adds a checkpoint, which is committed no later than any event after it. Returns the number
     /// of checkpoints; `None` if the run is not stored.
     fn add(&self, checkpoint: Bytes) -> Option<u64> {
-        let mut events = self.events();
+        let mut events = self.events.lock();
         let pending = events.pending.as_mut()?;
         pending.checkpoints.push(checkpoint);
         pending.noted += 1;
@@ -106,8 +106,8 @@ impl Journal {
 
     /// Waits until the events and checkpoints so far are committed, or never will be.
     pub(crate) async fn flush(&self) {
-        let length = self.events().kept.len();
-        let noted = self.events().pending.as_ref().map_or(0, |pending| pending.noted);
+        let length = self.events.lock().kept.len();
+        let noted = self.events.lock().pending.as_ref().map_or(0, |pending| pending.noted);
         self.hurry();
         self.progress
             .subscribe()
@@ -148,7 +148,7 @@ impl Journal {
     }
 
     fn take(&self) -> Option<Uncommitted> {
-        let events = &mut *self.events();
+        let events = &mut *self.events.lock();
         let pending = events.pending.as_mut().filter(|pending| pending.lost.is_none())?;
         let progress = *self.progress.borrow();
         // The summary goes with the end, or a successor would add a second one.
@@ -177,7 +177,7 @@ impl Journal {
 
     /// Closes the journal before the end of the run. Has no effect once it is closed.
     pub(crate) fn lose(&self, why: Lost) {
-        let mut events = self.events();
+        let mut events = self.events.lock();
         let Some(pending) = &mut events.pending else { return };
         self.progress.send_modify(|progress| {
             if !progress.closed {
@@ -189,7 +189,7 @@ impl Journal {
     }
 
     pub(crate) fn lost(&self) -> Option<Lost> {
-        self.events().pending.as_ref()?.lost.clone()
+        self.events.lock().pending.as_ref()?.lost.clone()
     }
 }
 

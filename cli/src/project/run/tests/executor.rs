@@ -1,11 +1,9 @@
 //! An executor whose clusters record nothing, and whose runs end as a script says.
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, Mutex},
-};
+use std::{convert::Infallible, sync::Arc};
 
 use futures::{TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use prost::Message as _;
 use switchyard_proto::v1::{
     self, Change, ExecuteRequest, ExecuteResponse, Outcome, PlanPartKind, execute_request::Part,
@@ -39,7 +37,7 @@ impl ScriptedExecutor {
     }
 
     pub(super) fn calls(&self) -> Vec<String> {
-        self.calls.lock().unwrap().clone()
+        self.calls.lock().clone()
     }
 
     pub(super) fn client(&self) -> Executor {
@@ -93,7 +91,7 @@ impl ScriptedExecutor {
         let kind = if header.dry_run { "dry run" } else { "run" };
         let call = format!("{kind} of {}", header.design.unwrap_or_default().name);
         let change = (self.script)(&call, &self.calls());
-        self.calls.lock().unwrap().push(call.clone());
+        self.calls.lock().push(call.clone());
         // A real run takes time, in which the command can notice an interrupt.
         tokio::task::yield_now().await;
 

@@ -1,11 +1,9 @@
 //! The connection to the planner of `--planner`.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{path::PathBuf, sync::Arc};
 
 use http::Uri;
+use parking_lot::Mutex;
 use switchyard_service::{dial, file, status::chain};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 
@@ -72,7 +70,7 @@ impl RemotePlanner {
 
     fn current_channel(&self) -> Result<Channel, ChannelError> {
         let texts = self.files.read()?;
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
         if let Some((made_from, channel)) = &*shared
             && *made_from == texts
         {

@@ -242,7 +242,7 @@ impl ClaimedDelivery<'_> {
 
         if self.rollouts.history.role == ProgramKind::Command {
             let refusals = &self.rollouts.refusals;
-            refusals.lock().expect("nothing panics while it holds the lock").push(warning);
+            refusals.lock().push(warning);
         }
         Ok(())
     }

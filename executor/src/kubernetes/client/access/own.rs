@@ -2,10 +2,11 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use kube::config::Kubeconfig;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use switchyard_service::{cluster::kubeconfig, file};
 
@@ -25,13 +26,13 @@ impl ExecutorKubeconfig {
 
     /// Returns the content that was last read.
     pub(super) fn last(&self) -> Arc<Kubeconfig> {
-        self.last.lock().expect("nothing panics while it holds the lock").1.clone()
+        self.last.lock().1.clone()
     }
 
     /// Reads the files again if they have changed. With `only_users`, a change of contexts or
     /// clusters is ignored: a command must deploy to the cluster that it has shown.
     pub(super) fn refresh(&self, only_users: bool) {
-        let mut last = self.last.lock().expect("nothing panics while it holds the lock");
+        let mut last = self.last.lock();
         let now = digest(&self.path);
         if std::mem::replace(&mut last.0, now) == now {
             return;

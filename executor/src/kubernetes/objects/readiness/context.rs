@@ -1,11 +1,9 @@
 //! Reads what else a wait needs: the CRD of a kind, the class of a claim, the last state of
 //! a deleted object. A wait goes on without them if the credentials may not read them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
     sync::{OnceCell, oneshot},
@@ -16,7 +14,7 @@ use crate::{
     kubernetes::{
         client::discovery::Resource,
         objects::{
-            Cluster, lock, object,
+            Cluster, object,
             watch::{self, ObjectEvent, WatchStart, WatchedObject},
         },
     },
@@ -45,7 +43,7 @@ pub(super) async fn hints(
     let plural = &resource.plural;
     let api_version = subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
-    let once = lock(&cluster.crd_hints.0).entry(key).or_default().clone();
+    let once = cluster.crd_hints.0.lock().entry(key).or_default().clone();
 
     once.get_or_init(|| read_hints(cluster, api_version, plural, deadline)).await.clone()
 }

@@ -1,7 +1,8 @@
 //! Checks what would be deleted with a Namespace or CRD that is about to be removed.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use switchyard_proto::v1::KeepReason;
 use switchyard_service::message;
 use tokio::time::Instant;
@@ -11,7 +12,6 @@ use crate::{
     kubernetes::objects::{
         Cluster,
         contents::{self, ContentDeletionRules, Foreign},
-        lock,
     },
     plan::kind,
     policy::{
@@ -39,7 +39,7 @@ pub(super) async fn judge_contents(
     }
 
     let is_namespace = kind::is_namespace(what.subject.api_version, what.subject.kind);
-    let going = going.into_inner().expect("nothing panics while it holds the lock");
+    let going = going.into_inner();
     for object in going.values().map(GoingObject::live) {
         let (dependents, usage) = dependents_and_users(cluster, what, object, deadline).await?;
         let objection = what.judge.objection(object, what.purpose, &dependents, &usage);
@@ -106,7 +106,7 @@ async fn list_contents(
             && !what.judge.state.has_removed(what.judge.at, object)
             && !object.is_record_of(what.judge.instance())
         {
-            lock(going).insert(object.metadata.uid.clone(), GoingObject::of(object));
+            going.lock().insert(object.metadata.uid.clone(), GoingObject::of(object));
         }
         class
     };

@@ -33,7 +33,7 @@ struct Log {
 
 impl Log {
     fn push(&self, act: Act) {
-        self.acts.lock().unwrap().push((self.journal.last_sequence(), act));
+        self.acts.lock().push((self.journal.last_sequence(), act));
     }
 }
 
@@ -259,7 +259,7 @@ async fn own(case: &Case, owner: Owner, earlier_acts: &[Act]) -> Vec<Act> {
             .filter(|response| response.sequence > known);
         acts.extend(new.map(|response| (response.sequence, Act::Event(response.event.unwrap()))));
     }
-    acts.append(&mut log.acts.lock().unwrap());
+    acts.append(&mut log.acts.lock());
     acts.sort_by_key(|(sequence, _)| *sequence);
     earlier_acts.iter().cloned().chain(acts.into_iter().map(|(_, act)| act)).collect()
 }
