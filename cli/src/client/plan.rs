@@ -50,11 +50,15 @@ impl Plan {
         prune == Some(v1::Prune::Delete) || self.header.operation() == v1::Operation::Undeploy
     }
 
+    /// Returns the steps as the planner sent them, including manifests and credentials.
+    pub(crate) fn unmasked_steps(&self) -> impl Iterator<Item = PlanStep> {
+        let parts = self.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
+        parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok())
+    }
+
     /// Returns each object and hook once, with the clusters that get it.
     pub(crate) fn objects(&self) -> Vec<(Vec<String>, Value)> {
-        let parts = self.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
-        let steps = parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok());
-        let manifests = hooks::each_object_once(steps).into_iter();
+        let manifests = hooks::each_object_once(self.unmasked_steps()).into_iter();
         manifests
             .map(|(clusters, json)| (clusters, serde_json::from_str(&json).unwrap_or_default()))
             .collect()

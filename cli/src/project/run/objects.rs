@@ -3,12 +3,11 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use prost::Message as _;
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{
     references,
-    v1::{self, PlanPartKind, PlanStep, plan_step::Route},
+    v1::{self, PlanStep, plan_step::Route},
 };
 
 use crate::{
@@ -161,8 +160,7 @@ impl Provided {
             return provided;
         }
 
-        let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
-        for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(provides) {
+        for step in plan.unmasked_steps().filter(provides) {
             let has_webhooks = configures_webhooks(&step);
             let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else {
                 continue;

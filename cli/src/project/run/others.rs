@@ -7,11 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use prost::Message as _;
-use switchyard_proto::{
-    hooks,
-    v1::{PlanPartKind, PlanStep},
-};
+use switchyard_proto::hooks;
 
 use super::{
     prepare::{AT_ONCE, Assumed, Online, Preparer, RenderTarget},
@@ -227,9 +223,7 @@ fn likeness(asked: &Counterpart, own: &[OtherDeployment], others: &[OtherDeploym
 }
 
 fn manifests(plan: &Plan, cluster: &String) -> BTreeSet<String> {
-    let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
-    let steps = parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok());
-    let objects = hooks::each_object_once(steps).into_iter();
+    let objects = hooks::each_object_once(plan.unmasked_steps()).into_iter();
     objects
         .filter(|(clusters, _)| clusters.contains(cluster))
         .map(|(_, manifest)| manifest)
