@@ -212,12 +212,11 @@ impl RunEventFollower<'_> {
 /// Returns all events of a run once it has ended, in the words of the command.
 pub(crate) async fn events(
     executor: &Executor,
-    run_id: String,
+    source: EventSource,
     listener: &impl OutageListener,
     stop: &CancellationToken,
 ) -> Result<Vec<ExecuteResponse>, Error> {
     let mut events = Vec::new();
-    follow(executor, EventSource::Watch { run_id }, (listener, stop), |event| events.push(event))
-        .await?;
+    follow(executor, source, (listener, stop), |event| events.push(event)).await?;
     Ok(events)
 }

@@ -225,15 +225,7 @@ impl DriftCheck<'_> {
             hold: Hold::Nothing,
             sources: Vec::new(),
         };
-        let mut events = Vec::new();
-        run::follow(
-            self.executor,
-            EventSource::Start(Box::new(call)),
-            (self.screen, self.stop),
-            |event| events.push(event),
-        )
-        .await?;
-        Ok(events)
+        run::events(self.executor, EventSource::Start(Box::new(call)), self.screen, self.stop).await
     }
 
     /// One deployment that cannot be compared does not keep the others from it.

@@ -68,7 +68,8 @@ pub(super) async fn report(
     if run.finished.is_none() {
         screen.note("the run is in progress; waiting for its end");
     }
-    let events = events(executor, run.run_id.clone(), screen, stop).await?;
+    let events =
+        events(executor, EventSource::Watch { run_id: run.run_id.clone() }, screen, stop).await?;
     let steps = history::outline(executor, &run.run_id).await;
     file.write(&Run::read(&steps, &events), &Run::default())?;
     screen.result(&text::remark(&path.display().to_string()));

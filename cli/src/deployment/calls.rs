@@ -50,14 +50,8 @@ impl Calls<'_> {
             sources,
         };
 
-        let mut events = Vec::new();
-        run::follow(
-            self.executor,
-            EventSource::Start(Box::new(call)),
-            (self.screen, self.stop),
-            |event| events.push(event),
-        )
-        .await?;
+        let source = EventSource::Start(Box::new(call));
+        let events = run::events(self.executor, source, self.screen, self.stop).await?;
 
         // A run that writes has to be judged by its events, also if it was interrupted.
         let only_reads = method == Method::Compare || request.dry_run;

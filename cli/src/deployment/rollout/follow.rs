@@ -220,7 +220,8 @@ impl RolloutFollower<'_> {
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the
     /// diffs also after one.
     pub(crate) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
-        run::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
+        let source = run::EventSource::Watch { run_id: run_id.into() };
+        run::events(self.executor, source, self.screen, &CancellationToken::new()).await
     }
 
     /// Prints the state of the rollout, with the diffs that somebody has to decide on.

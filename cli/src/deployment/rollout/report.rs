@@ -58,18 +58,13 @@ async fn write_runs(
     for cluster in &report.view.clusters {
         let mut dry_run = Vec::new();
         for listed in ended_runs(cluster) {
-            let events = match run::events(
-                executor,
-                listed.run_id.clone(),
-                screen,
-                &CancellationToken::new(),
-            )
-            .await
-            {
-                // A run expires before its rollout, which ends later.
-                Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
-                events => events?,
-            };
+            let source = run::EventSource::Watch { run_id: listed.run_id.clone() };
+            let events =
+                match run::events(executor, source, screen, &CancellationToken::new()).await {
+                    // A run expires before its rollout, which ends later.
+                    Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
+                    events => events?,
+                };
             let mut run = Run::read(&[], &events);
             // The runs of earlier releases have no label with their purpose.
             run.purpose = listed.purpose();
