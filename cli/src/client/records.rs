@@ -179,6 +179,14 @@ pub(crate) async fn status(
         namespace: namespace.to_owned(),
         ..DeploymentFilter::default()
     };
+    statuses(executor, filter).await
+}
+
+/// Returns the status of the deployments that match a filter.
+pub(crate) async fn statuses(
+    executor: &Executor,
+    filter: DeploymentFilter,
+) -> Result<Vec<GetStatusResponse>, Error> {
     let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
     let responses = executor.deployments.clone().get_status(request).await;
     responses.map_err(Error::Refused)?.into_inner().try_collect().await.map_err(Error::Refused)

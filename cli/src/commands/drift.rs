@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use switchyard_proto::v1::{
-    Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, GetStatusRequest,
-    ListDeploymentsResponse,
+    Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, ListDeploymentsResponse,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -191,9 +190,7 @@ impl DriftCheck<'_> {
             namespace: namespace.clone(),
             ..Default::default()
         };
-        let request = GetStatusRequest { filter: Some(filter), ..Default::default() };
-        let responses = self.executor.deployments.clone().get_status(request).await.ok()?;
-        let responses: Vec<_> = responses.into_inner().try_collect().await.ok()?;
+        let responses = records::statuses(self.executor, filter).await.ok()?;
         let status = responses.iter().find(|status| {
             status.deployment.as_ref().is_some_and(|found| found.run_id == deployment.run_id)
         })?;

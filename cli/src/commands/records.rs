@@ -2,10 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures::TryStreamExt as _;
-use switchyard_proto::v1::{
-    DeploymentFilter, GetStatusRequest, GetStatusResponse, Health, ListDeploymentsResponse,
-};
+use switchyard_proto::v1::{DeploymentFilter, GetStatusResponse, Health, ListDeploymentsResponse};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -169,13 +166,7 @@ async fn status(
     let mut view = StatusView::new(screen, flags, watches);
     loop {
         let began = std::time::Instant::now();
-        let responses = executor
-            .deployments
-            .clone()
-            .get_status(GetStatusRequest { filter: Some(filter.clone()), ..Default::default() })
-            .await;
-        let responses = responses.map_err(Error::Refused)?.into_inner();
-        let mut responses: Vec<_> = responses.try_collect().await.map_err(Error::Refused)?;
+        let mut responses = records::statuses(executor, filter.clone()).await?;
         let is_absent = |response: &GetStatusResponse| {
             response.deployment.is_none() && response.error.is_empty()
         };
