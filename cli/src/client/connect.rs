@@ -254,6 +254,20 @@ impl Executor {
         Ok(contexts)
     }
 
+    /// Returns the clusters for a `DeploymentFilter`, where an empty list selects all clusters.
+    /// On a server, all clusters are the default.
+    pub(crate) fn contexts_to_search(
+        &self,
+        named: &[String],
+        all_contexts: bool,
+    ) -> Result<Vec<String>, Error> {
+        if all_contexts || (self.is_server() && named.is_empty()) {
+            Ok(Vec::new())
+        } else {
+            self.contexts(named)
+        }
+    }
+
     fn no_current_context(&self) -> Error {
         const NAMED: usize = 8;
         let known: Vec<_> = self.embedded.iter().flat_map(Embedded::contexts).collect();

@@ -1,7 +1,6 @@
 //! `switchyard console`.
 
 use std::{
-    collections::HashSet,
     env,
     ffi::OsString,
     os::unix::process::CommandExt as _,
@@ -9,6 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use itertools::Itertools as _;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -124,14 +124,9 @@ async fn contexts(
                 .into(),
         )),
         Some(path) => members(path, executor).await,
-        None if args.all_contexts || (executor.is_server() && args.contexts.is_empty()) => {
-            Ok(Vec::new())
-        }
         None => {
-            let mut named = executor.contexts(&args.contexts)?;
-            let mut seen = HashSet::new();
-            named.retain(|name| seen.insert(name.clone()));
-            Ok(named)
+            let named = executor.contexts_to_search(&args.contexts, args.all_contexts)?;
+            Ok(named.into_iter().unique().collect())
         }
     }
 }

@@ -123,10 +123,8 @@ impl DriftCheck<'_> {
             && let Some(fleet) = given::fleet(input).await?
         {
             given::contexts_of(&fleet, self.executor).await?
-        } else if drift.all_contexts || (self.executor.is_server() && input.contexts.is_empty()) {
-            Vec::new()
         } else {
-            self.executor.contexts(&input.contexts)?
+            self.executor.contexts_to_search(&input.contexts, drift.all_contexts)?
         };
         Ok(DeploymentFilter {
             clusters,

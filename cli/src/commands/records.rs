@@ -45,12 +45,7 @@ pub(super) async fn run(
     let executor = interruptible(stop, connect::reading(flags, None)).await?;
     let ended = async {
         filter.namespace = flags.namespace.clone().unwrap_or_default();
-        filter.clusters =
-            if flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
-                Vec::new()
-            } else {
-                executor.contexts(&flags.contexts)?
-            };
+        filter.clusters = executor.contexts_to_search(&flags.contexts, flags.all_contexts)?;
         match &task {
             RecordsQuery::List(_) => list(&executor, filter, flags, screen).await,
             RecordsQuery::History(_) => history(&executor, filter, flags, screen).await,
