@@ -22,6 +22,7 @@ pub mod reference;
 use std::{ffi::OsString, process::ExitCode};
 
 use clap::FromArgMatches as _;
+use itertools::Itertools as _;
 use switchyard_service::telemetry;
 use tokio_util::sync::CancellationToken;
 
@@ -103,7 +104,7 @@ fn names_in(matches: &clap::ArgMatches) -> String {
     let Some((_, flags)) = matches.subcommand() else { return String::new() };
     let ids = ["name", "deployment", "namespace", "contexts"];
     let names = ids.into_iter().filter_map(|id| flags.try_get_many::<String>(id).ok().flatten());
-    names.flatten().map(String::as_str).collect::<Vec<_>>().join("\n")
+    names.flatten().join("\n")
 }
 
 /// Returns why a command has ended before it could start a run. The span of a run has its own

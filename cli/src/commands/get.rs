@@ -1,5 +1,6 @@
 //! `get`: prints what a revision holds.
 
+use itertools::Itertools as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, DeploymentFilter};
 use tokio_util::sync::CancellationToken;
@@ -95,7 +96,7 @@ enum NoRevision {
 fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, NoRevision> {
     let number = asked.unwrap_or(deployment.revision);
     let kept: Vec<_> = deployment.revisions.iter().map(|revision| revision.number).collect();
-    let listed = kept.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+    let listed = kept.iter().join(", ");
     match asked {
         _ if kept.contains(&number) => Ok(number),
         _ if kept.is_empty() => Err(NoRevision::NoneKept),

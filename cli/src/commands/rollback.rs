@@ -1,6 +1,7 @@
 //! `rollback`: a new run of a revision that a cluster keeps, or of the plan that an earlier run has
 //! stored.
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
 
@@ -146,9 +147,8 @@ async fn of_revisions(
         all.push(ClusterRevision { cluster, deployment, revision });
     }
     let (stored, header) = revisions::plan(&all, flags.stored(String::new()));
-    let mut numbers: Vec<_> = all.iter().map(|chosen| chosen.revision.number).collect();
-    numbers.dedup();
-    let to = if let [number] = numbers[..] {
+    let mut numbers = all.iter().map(|chosen| chosen.revision.number);
+    let to = if let Ok(number) = numbers.all_equal_value() {
         format!("{REVISION} {number}")
     } else {
         format!("{REVISION}s")
@@ -179,8 +179,7 @@ fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision,
     let number = to.unwrap_or(deployment.last_good_revision);
     let all = &deployment.revisions;
     all.iter().find(|revision| revision.number == number).ok_or_else(|| {
-        let kept =
-            all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
+        let kept = all.iter().map(|revision| revision.number).join(", ");
         match to {
             _ if all.is_empty() => NoTarget::NoneKept,
             Some(_) => NoTarget::Unknown { number, kept },

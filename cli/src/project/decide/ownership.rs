@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use itertools::Itertools as _;
 use switchyard_proto::{PROJECT_LABEL, v1};
 
 use super::records::{NAME_LABEL, NamespacedName, Records, name_of};
@@ -304,9 +305,7 @@ impl<'a> Ownership<'a> {
             }
         }
 
-        let mut removed: Vec<_> = removed.into_values().collect();
-        removed.sort_by_key(|deployment| deployment.depth);
-        removed
+        removed.into_values().sorted_by_key(|deployment| deployment.depth).collect()
     }
 
     fn departure(&self, record: &v1::Deployment, cluster: &str) -> Departure {

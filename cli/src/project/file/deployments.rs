@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use itertools::Itertools as _;
 use switchyard_planner::document::{Map, Node, Value};
 use switchyard_proto::v1::Problem;
 
@@ -301,13 +302,12 @@ fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Optio
     let order = match order::sorted(&needs) {
         Ok(order) => order,
         Err(cycle) => {
-            let names: Vec<_> = cycle
+            let names = cycle
                 .iter()
                 .chain(cycle.first())
-                .map(|&position| deployments[position].name.as_str())
-                .collect();
-            let why =
-                format!("the needs form a cycle: {}; remove one of them", names.join(" needs "));
+                .map(|&position| &deployments[position].name)
+                .join(" needs ");
+            let why = format!("the needs form a cycle: {names}; remove one of them");
             reader.add(reader.map.problem(
                 "DEPENDENCY_CYCLE",
                 deployments[cycle[0]].own.get("needs")?.at,
@@ -319,8 +319,8 @@ fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Optio
 
     let places: HashMap<_, _> =
         order.iter().enumerate().map(|(place, &position)| (position, place)).collect();
-    let mut placed: Vec<_> = deployments.into_iter().enumerate().collect();
-    placed.sort_by_key(|(position, _)| places[position]);
+    let placed =
+        deployments.into_iter().enumerate().sorted_by_key(|(position, _)| places[position]);
 
     let mut sorted = Vec::<Declared>::new();
     for (_, mut declared) in placed {

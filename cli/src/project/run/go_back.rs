@@ -3,8 +3,7 @@
 //! The executor reverts the deployment's run. If there is no run that it can revert, the former
 //! revision is deployed, and nothing is deleted.
 
-use std::collections::BTreeSet;
-
+use itertools::Itertools as _;
 use switchyard_proto::{
     REJECTS_LABEL,
     v1::{self, DeploymentState, FollowUpRevert, StoredPlan, follow_up::Action},
@@ -60,11 +59,10 @@ async fn try_to_go_back(active: &ActiveTask<'_>) -> Result<Option<Exit>, Error> 
         .partition(|(_, former)| *former == Former::Nothing);
 
     if !installed.is_empty() {
-        let clusters: Vec<_> = installed.iter().map(|(cluster, _)| *cluster).collect();
+        let clusters = installed.iter().map(|(cluster, _)| cluster).join(", ");
         active.row().notes.push(format!(
-            "this command has installed it on {}, where it stays; `switchyard undeploy {} -e \
-             {}` removes it",
-            clusters.join(", "),
+            "this command has installed it on {clusters}, where it stays; `switchyard undeploy {} \
+             -e {}` removes it",
             task.name,
             active.command.project.environment()
         ));
@@ -197,10 +195,10 @@ async fn restore(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let task = active.task;
-    let numbers: BTreeSet<_> = chosen.iter().map(|chosen| chosen.revision.number).collect();
-    let (label, in_words) = match Vec::from_iter(numbers)[..] {
-        [only] => (format!("{REVISION} {only}"), format!("{REVISION} {only}")),
-        _ => (format!("{REVISION}s"), "the former revisions".into()),
+    let mut numbers = chosen.iter().map(|chosen| chosen.revision.number);
+    let (label, in_words) = match numbers.all_equal_value() {
+        Ok(only) => (format!("{REVISION} {only}"), format!("{REVISION} {only}")),
+        Err(_) => (format!("{REVISION}s"), "the former revisions".into()),
     };
     task.screen.say(&format!("rolling back to {in_words}"));
 

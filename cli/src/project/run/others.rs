@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
+use itertools::Itertools as _;
 use switchyard_proto::hooks;
 
 use super::{
@@ -157,8 +158,8 @@ impl OtherDeployments<'_> {
         // input.
         for depth in [Depth::Input, Depth::Plan(None)] {
             let names: BTreeSet<_> = open.iter().map(|asked| asked.name.clone()).collect();
-            let clusters: BTreeSet<_> = open.iter().map(|asked| asked.cluster.clone()).collect();
-            let clusters = Vec::from_iter(clusters);
+            let clusters: Vec<_> =
+                open.iter().map(|asked| asked.cluster.clone()).sorted().dedup().collect();
 
             let mut read = HashMap::new();
             for asked in &open {
