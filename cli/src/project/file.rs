@@ -152,7 +152,7 @@ impl Project {
         inputs::check_types(&mut reader, &outline.inputs, &variables);
         let health_rules = field(fields, "healthRules").and_then(|field| reader.text(field));
         let read = deployments::read(&mut reader, fields, &environments, &chosen.key, extent);
-        files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
+        files.refuse_all(&mut reader.scope.misspellings);
         let (deployments, warnings) = reader.finish(read)?;
         let environment =
             Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;

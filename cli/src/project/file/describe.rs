@@ -87,7 +87,7 @@ impl Project {
             };
         let mut trace = declared.place_trace.clone();
         trace.add(&reader.scope.trace);
-        files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
+        files.refuse_all(&mut reader.scope.misspellings);
         let source = reader.finish(source)?;
         // The clusters record the version in plain text, and show it to later commands.
         options.app_version = options.app_version.map(|text| files.listener().masked(&text));
@@ -131,7 +131,7 @@ impl Project {
 
             let ClusterInputReader { mut reader, files, mut group, changes, .. } = input;
             trace.add(&reader.scope.trace);
-            files.refuse_all(std::mem::take(&mut reader.scope.misspellings));
+            files.refuse_all(&mut reader.scope.misspellings);
             let of_variables = Vec::from_iter(std::mem::take(&mut reader.scope.secret_values));
             files.listener().hide(&of_variables);
             group.secret_values.extend(of_variables);
@@ -314,7 +314,7 @@ impl ClusterInputReader<'_, '_> {
     ) -> Result<(), ReadError> {
         self.reader.scope.odd_values.clear();
         let items = self.reader.items(values);
-        self.files.refuse_all(std::mem::take(&mut self.reader.scope.odd_values));
+        self.files.refuse_all(&mut self.reader.scope.odd_values);
 
         for node in items {
             let argument = match &node.value {
@@ -396,7 +396,7 @@ impl ClusterInputReader<'_, '_> {
 
             let is_secret = document.get(&["kind"]).and_then(Node::as_str) == Some("Secret");
             if role == FileRole::Values || is_secret {
-                self.files.refuse_all(std::mem::take(&mut self.reader.scope.odd_values));
+                self.files.refuse_all(&mut self.reader.scope.odd_values);
             }
         }
 

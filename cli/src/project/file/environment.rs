@@ -172,7 +172,7 @@ impl Environment {
                 if entry.key == "clusters" {
                     trace.add(&of_key.scope.trace);
                 }
-                files.refuse_all(of_key.scope.misspellings);
+                files.refuse_all(&mut of_key.scope.misspellings);
                 reader.problems.extend(of_key.problems);
             }
         }

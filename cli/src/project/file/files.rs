@@ -110,8 +110,9 @@ impl<'a> ProjectFiles<'a> {
         add_once(&mut self.mistakes, problem);
     }
 
-    pub(super) fn refuse_all(&mut self, mistakes: Vec<Mistake>) {
-        for Mistake { at, written, message } in mistakes {
+    /// Refuses each mistake, and leaves the list empty.
+    pub(super) fn refuse_all(&mut self, mistakes: &mut Vec<Mistake>) {
+        for Mistake { at, written, message } in mistakes.drain(..) {
             self.refuse(self.map().find(&written, at), message);
         }
     }
@@ -267,13 +268,7 @@ impl<'a> ProjectFiles<'a> {
     /// Returns the documents of a manifest that is only looked at. The planner reports its
     /// problems.
     pub(super) fn parsed_if_valid(&mut self, file: &File) -> Rc<[Node<'static>]> {
-        if !self.parsed.contains_key(file) {
-            let Ok(documents) = self.map().parse(file, Format::Manifest) else {
-                return Rc::default();
-            };
-            self.parsed.insert(file.clone(), documents.into());
-        }
-        self.parsed[file].clone()
+        self.parsed(file, Format::Manifest).unwrap_or_default()
     }
 
     /// Turns a file that is missing into a problem of the line that names it.
