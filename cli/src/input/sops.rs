@@ -128,6 +128,25 @@ fn is_comment(item: &Value) -> bool {
     item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
 }
 
+/// Replaces each string for which `replacement` returns a value, and removes encrypted comments.
+fn replace_strings(value: &mut Value, replacement: &mut impl FnMut(&str) -> Option<Value>) {
+    match value {
+        Value::String(text) => {
+            if let Some(new) = replacement(text) {
+                *value = new;
+            }
+        }
+        Value::Object(fields) => {
+            fields.values_mut().for_each(|field| replace_strings(field, replacement))
+        }
+        Value::Array(items) => {
+            items.retain(|item| !is_comment(item));
+            items.iter_mut().for_each(|item| replace_strings(item, replacement));
+        }
+        _ => {}
+    }
+}
+
 async fn run(name: &str, format: SopsFormat, content: Bytes) -> Result<Bytes, SopsFailure> {
     let mut pipes = Pipes::default();
     let path = pipes.file(content, name).map_err(ReadError::System).map_err(SopsFailure::Other)?;

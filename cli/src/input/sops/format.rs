@@ -7,7 +7,9 @@ use memchr::memmem;
 use serde_json::{Number, Value, json};
 use switchyard_service::ciphertext::CIPHERTEXT;
 
-use super::{DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
+use super::{
+    DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment, replace_strings,
+};
 use crate::yaml;
 
 /// The fields that name an object. They are shown wherever the object is, so masking them elsewhere
@@ -142,7 +144,7 @@ impl SopsFormat {
                 for mut document in yaml::documents(encrypted) {
                     let has_secret_kind = document["kind"].as_str().is_some_and(is_ciphertext);
                     document.as_object_mut().and_then(|fields| fields.shift_remove("sops"));
-                    replace_all(&mut document, &mut count);
+                    replace_strings(&mut document, &mut |text| typed_placeholder(text, &mut count));
                     if has_secret_kind {
                         document["apiVersion"] = "encrypted.invalid/v1".into();
                         document["kind"] = "Encrypted".into();
@@ -211,22 +213,17 @@ fn spellings(number: &Number) -> Vec<String> {
     spellings
 }
 
-fn replace_all(value: &mut Value, count: &mut u32) {
-    match value {
-        Value::String(text) if is_ciphertext(text) => {
-            *value = match text.rsplit_once(",type:").map(|(_, kind)| kind) {
-                Some("int]" | "float]") => 1.into(),
-                Some("bool]") => true.into(),
-                _ => placeholder(count).into(),
-            }
-        }
-        Value::Object(fields) => fields.values_mut().for_each(|value| replace_all(value, count)),
-        Value::Array(items) => {
-            items.retain(|item| !is_comment(item));
-            items.iter_mut().for_each(|item| replace_all(item, count));
-        }
-        _ => {}
+/// Returns a placeholder with the type of an encrypted value; `None` if the text is not encrypted.
+fn typed_placeholder(text: &str, count: &mut u32) -> Option<Value> {
+    if !is_ciphertext(text) {
+        return None;
     }
+
+    Some(match text.rsplit_once(",type:").map(|(_, kind)| kind) {
+        Some("int]" | "float]") => 1.into(),
+        Some("bool]") => true.into(),
+        _ => placeholder(count).into(),
+    })
 }
 
 /// Returns a text that is valid as base64 and as a name, and differs from the earlier ones.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 
-use super::{Sops, is_comment};
+use super::{Sops, replace_strings};
 use crate::{input::error::ReadError, yaml};
 
 /// Reports whether an object is meant to reach its cluster encrypted.
@@ -72,7 +72,7 @@ impl Plain {
                 }
             }
         }
-        self.replace(&mut object);
+        replace_strings(&mut object, &mut |text| self.values.get(text).cloned());
         object
     }
 
@@ -87,22 +87,6 @@ impl Plain {
             Some(STANDARD.encode(plain))
         } else {
             String::from_utf8(plain.to_vec()).ok()
-        }
-    }
-
-    fn replace(&self, value: &mut Value) {
-        match value {
-            Value::String(text) => {
-                if let Some(plain) = self.values.get(text.as_str()) {
-                    *value = plain.clone();
-                }
-            }
-            Value::Object(fields) => fields.values_mut().for_each(|value| self.replace(value)),
-            Value::Array(items) => {
-                items.retain(|item| !is_comment(item));
-                items.iter_mut().for_each(|item| self.replace(item));
-            }
-            _ => {}
         }
     }
 }
