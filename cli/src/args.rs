@@ -284,7 +284,7 @@ pub(crate) struct Input {
     /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses
     /// what does not match its schema
     #[arg(long)]
-    strict: bool,
+    pub(crate) strict: bool,
     #[command(flatten)]
     pub(crate) chart: ChartArgs,
     /// Only these objects, by name, id or KIND/NAME; of a project, these deployments
@@ -573,10 +573,6 @@ impl Input {
     /// Reports whether nothing is named to be read or rendered.
     pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty() && self.kustomize.is_empty() && self.chart.reference.is_none()
-    }
-
-    pub(crate) fn is_strict(&self) -> bool {
-        self.strict
     }
 
     pub(crate) fn takes_stdin(&self) -> bool {

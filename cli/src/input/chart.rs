@@ -35,7 +35,7 @@ use std::{
 
 use serde_json::{Value, json};
 use switchyard_proto::{presentable, v1::File};
-use tokio::{process::Command, sync::OnceCell};
+use tokio::{process::Command, sync::OnceCell, task::spawn_blocking};
 
 pub(crate) use self::{
     dependence::Dependence, described::DescribedCluster, fetch::Indexes, helm::Helm,
@@ -146,7 +146,7 @@ impl Chart {
         let path = self.fetched.path.clone();
         self.contents
             .get_or_init(async || {
-                tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default()
+                spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default()
             })
             .await
     }
@@ -196,8 +196,7 @@ impl Chart {
         let path = &self.fetched.path;
         let archive =
             if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
-        let files =
-            tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
+        let files = spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
 
         let ChartOptions { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } =
             &self.options;
@@ -254,14 +253,13 @@ impl Chart {
     /// Reports whether the files are still those of the fingerprint.
     pub(crate) async fn has_same_files(&self) -> bool {
         let Some(examined) = self.examined().await.cloned() else { return false };
-        tokio::task::spawn_blocking(move || examined.is_current()).await.unwrap_or(false)
+        spawn_blocking(move || examined.is_current()).await.unwrap_or(false)
     }
 
     async fn examined(&self) -> Option<&Arc<Examined>> {
         let path = self.fetched.path.clone();
-        let reading = async || {
-            tokio::task::spawn_blocking(move || Examined::read(&path)).await.ok()?.map(Arc::new)
-        };
+        let reading =
+            async || spawn_blocking(move || Examined::read(&path)).await.ok()?.map(Arc::new);
         self.examined.get_or_init(reading).await.as_ref()
     }
 

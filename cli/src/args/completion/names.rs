@@ -94,7 +94,7 @@ async fn executor(typed: &Typed) -> Option<Executor> {
         cert: typed.tls_cert.clone(),
         key: typed.tls_key.clone(),
     };
-    Executor::reading(Some(credentials.at(&server)), None, None).await.ok()
+    Executor::server(credentials.at(&server)).await.ok()
 }
 
 /// Returns the clusters that `list` would read.

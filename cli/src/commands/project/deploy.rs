@@ -38,7 +38,7 @@ pub(super) async fn run(
 
     let mut files = ProjectFiles::new(flags.file(), without_key, screen);
     let project = interruptible(stop, Project::read(flags.choice(), extent, &mut files)).await?;
-    project.report_doubts(input.is_strict(), &mut files)?;
+    project.report_doubts(input.strict, &mut files)?;
     let mode = subcommand.mode()?;
     let report = ReportFile::of_flag(run.report.as_deref(), screen)?;
 

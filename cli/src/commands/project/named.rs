@@ -30,14 +30,10 @@ pub(in crate::commands) async fn place(
 
     let mut files = ProjectFiles::new(named.project.file(), WithoutKey::UsePlaceholders, screen);
     let project = Project::read(named.project.choice(), Extent::Names, &mut files).await?;
-    let executor = connect(&named).await?;
+    let executor = Executor::reading(named.server, named.kubeconfig, named.lock_namespace).await?;
     let found = find(&project, &named, &executor).await;
     let (namespace, clusters) = executor.finish(found).await?;
     command.place(namespace, clusters).map_err(Error::usage)
-}
-
-async fn connect(named: &NamedDeployment<'_>) -> Result<Executor, Error> {
-    Executor::reading(named.server, named.kubeconfig, named.lock_namespace).await
 }
 
 /// Returns the namespace and the clusters of the deployment.

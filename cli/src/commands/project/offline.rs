@@ -165,7 +165,7 @@ impl<'a> LoadedProject<'a> {
     ) -> Result<Self, Error> {
         let mut files = ProjectFiles::new(flags.file(), purpose.without_key(), screen);
         let project = Project::read(flags.choice(), Extent::All, &mut files).await?;
-        project.report_doubts(input.is_strict(), &mut files)?;
+        project.report_doubts(input.strict, &mut files)?;
         let clusters = clusters(&project, &input.contexts, offline).await?;
 
         let reading = Tasks { input, screen, is_json };

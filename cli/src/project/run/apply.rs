@@ -299,12 +299,12 @@ async fn proof_of_no_change(
 
 /// Reports whether a cluster has a task's deployment in full, in a verified revision.
 fn has_verified_revision(active: &ActiveTask<'_>, cluster: &str) -> bool {
-    let task = active.task;
-    let deployment = active.records.before.find(task.place(), cluster);
-    let current = deployment.and_then(|deployment| {
-        deployment.revisions.iter().find(|revision| revision.number == deployment.revision)
-    });
-    active.records.before.is_deployed(task.place(), cluster)
+    let Some(deployment) = active.records.before.find(active.task.place(), cluster) else {
+        return false;
+    };
+    let current =
+        deployment.revisions.iter().find(|revision| revision.number == deployment.revision);
+    deployment.state() == DeploymentState::Deployed
         && current.is_some_and(|revision| !revision.unverified)
 }
 
