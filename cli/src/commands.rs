@@ -38,6 +38,9 @@ pub(crate) async fn run(
     let deploy = async |verb, flags, apply, remove| {
         Subcommand { verb, flags, apply, remove }.run(screen, stop).await
     };
+    let open_history = async |flags: &args::History| {
+        interruptible(stop, connect::history(flags, None, screen)).await
+    };
     match command {
         Command::Validate { input, offline, output, .. } => {
             interruptible(stop, plan::validate(&input, &offline, output, screen)).await
@@ -83,22 +86,22 @@ pub(crate) async fn run(
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {
-            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
+            let executor = open_history(&history).await?;
             let ended = interruptible(stop, runs::list(&executor, &filters, output, screen)).await;
             executor.finish(ended).await
         }
         Command::Report { run, output, history } => {
-            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
+            let executor = open_history(&history).await?;
             let ended = runs::report(&executor, &run, output, screen, stop).await;
             executor.finish(ended).await
         }
         Command::Watch { run, history, report, output } => {
-            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
+            let executor = open_history(&history).await?;
             let ended = runs::watch(&executor, &run, report.as_deref(), output, screen, stop).await;
             executor.finish(ended).await
         }
         Command::Cancel { run, reason, history, output } => {
-            let executor = interruptible(stop, connect::history(&history, None, screen)).await?;
+            let executor = open_history(&history).await?;
             let ended =
                 runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
             executor.finish(ended).await

@@ -131,15 +131,14 @@ impl SourceMap {
 
     /// Returns where a text is written in the scalar at `start`, or else that position.
     pub(crate) fn find(&self, text: &str, start: At) -> At {
-        let files = self.files();
-        let after = files.split(start).map_or("", |(_, _, after)| after);
-        At::new(start.offset() + after.find(text).unwrap_or_default())
+        let distance = self.files().text_after(start).find(text).unwrap_or_default();
+        At::new(start.offset() + distance)
     }
 
     /// Returns a number or a boolean as it is written.
     pub(crate) fn written(&self, at: At) -> String {
         let files = self.files();
-        let after = files.split(at).map_or("", |(_, _, after)| after);
+        let after = files.text_after(at);
         after.chars().take_while(|c| c.is_ascii_alphanumeric() || "_.+-".contains(*c)).collect()
     }
 
@@ -219,6 +218,10 @@ impl SourceFiles {
         Some((original, before, after))
     }
 
+    fn text_after(&self, at: At) -> &str {
+        self.split(at).map_or("", |(_, _, after)| after)
+    }
+
     fn position(&self, at: At) -> Option<(String, Position)> {
         let (original, before, _) = self.split(at)?;
         let place = Text::new(&original.text).places().find(At::new(before.len()));
@@ -244,7 +247,7 @@ impl SourceFiles {
     /// Reports whether a generated value is a number or a boolean that a variable has given.
     fn is_typed_variable(&self, name: &str, position: Position) -> bool {
         self.line(name, position).is_some_and(|line| {
-            let written = self.split(line.at).map_or("", |(_, _, after)| after);
+            let written = self.text_after(line.at);
             line.is_typed && written.trim_start_matches(['"', '\'']).starts_with("${{")
         })
     }

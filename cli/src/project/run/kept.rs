@@ -92,11 +92,11 @@ fn note_left_overs(active: &ActiveTask<'_>) {
 
 pub(super) fn fail_removal(active: &ActiveTask<'_>, error: Error) {
     let mut row = active.row();
+    row.fail(error);
     if active.undeploys() {
-        return row.fail(error);
+        return;
     }
 
-    row.fail(error);
     row.exit = row.exit.max(Exit::Failed);
     row.ending = Ending::of(row.exit, Ending::Failed);
     row.notes.push("it is deployed, but its left-overs are not deleted".into());
