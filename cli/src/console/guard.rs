@@ -10,6 +10,7 @@ use http::{
     HeaderMap, HeaderValue, Method, StatusCode,
     header::{AUTHORIZATION, COOKIE, HOST, ORIGIN},
 };
+use itertools::Itertools as _;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
@@ -189,10 +190,8 @@ fn bearer_token(headers: &HeaderMap) -> Option<HeaderValue> {
 
 /// Returns the value of a header that stands exactly once.
 fn only<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    match Vec::from_iter(headers.get_all(name))[..] {
-        [value] => value.to_str().ok(),
-        _ => None,
-    }
+    let value = headers.get_all(name).iter().exactly_one().ok()?;
+    value.to_str().ok()
 }
 
 fn secret() -> String {

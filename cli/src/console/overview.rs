@@ -1,8 +1,9 @@
 //! The first page: what runs where.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use askama::Template;
+use itertools::Itertools as _;
 
 use super::{
     lists::{self, ListRow},
@@ -206,14 +207,13 @@ fn groups(rows: &[Row]) -> Vec<Option<(String, String)>> {
     let mut headings = Vec::new();
     for group in rows.chunk_by(|one, next| one.first().project == next.first().project) {
         let records = group.iter().flat_map(|row| &row.records);
-        let environments: BTreeSet<_> = records.map(|(_, record)| &record.environment).collect();
+        let environments: Vec<_> =
+            records.map(|(_, record)| &record.environment).sorted().dedup().collect();
 
         headings.push(match group[0].first().project.as_str() {
             "" if headings.is_empty() => None,
             "" => Some(("Without a project".into(), String::new())),
-            project => {
-                Some((format!("Project {project}"), some_of(&Vec::from_iter(environments), 8)))
-            }
+            project => Some((format!("Project {project}"), some_of(&environments, 8))),
         });
         headings.extend(std::iter::repeat_n(None, group.len() - 1));
     }
@@ -301,10 +301,9 @@ fn version_and_images(record: &Record, row: &Row) -> (String, String) {
 fn images(record: &Record, row: &Row) -> String {
     let is_everywhere =
         |image: &String| row.records.iter().all(|(_, other)| other.deployed.images.contains(image));
-    let mut images: Vec<_> = record.deployed.images.iter().collect();
-    images.sort_by_cached_key(|image| is_everywhere(image));
+    let images = record.deployed.images.iter().sorted_by_cached_key(|image| is_everywhere(image));
 
-    some_of(&Vec::from_iter(images.into_iter().map(|image| short_image(image))), IMAGES)
+    some_of(&Vec::from_iter(images.map(|image| short_image(image))), IMAGES)
 }
 
 /// Returns the last part of an image's name with its tag, and the beginning of its digest.

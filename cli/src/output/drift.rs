@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use serde_json::json;
 
 use super::{
@@ -113,8 +114,8 @@ impl<'a> DriftReport<'a> {
 
     fn summary(&self) -> String {
         let counts = counted(self.verdicts.values().copied());
-        let counts = counts.into_iter().map(|(verdict, number)| describe_count(verdict, number));
-        let counts = counts.collect::<Vec<_>>().join(", ");
+        let counts =
+            counts.into_iter().map(|(verdict, number)| describe_count(verdict, number)).join(", ");
 
         let deployments = match self.verdicts.len() {
             0 => "no deployments were found".to_owned(),

@@ -6,6 +6,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     self, CheckState, RolloutCluster, RolloutClusterState, RolloutState, StageState,
     watch_rollout_response::Event,
@@ -125,9 +126,9 @@ impl<'a> LiveRollout<'a> {
         }
 
         let counts = by_state(&self.view.clusters).into_iter();
-        let counts: Vec<_> =
-            counts.map(|(badge, clusters)| format!("{} {}", clusters.len(), badge.text)).collect();
-        let mut lines = vec![paragraph(&format!("{start}: "), &counts.join("; "), "")];
+        let counts =
+            counts.map(|(badge, clusters)| format!("{} {}", clusters.len(), badge.text)).join("; ");
+        let mut lines = vec![paragraph(&format!("{start}: "), &counts, "")];
 
         match attendance {
             Attendance::Attended => lines.extend(self.waits(Instant::now())),

@@ -1,5 +1,6 @@
 //! Objects, values and notes as a whole, for `render` and `get`.
 
+use itertools::Itertools as _;
 use serde_json::{Value, json};
 
 use super::{json, style::escape};
@@ -18,11 +19,11 @@ pub(crate) fn notes(notes: &str, is_json: bool) -> String {
     if is_json {
         return json::safe(&Value::from(notes).to_string());
     }
-    notes.lines().map(escape_except_tabs).collect::<Vec<_>>().join("\n")
+    notes.lines().map(escape_except_tabs).join("\n")
 }
 
 fn escape_except_tabs(line: &str) -> String {
-    line.split('\t').map(escape).collect::<Vec<_>>().join("\t")
+    line.split('\t').map(escape).join("\t")
 }
 
 /// Returns an object that some clusters get. In YAML, a comment names the clusters, unless all

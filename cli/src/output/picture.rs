@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::PlanStep;
 
 use super::style::is_unsafe;
@@ -81,9 +82,9 @@ pub(crate) fn visible(text: &str, kept: &[char]) -> String {
 fn label(step: &PlanStep, escape: fn(&str) -> String, line_break: &str) -> String {
     let label = Label::of_step(step);
     let lines = [label.kind.clone(), label.path()];
-    let lines =
+    let mut lines =
         lines.iter().filter(|line| !line.is_empty()).map(|line| escape(&visible(line, &[])));
-    lines.collect::<Vec<_>>().join(line_break)
+    lines.join(line_break)
 }
 
 /// Mermaid finds HTML, Markdown, formulas, icons and its own keywords even in a quoted label. So

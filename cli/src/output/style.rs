@@ -3,6 +3,7 @@
 use std::{os::fd::AsFd, sync::LazyLock, time::Duration};
 
 use anstyle::{AnsiColor, Style};
+use itertools::Itertools as _;
 pub(super) use switchyard_service::text::is_unsafe;
 
 pub(super) use crate::view::names::some_of;
@@ -59,14 +60,13 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
     let text = start.trim_start_matches(' ');
     let first = &start[..start.len() - text.len()];
     let further = format!("{first}  ");
-    let lines: Vec<_> =
-        message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  "))).collect();
+    let mut lines = message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  ")));
     let text = format!("{text}{}{end}", lines.join("\n"));
 
-    let lines = text.split('\n').enumerate().map(|(ix, line)| {
+    let mut lines = text.split('\n').enumerate().map(|(ix, line)| {
         wrap_line(line, if ix == 0 { first } else { &further }, &further, columns)
     });
-    lines.collect::<Vec<_>>().join("\n")
+    lines.join("\n")
 }
 
 pub(super) fn wrap_line(

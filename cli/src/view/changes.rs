@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{Change, FieldDiff, KeptObject, Outcome, Standing, TargetResult};
 
 use super::{
@@ -145,10 +146,9 @@ impl MergedChanges {
         let labels = &run.labels;
         let order: HashMap<_, _> =
             run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
-        let mut targets: Vec<_> = run.results().collect();
         let places: HashMap<_, _> =
             run.started.clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
-        targets.sort_by_key(|result| {
+        let targets = run.results().sorted_by_key(|result| {
             (
                 order.get(&result.step_id),
                 &result.step_id,
@@ -157,10 +157,8 @@ impl MergedChanges {
             )
         });
 
-        let mut entries: Vec<_> = targets
-            .into_iter()
-            .map(|result| of_target(result, labels.of(&result.step_id)))
-            .collect();
+        let mut entries: Vec<_> =
+            targets.map(|result| of_target(result, labels.of(&result.step_id))).collect();
 
         for result in &run.steps {
             if result.targets.is_empty() && result.outcome() != Outcome::Succeeded {
@@ -287,10 +285,7 @@ impl MergedChanges {
     /// Reports whether whoever has approved these changes has seen all that a `later` preview would
     /// write.
     pub(crate) fn cover(&self, later: &Self) -> bool {
-        let mut approved = HashMap::<_, Vec<_>>::new();
-        for entry in &self.entries {
-            approved.entry(&entry.label).or_default().push(entry);
-        }
+        let approved = self.entries.iter().into_group_map_by(|&entry| &entry.label);
 
         later.entries.iter().filter(|entry| entry.may_write()).all(|entry| {
             entry.clusters.iter().all(|cluster| {

@@ -1,7 +1,6 @@
 //! The words for the state of a recorded deployment, of its revisions and of its objects.
 
-use std::collections::BTreeMap;
-
+use itertools::Itertools as _;
 use switchyard_proto::{
     PROJECT_LABEL,
     v1::{Deployment, DeploymentState, ForeignChange, Health, ObjectStatus, Readiness},
@@ -88,9 +87,8 @@ pub(crate) fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
 
 /// Returns the labels that a user has given the last run, sorted, each as `key=value`.
 pub(crate) fn own_labels(deployment: &Deployment) -> Vec<String> {
-    let sorted: BTreeMap<_, _> =
-        deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL)).collect();
-    sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
+    let own = deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL));
+    own.sorted().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 /// Returns who has changed fields of an object and when, and the fields.

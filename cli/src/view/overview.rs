@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::{PROJECT_LABEL, v1};
 
 use super::{
@@ -171,8 +172,7 @@ pub(crate) fn columns(rows: &[Row], clusters: &[Cluster], most: usize) -> Vec<Co
 
     let with_own_column = if groups.len() > most { most - 1 } else { groups.len() };
     let rest = groups.split_off(with_own_column).into_iter();
-    let mut others: Vec<_> = rest.flat_map(|(_, members)| members).collect();
-    others.sort_unstable();
+    let others: Vec<_> = rest.flat_map(|(_, members)| members).sorted().collect();
 
     let equal = groups.into_iter().map(|(_, members)| (ColumnKind::Equal, members));
     let all = equal.chain([(ColumnKind::Others, others), (ColumnKind::Unknown, unknown)]);
@@ -198,10 +198,9 @@ impl<'a> Row<'a> {
     /// Returns what more clusters have of the deployment than anything else, if there is such.
     fn usual(&self) -> Option<&'a Deployed> {
         let mut counts = counted(self.records.iter().map(|&(_, record)| &record.deployed));
-
         let most = counts.values().copied().max()?;
         counts.retain(|_, count| *count == most);
-        if counts.len() == 1 { counts.into_keys().next() } else { None }
+        counts.into_keys().exactly_one().ok()
     }
 
     /// Reports whether a cluster stands out if it lacks the deployment. `known` is the number of

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState, RolloutStage,
     RolloutState, StageState, watch_rollout_response::Event,
@@ -381,8 +382,8 @@ pub(crate) fn rules(stage: &PlannedStage, clusters: usize) -> String {
         rules.push(format!("soak {}", seconds(stage.soak)));
     }
     if !stage.checks.is_empty() {
-        let names: Vec<_> = stage.checks.iter().map(|check| check.name.as_str()).collect();
-        rules.push(format!("checks {}", names.join(" and ")));
+        let names = stage.checks.iter().map(|check| &check.name).join(" and ");
+        rules.push(format!("checks {names}"));
     }
     if stage.run_tests {
         rules.push("tests".to_owned());

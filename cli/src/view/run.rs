@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     self, CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState,
     RunStarted, RunSummary, StepResult, SummaryRow, TargetResult, Verdict, execute_response::Event,
@@ -387,8 +388,7 @@ impl<'a> Run<'a> {
     /// theirs.
     pub(crate) fn has_several_namespaces(&self) -> bool {
         let all = self.components.iter().map(|component| &component.label.namespace);
-        let mut namespaces = all.filter(|namespace| !namespace.is_empty());
-        namespaces.next().is_some_and(|first| namespaces.any(|other| other != first))
+        !all.filter(|namespace| !namespace.is_empty()).all_equal()
     }
 
     /// Returns the names of some targets, or a few words for all of many clusters.

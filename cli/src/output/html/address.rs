@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use itertools::Itertools as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
@@ -68,8 +69,8 @@ impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // An empty first segment would make the next one the name of a host.
         let segments = self.path.iter().filter(|segment| !segment.is_empty());
-        let encoded = segments.map(|segment| utf8_percent_encode(segment, IN_PATH).to_string());
-        write!(f, "/{}", Vec::from_iter(encoded).join("/"))?;
+        let mut encoded = segments.map(|segment| utf8_percent_encode(segment, IN_PATH));
+        write!(f, "/{}", encoded.join("/"))?;
 
         if !self.query.is_empty() {
             let mut query = form_urlencoded::Serializer::new(String::new());

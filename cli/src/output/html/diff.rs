@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use itertools::Itertools as _;
+
 use super::changes::{ChangedField, content_field, field, is_reverted};
 use crate::view::{
     changes::{Action, ChangeEntry, ContentLines, MergedChanges},
@@ -36,9 +38,9 @@ pub(crate) struct ChangedObject {
 impl DryRunDiff {
     pub(crate) fn of(dry_run: &Run<'_>) -> Self {
         let changes = MergedChanges::of(dry_run);
-        let mut changed: Vec<_> =
-            changes.entries.iter().filter(|entry| entry.action != Action::Unchanged).collect();
-        changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
+        let changed = changes.entries.iter().filter(|entry| entry.action != Action::Unchanged);
+        let changed =
+            changed.sorted_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
 
         // A page has many such diffs.
         let mut room = ContentRoom::PAGE.divided_by(5);
@@ -51,7 +53,7 @@ impl DryRunDiff {
                     Badge::new(tone(action), format!("{count} {}", action.words()))
                 })
                 .collect(),
-            objects: changed.into_iter().map(|entry| object(entry, &mut room)).collect(),
+            objects: changed.map(|entry| object(entry, &mut room)).collect(),
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools as _;
+
 use crate::{
     output::picture::{self, Edge},
     view::{run::Run, states::StateLabel},
@@ -92,9 +94,8 @@ pub(super) fn with_boxes_for(
         boxes.map(|(members, row)| node(run, members, row, with_namespaces)).collect();
     place_columns(&mut nodes, &columns);
 
-    let path = run.summary.map_or(&[][..], |summary| &summary.critical_path);
-    let critical: BTreeSet<_> =
-        path.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
+    let path = run.summary.iter().flat_map(|summary| &summary.critical_path);
+    let critical: BTreeSet<(&str, &str)> = path.map(String::as_str).tuple_windows().collect();
     let arrows = edges.into_iter().map(|edge| {
         let from = run.components[groups[edge.from][0]].id;
         let to = run.components[groups[edge.to][0]].id;
@@ -122,20 +123,15 @@ fn groups(run: &Run, edges: &[Edge], waves: &[usize], max_single: usize) -> Vec<
         neighbours[edge.to].push((edge.from, edge.is_declared));
     }
 
-    let mut sizes = vec![0; waves.len()];
-    for &wave in waves {
-        sizes[wave] += 1;
-    }
+    let sizes = waves.iter().copied().counts();
 
     let mut groups = BTreeMap::<_, Vec<usize>>::new();
     for (ix, (component, &wave)) in run.components.iter().zip(waves).enumerate() {
-        let alone = (sizes[wave] <= max_single || component.is_critical).then_some(ix);
+        let alone = (sizes[&wave] <= max_single || component.is_critical).then_some(ix);
         groups.entry((alone, component.state, &neighbours[ix])).or_default().push(ix);
     }
 
-    let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|members| (waves[members[0]], members[0]));
-    groups
+    groups.into_values().sorted_by_key(|members| (waves[members[0]], members[0])).collect()
 }
 
 /// Returns the edges between boxes. An undeclared edge is left out if other edges imply it, since
@@ -188,12 +184,10 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
 
     let mut rows = vec![0; columns.len()];
     for column in by_column {
-        let mut wanted: Vec<_> =
-            column.iter().map(|&ix| (average_row(&before[ix], &rows), ix)).collect();
-        wanted.sort_unstable();
+        let wanted = column.iter().map(|&ix| (average_row(&before[ix], &rows), ix)).sorted();
 
         let mut free = 0;
-        for (placed, (row, ix)) in wanted.into_iter().enumerate() {
+        for (placed, (row, ix)) in wanted.enumerate() {
             rows[ix] = row.clamp(free, height - (column.len() - placed));
             free = rows[ix] + 1;
         }
@@ -262,9 +256,8 @@ fn node(run: &Run, members: &[usize], row: usize, with_namespace: bool) -> Node 
         }
         ([_], label) => (label.name.clone(), format!("{} · {}", label.kind, label.namespace)),
         _ => {
-            let kinds: BTreeSet<_> =
-                members.iter().map(|&ix| run.components[ix].label.kind.as_str()).collect();
-            (format!("{} {}s", members.len(), run.noun()), Vec::from_iter(kinds).join(", "))
+            let kinds = members.iter().map(|&ix| &run.components[ix].label.kind);
+            (format!("{} {}s", members.len(), run.noun()), kinds.sorted().dedup().join(", "))
         }
     };
 

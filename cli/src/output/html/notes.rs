@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{Change, Failure, KeptObject, Outcome};
 
 use super::{changes::change, timeline::time};
@@ -197,5 +198,5 @@ fn why(error: Option<&Failure>, kept: Option<&KeptObject>, more: &[String]) -> S
     let error =
         error.map(|error| format!("{}: {}", error.reason, error.message)).unwrap_or_default();
     let texts = [error, kept].into_iter().chain(more.iter().cloned());
-    texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
+    texts.filter(|text| !text.is_empty()).join("; ")
 }

@@ -13,6 +13,7 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{CheckResult, PlannedCheck};
 
 use super::timeline::ticks;
@@ -168,11 +169,11 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
         }
     }
 
-    let values: Vec<_> =
-        points.iter().map(|point| point.result.value.map_or("no value".into(), number)).collect();
+    let values =
+        points.iter().map(|point| point.result.value.map_or("no value".into(), number)).join(", ");
     let with_new_version = points.iter().filter(|point| point.trigger != CheckTrigger::DryRun);
     let tone = with_new_version.map(|point| tone(point.result.state())).min().unwrap_or(Tone::Idle);
-    Series { title: format!("{name}: {}", values.join(", ")), tone, line, dots }
+    Series { title: format!("{name}: {values}"), tone, line, dots }
 }
 
 impl<'a> Point<'a> {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use itertools::Itertools as _;
+
 use super::{
     notes::{Note, Table},
     timeline::time,
@@ -55,9 +57,7 @@ fn blockers(run: &Run, position: usize) -> String {
     let earlier = step.depends_on.iter().chain(&step.runs_after).filter_map(|id| run.position(id));
     let unfinished = earlier.map(|ix| &run.components[ix]).filter(|other| other.result.is_none());
 
-    let mut names: Vec<_> = unfinished.map(|other| other.label.text()).collect();
-    names.sort_unstable();
-    names.dedup();
+    let names: Vec<_> = unfinished.map(|other| other.label.text()).sorted().dedup().collect();
     if names.is_empty() { String::new() } else { format!("waits for {}", some_of(&names, NAMED)) }
 }
 

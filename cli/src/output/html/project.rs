@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
+use itertools::Itertools as _;
 use switchyard_proto::v1::PlanStep;
 
 use super::{
@@ -89,9 +90,8 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         (deployment.state == Ending::Unchanged.state(), deployment.state.tone)
     });
 
-    let mut clusters: Vec<_> = outcome.rows.iter().flat_map(|row| &row.clusters).collect();
-    clusters.sort();
-    clusters.dedup();
+    let clusters: Vec<_> =
+        outcome.rows.iter().flat_map(|row| &row.clusters).sorted().dedup().collect();
     let trace = outcome
         .rows
         .iter()

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use anstyle::Style;
+use itertools::Itertools as _;
 use switchyard_proto::v1::{ExecuteResponse, FieldDiff, Operation, PlanHeader, PlanStep};
 
 use super::{findings::data_line, summary::warnings};
@@ -63,17 +64,12 @@ impl RolloutDryRuns {
             _ => {}
         }
 
-        let mut seen = HashSet::new();
-        self.warnings.retain(|warning| seen.insert(warning.clone()));
+        let warnings = self.warnings.into_iter().unique().collect();
 
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
         format!(
             "{heading}\n{}{}\n\n",
-            listed(
-                &MergedChanges::of_groups(&clusters, self.groups),
-                self.warnings,
-                ContentRoom::TEXT
-            ),
+            listed(&MergedChanges::of_groups(&clusters, self.groups), warnings, ContentRoom::TEXT),
             data_line(&self.loss)
         )
     }

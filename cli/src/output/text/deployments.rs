@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anstyle::Style;
+use itertools::Itertools as _;
 use switchyard_proto::{
     PROJECT_LABEL,
     v1::{
@@ -92,9 +93,7 @@ fn revisions(deployment: &Deployment) -> String {
 
 /// Returns the status of a deployment on each cluster. `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
-    let blocks: Vec<_> =
-        responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).collect();
-    blocks.join("\n\n")
+    responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).join("\n\n")
 }
 
 /// Returns the status on one cluster, without the lines of the objects that need no attention.
@@ -171,8 +170,9 @@ fn objects_and_health(
     is_listed: fn(&ObjectStatus) -> bool,
 ) -> Vec<String> {
     // What needs attention comes last, where it stays on the screen.
-    let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
-    objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
+    let objects = status.objects.iter().map(|object| (look(object), object));
+    let objects =
+        objects.sorted_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
 
     let mut lines = Vec::new();
     let mut by_state = BTreeMap::<_, usize>::new();

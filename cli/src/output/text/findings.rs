@@ -3,6 +3,7 @@
 use std::slice;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
+use itertools::Itertools as _;
 use switchyard_proto::v1::{PlanHeader, PlanStep, Position, Problem, Warning};
 use switchyard_service::status::ErrorReason;
 use tonic::Status;
@@ -83,7 +84,7 @@ pub(crate) fn remark(text: &str) -> String {
 pub(crate) fn quotation(text: &str) -> String {
     let lines =
         text.trim_end().lines().map(|line| format!("    {}", escape(&line.replace('\t', "    "))));
-    lines.map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
+    lines.map(|line| line.trim_end().to_owned()).join("\n")
 }
 
 pub(crate) fn error(error: &Error) -> String {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     ListModelsResponse, ModelSource, Outcome, StepResult, plan_step::Route, target_result::Target,
 };
@@ -33,18 +34,14 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
     }
 
     let rows = rows.iter().map(|row| {
-        let kinds = Vec::from_iter(
-            row.iter()
-                .flat_map(|entry| &entry.kinds)
-                .map(|kind| &kind.kind)
-                .collect::<BTreeSet<_>>(),
-        );
-        let mut charts: Vec<_> = row
+        let kinds = row.iter().flat_map(|entry| &entry.kinds);
+        let kinds: Vec<_> = kinds.map(|kind| &kind.kind).sorted().dedup().collect();
+        let charts: Vec<_> = row
             .iter()
             .flat_map(|entry| &entry.chart)
             .map(|chart| format!("{} {}", chart.url, chart.version).trim_end().to_owned())
+            .dedup()
             .collect();
-        charts.dedup();
 
         [
             replace_empty(&row[0].model, "(all others)"),

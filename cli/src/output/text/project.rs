@@ -1,6 +1,7 @@
 //! The preview, the summary and the plan of a project as text.
 
 use anstyle::Style;
+use itertools::Itertools as _;
 
 use super::{
     changes::{changes_within, counts_by_action},
@@ -208,8 +209,8 @@ pub(super) fn with_states(
 }
 
 pub(crate) fn verdict(outcome: &Outcome) -> String {
-    let counts: Vec<_> =
-        outcome.counts().iter().map(|(state, count)| format!("{count} {}", state.text)).collect();
+    let counts =
+        outcome.counts().iter().map(|(state, count)| format!("{count} {}", state.text)).join(", ");
     let verdict = outcome.verdict();
     let style = if verdict.tone == Tone::Bad { ALARM } else { style(verdict.tone).bold() };
     let took = if outcome.verb.only_shows() {
@@ -224,7 +225,7 @@ pub(crate) fn verdict(outcome: &Outcome) -> String {
         escape(&outcome.environment),
         paint(style, verdict.text)
     );
-    paragraph(&start, &format!("{took}; {}", counts.join(", ")), "")
+    paragraph(&start, &format!("{took}; {counts}"), "")
 }
 
 pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]) -> String {

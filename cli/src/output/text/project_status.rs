@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{DeploymentState, Health};
 
 use super::project::{IN_CELL, with_states};
@@ -43,11 +44,9 @@ pub(crate) fn status(all: &[Status]) -> String {
 
 fn details(status: &Status) -> String {
     let absent = status.responses.iter().filter(|response| is_absent(response));
-    let mut details: Vec<_> = absent.flat_map(|response| response.warnings.clone()).collect();
-    details.dedup();
-    details.insert(0, versions(status));
-    details.retain(|detail| !detail.is_empty());
-    details.join("; ")
+    let warnings = absent.flat_map(|response| response.warnings.clone()).dedup();
+    let details = [versions(status)].into_iter().chain(warnings);
+    details.filter(|detail| !detail.is_empty()).join("; ")
 }
 
 /// Returns each version and revision with its clusters. The clusters are left out if all of
@@ -70,12 +69,12 @@ fn versions(status: &Status) -> String {
         }
     }
 
-    let versions = clusters.iter().map(|(facts, names)| {
+    let mut versions = clusters.iter().map(|(facts, names)| {
         if names.len() == status.responses.len() {
             facts.clone()
         } else {
             format!("{facts} on {}", some_of(names, IN_CELL))
         }
     });
-    versions.collect::<Vec<_>>().join("; ")
+    versions.join("; ")
 }

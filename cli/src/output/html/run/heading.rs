@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     CancelledBy, Change, OnFailure, Operation, Outcome, RolloutClusterState, Verdict,
 };
@@ -99,9 +100,7 @@ fn has_differences(run: &Run) -> bool {
 pub(super) fn facts(run: &Run, most: usize) -> Vec<(&'static str, String)> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
-    let mut labels: Vec<_> =
-        started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    labels.sort();
+    let labels = started.labels.iter().map(|(key, value)| format!("{key}={value}"));
     let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
 
     let facts = [
@@ -110,7 +109,7 @@ pub(super) fn facts(run: &Run, most: usize) -> Vec<(&'static str, String)> {
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
         ("Version", version(run)),
-        ("Labels", labels.join(", ")),
+        ("Labels", labels.sorted().join(", ")),
         ("Run", started.run_id.clone()),
         ("Trace", started.trace_id.clone()),
     ];
