@@ -1,10 +1,8 @@
 //! What going back does to the objects on the clusters of a rollout.
 
-use std::collections::BTreeMap;
-
 use switchyard_proto::v1::{Change, RolloutCluster, RolloutClusterState, StageState};
 
-use super::{names::object_label, rollout::View, run::Run};
+use super::{counts::values_by_key, names::object_label, rollout::View, run::Run};
 
 /// The objects of one cluster, each with its kind and name.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,10 +76,7 @@ fn run_to_revert(cluster: &RolloutCluster) -> Option<&str> {
 
 /// Returns each reversal that changes something once, with the names of its clusters.
 pub(crate) fn grouped(by_cluster: Vec<(Reversal, String)>) -> Vec<(Reversal, Vec<String>)> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for (reversal, cluster) in by_cluster {
-        groups.entry(reversal).or_default().push(cluster);
-    }
+    let mut groups = values_by_key(by_cluster);
     groups.remove(&Reversal::default());
     groups.into_iter().collect()
 }

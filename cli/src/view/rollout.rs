@@ -1,9 +1,6 @@
 //! A rollout as its events have shown it, and the words for its states.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use itertools::Itertools as _;
 use switchyard_proto::v1::{
@@ -13,7 +10,7 @@ use switchyard_proto::v1::{
 use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
 pub(crate) use switchyard_service::{rollout::stage_name, text::subject};
 
-use super::{changes::without_cluster, checks, states::Tone};
+use super::{changes::without_cluster, checks, counts::values_by_key, states::Tone};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -132,7 +129,7 @@ impl View {
     ) -> Vec<(&str, Vec<&RolloutCluster>)> {
         let with_diff =
             self.clusters.iter().filter(|cluster| !cluster.diff_id.is_empty() && wanted(cluster));
-        let mut groups = grouped(with_diff, |cluster| Some(&cluster.diff_id));
+        let mut groups = grouped(with_diff, |cluster| &cluster.diff_id);
         groups.sort_by_key(|(_, clusters)| self.positions[&clusters[0].name]);
 
         let with_dry_run = groups.into_iter().filter_map(|(_, clusters)| {
@@ -347,18 +344,13 @@ pub(crate) fn on_failure(choice: OnStageFailure) -> &'static str {
     }
 }
 
-/// Groups the clusters that have a key, in the order of the keys.
+/// Groups clusters by a key, in the order of the keys.
 pub(crate) fn grouped<'a, K: Ord>(
     clusters: impl IntoIterator<Item = &'a RolloutCluster>,
-    key_of: impl Fn(&'a RolloutCluster) -> Option<K>,
+    key_of: impl Fn(&'a RolloutCluster) -> K,
 ) -> Vec<(K, Vec<&'a RolloutCluster>)> {
-    let mut groups = BTreeMap::<K, Vec<_>>::new();
-    for cluster in clusters {
-        if let Some(key) = key_of(cluster) {
-            groups.entry(key).or_default().push(cluster);
-        }
-    }
-    groups.into_iter().collect()
+    let with_keys = clusters.into_iter().map(|cluster| (key_of(cluster), cluster));
+    values_by_key(with_keys).into_iter().collect()
 }
 
 pub(crate) fn seconds(duration: Option<prost_types::Duration>) -> String {

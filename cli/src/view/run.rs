@@ -13,6 +13,7 @@ use switchyard_proto::v1::{
 };
 
 use super::{
+    counts::values_by_key,
     names::{self, Label, Labels, ROLLBACK_TO, is_of_design, since_1970, target_name},
     states::{StateLabel, Tone, is_skipped, purpose_in},
 };
@@ -377,10 +378,7 @@ impl<'a> Run<'a> {
         &self,
         items: impl IntoIterator<Item = (T, &'t str)>,
     ) -> Vec<(T, String)> {
-        let mut targets = BTreeMap::<T, Vec<&str>>::new();
-        for (item, target) in items {
-            targets.entry(item).or_default().push(target);
-        }
+        let targets = values_by_key(items);
         targets.into_iter().map(|(item, names)| (item, self.named(names))).collect()
     }
 

@@ -141,7 +141,7 @@ impl RolloutReport {
         }
         notices.extend(view.without_stage());
 
-        let by_state = grouped(&view.clusters, |cluster| Some(cluster_badge(cluster)));
+        let by_state = grouped(&view.clusters, cluster_badge);
         let diffs = self.by_diff(live).map(|(run_id, clusters)| SharedDiff {
             clusters: clusters.iter().map(|cluster| cluster.name.as_str()).collect(),
             link: live.map(|_| Address::of_run(run_id)),

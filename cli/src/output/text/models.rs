@@ -1,7 +1,7 @@
 //! Tables of who deploys what: the entries of a registry, and the components of a design after a
 //! run.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use itertools::Itertools as _;
 use switchyard_proto::v1::{
@@ -11,7 +11,7 @@ use switchyard_proto::v1::{
 use super::tables::table;
 use crate::{
     output::style::{some_of, words},
-    view::{names::target_name, run::Run},
+    view::{counts::values_by_key, names::target_name, run::Run},
 };
 
 /// Number of names in one cell.
@@ -151,11 +151,6 @@ fn group_by_outcome(result: &StepResult) -> Vec<(Outcome, String)> {
         });
         (if is_back { Outcome::RolledBack } else { target.outcome() }, target_name(target))
     });
-    let sorted = Vec::from_iter(outcomes.collect::<BTreeSet<_>>());
-
-    let groups = sorted.chunk_by(|left, right| left.0 == right.0).map(|group| {
-        let names: Vec<_> = group.iter().map(|(_, name)| *name).collect();
-        (group[0].0, some_of(&names, IN_CELL))
-    });
-    groups.collect()
+    let groups = values_by_key(outcomes.sorted().dedup());
+    groups.into_iter().map(|(outcome, names)| (outcome, some_of(&names, IN_CELL))).collect()
 }

@@ -54,7 +54,7 @@ fn named(clusters: &[&RolloutCluster]) -> String {
 pub(crate) fn by_state<'a>(
     clusters: impl IntoIterator<Item = &'a RolloutCluster>,
 ) -> Vec<(Badge, Vec<&'a RolloutCluster>)> {
-    let mut groups = grouped(clusters, |cluster| Some(cluster_badge(cluster)));
+    let mut groups = grouped(clusters, cluster_badge);
     for (badge, clusters) in &mut groups {
         let soaking =
             clusters.iter().filter(|cluster| cluster.state() == RolloutClusterState::Soaking);
@@ -77,8 +77,7 @@ pub(crate) fn waits<'a>(
     reason_of: impl Fn(&'a RolloutCluster) -> &'a str,
 ) -> Vec<String> {
     let waiting = view.clusters.iter().filter(|cluster| !reason_of(cluster).is_empty());
-    let mut groups =
-        grouped(waiting, |cluster| Some(without_cluster(reason_of(cluster), &cluster.name)));
+    let mut groups = grouped(waiting, |cluster| without_cluster(reason_of(cluster), &cluster.name));
     groups.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
 
     let mut lines = Vec::new();
@@ -159,10 +158,9 @@ pub(crate) fn overview(view: &View) -> String {
 
     lines.extend(waits(view, CAUSES, |cluster| &cluster.waits_for));
 
-    let causes = grouped(&view.clusters, |cluster| {
-        let cause = without_cluster(&cluster.cause, &cluster.name);
-        if cause.is_empty() { None } else { Some(cause) }
-    });
+    let mut causes =
+        grouped(&view.clusters, |cluster| without_cluster(&cluster.cause, &cluster.name));
+    causes.retain(|(cause, _)| !cause.is_empty());
     for (cause, clusters) in causes.iter().take(CAUSES) {
         let start = format!("{}: ", paint(BAD, &named(clusters)));
         let last_run = clusters[0]
