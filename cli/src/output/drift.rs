@@ -174,6 +174,6 @@ fn as_json(
         }
         DriftResult::NotDeployed => fields["message"] = "it is not deployed there".into(),
     }
-    lines.push(json::safe(&json!({"drift": fields}).to_string()));
+    lines.push(json::value(&json!({"drift": fields})));
     lines.join("\n")
 }

@@ -78,7 +78,7 @@ pub(crate) fn error(error: &Error) -> String {
             fields["metadata"] = json!(info.metadata);
         }
     }
-    safe(&json!({"error": fields}).to_string())
+    value(&json!({"error": fields}))
 }
 
 /// Returns what an abort does, for each group of clusters.
@@ -86,7 +86,12 @@ pub(super) fn reversals(groups: &[(Reversal, Vec<String>)]) -> String {
     let groups = groups.iter().map(|(Reversal { reverted, deleted, kept }, clusters)| {
         json!({"clusters": clusters, "revert": reverted, "delete": deleted, "keepIfBound": kept})
     });
-    safe(&json!({"abort": Vec::from_iter(groups)}).to_string())
+    value(&json!({"abort": Vec::from_iter(groups)}))
+}
+
+/// Returns a value as one line that is safe on a terminal.
+pub(super) fn value(value: &serde_json::Value) -> String {
+    safe(&value.to_string())
 }
 
 pub(crate) fn safe(json: &str) -> String {

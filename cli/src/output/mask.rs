@@ -77,7 +77,7 @@ impl Hidden {
         match serde_json::from_str(text) {
             Ok(mut line) => {
                 mask_within(&mut line, masker);
-                json::safe(&line.to_string()) + &text[text.trim_end().len()..]
+                json::value(&line) + &text[text.trim_end().len()..]
             }
             Err(_) => masked,
         }

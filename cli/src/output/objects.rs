@@ -8,16 +8,16 @@ use crate::yaml;
 
 /// Returns one object or the values of a chart. In YAML, each object starts a document.
 pub(crate) fn object(value: &Value, is_json: bool) -> String {
-    if is_json { json::safe(&value.to_string()) } else { format!("---\n{}", yaml::write(value)) }
+    if is_json { json::value(value) } else { format!("---\n{}", yaml::write(value)) }
 }
 
 pub(crate) fn values(values: &Value, is_json: bool) -> String {
-    if is_json { json::safe(&values.to_string()) } else { yaml::write(values) }
+    if is_json { json::value(values) } else { yaml::write(values) }
 }
 
 pub(crate) fn notes(notes: &str, is_json: bool) -> String {
     if is_json {
-        return json::safe(&Value::from(notes).to_string());
+        return json::value(&Value::from(notes));
     }
     notes.lines().map(escape_except_tabs).join("\n")
 }
@@ -35,7 +35,7 @@ pub(crate) fn for_clusters(
     is_json: bool,
 ) -> String {
     if is_json {
-        json::safe(&json!({"clusters": clusters, "object": object}).to_string())
+        json::value(&json!({"clusters": clusters, "object": object}))
     } else if are_all {
         self::object(object, false)
     } else {

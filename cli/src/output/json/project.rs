@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::safe;
+use super::value;
 use crate::view::{
     project::{DeploymentRow, Outcome, Planned},
     project_status::Status,
@@ -19,7 +19,7 @@ pub(crate) fn outcome(outcome: &Outcome) -> String {
         "deletesData": !outcome.data_loss().is_empty(),
         "deployments": deployments,
     });
-    safe(&json!({"project": project}).to_string())
+    value(&json!({"project": project}))
 }
 
 fn encode_row(outcome: &Outcome, row: &DeploymentRow) -> serde_json::Value {
@@ -41,9 +41,8 @@ fn encode_row(outcome: &Outcome, row: &DeploymentRow) -> serde_json::Value {
 
 /// Returns the line of JSON that comes before the plan of a deployment.
 pub(crate) fn planned(Planned { name, namespace, clusters, needs, .. }: &Planned<'_>) -> String {
-    safe(
-        &json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs})
-            .to_string(),
+    value(
+        &json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs}),
     )
 }
 
@@ -55,15 +54,12 @@ pub(crate) fn status(status: &Status) -> String {
         .filter_map(|response| serde_json::from_str(&super::object(response)).ok())
         .collect();
     let health = as_constant(status.state());
-    safe(
-        &json!({
-            "deployment": status.name,
-            "namespace": status.namespace,
-            "health": health,
-            "clusters": clusters,
-        })
-        .to_string(),
-    )
+    value(&json!({
+        "deployment": status.name,
+        "namespace": status.namespace,
+        "health": health,
+        "clusters": clusters,
+    }))
 }
 
 fn as_constant(state: StateLabel) -> String {
