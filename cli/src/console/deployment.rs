@@ -21,7 +21,7 @@ use crate::{
     client::connect::Executor,
     output::html::{
         address::Address,
-        page::{Link, Live, Page, Paged, Words},
+        page::{Fact, Link, Live, Page, Paged, Words, known},
     },
     view::{
         counts::counted,
@@ -50,7 +50,7 @@ struct DeploymentPage<'a> {
     record: &'a Record,
     cluster: &'a str,
     health: StateLabel,
-    facts: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     links: Vec<Link>,
     notices: Vec<String>,
     has_many_clusters: bool,
@@ -217,7 +217,7 @@ async fn view(
     }
 }
 
-fn facts(record: &Record, recorded: Option<&v1::Deployment>) -> Vec<(&'static str, String)> {
+fn facts(record: &Record, recorded: Option<&v1::Deployment>) -> Vec<Fact> {
     let mut facts = vec![
         ("Namespace", record.namespace.clone()),
         ("Project", record.project.clone()),
@@ -235,8 +235,7 @@ fn facts(record: &Record, recorded: Option<&v1::Deployment>) -> Vec<(&'static st
         ]);
     }
 
-    facts.retain(|(_, value)| !value.is_empty());
-    facts
+    known(facts)
 }
 
 fn links(record: &Record, recorded: Option<&v1::Deployment>) -> Vec<Link> {

@@ -20,6 +20,9 @@ pub(crate) struct Live<'a> {
     pub(crate) jaeger: Option<&'a str>,
 }
 
+/// A name and its value, as listed below a heading.
+pub(crate) type Fact = (&'static str, String);
+
 pub(crate) struct Link {
     pub(crate) text: &'static str,
     pub(crate) url: String,
@@ -137,6 +140,11 @@ impl Words {
         }
         missing.is_empty()
     }
+}
+
+/// Returns the facts that have a value.
+pub(crate) fn known(facts: impl IntoIterator<Item = Fact>) -> Vec<Fact> {
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use switchyard_proto::v1::PlanStep;
 use super::{
     diff::{DryRunDiff, NAMED},
     graph,
-    page::{Link, Page},
+    page::{Fact, Link, Page, known},
 };
 use crate::{
     output::{style::plain, text},
@@ -30,7 +30,7 @@ struct ProjectPage<'a> {
     title: String,
     verdict: StateLabel,
     counts: BTreeMap<StateLabel, usize>,
-    facts: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     graph: Result<graph::Graph, &'static str>,
     deployments: Vec<DeploymentSection<'a>>,
 }
@@ -98,12 +98,11 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         .filter_map(DeploymentRow::shown)
         .map(|recorded| recorded.run().started.trace_id)
         .next();
-    let mut facts = vec![
+    let facts = known([
         ("Clusters", some_of(&clusters, NAMED)),
         ("Took", super::timeline::time(outcome.elapsed)),
         ("Trace", trace.unwrap_or_default()),
-    ];
-    facts.retain(|(_, value)| !value.is_empty());
+    ]);
 
     let page = ProjectPage {
         title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),

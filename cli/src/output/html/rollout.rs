@@ -14,7 +14,7 @@ use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutStage};
 use super::{
     address::Address,
     diff::DryRunDiff,
-    page::{Link, Live, Page, Paged, Words},
+    page::{Fact, Link, Live, Page, Paged, Words, known},
     plot::{self, Plot},
 };
 use crate::view::{
@@ -75,7 +75,7 @@ struct RolloutPage<'a> {
     on_failure: &'static str,
     title: String,
     state: Badge,
-    facts: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     notices: Vec<String>,
     counts: Vec<(Badge, usize)>,
     stages: Vec<StageSection>,
@@ -88,7 +88,7 @@ struct RolloutPage<'a> {
 struct StageSection {
     name: String,
     state: Badge,
-    facts: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     checks: Vec<(Summary, Option<Plot>)>,
     count: usize,
     /// Which of the clusters are in `clusters` and `folded`.
@@ -275,11 +275,6 @@ fn words_of(live: Option<Live>) -> Words {
 
 fn matches(cluster: &RolloutCluster, words: &Words) -> bool {
     words.are_in([&cluster.name, &cluster.stage, &cluster_badge(cluster).text, &cluster.cause])
-}
-
-/// Returns the facts that have a value.
-fn known<const N: usize>(facts: [(&'static str, String); N]) -> Vec<(&'static str, String)> {
-    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
 /// Starts a text with a capital letter, and ends it with a full stop.

@@ -12,7 +12,7 @@ use super::{
     changes, failures,
     graph::{self, Graph},
     notes::{self, ComponentRow, Note, Table},
-    page::{Link, Live, Page, Paged, Words},
+    page::{Fact, Link, Live, Page, Paged, Words},
     progress::{self, Log},
     timeline::{self, TimelineTarget},
 };
@@ -42,7 +42,7 @@ struct RunPage<'a> {
     verdict: StateLabel,
     /// In what state a run that has not succeeded has left the design.
     state: Option<&'static str>,
-    facts: Vec<(&'static str, String)>,
+    facts: Vec<Fact>,
     links: Vec<Link>,
     notices: Vec<String>,
     counts: BTreeMap<StateLabel, usize>,

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{RolloutClusterState, RolloutInfo};
 use switchyard_service::rollout::purpose_name;
 
 use crate::{
-    output::html::timeline::time,
+    output::html::{page::Fact, timeline::time},
     view::{
         names::{self, date_and_time},
         phases::{ClusterHistory, ClusterPhase},
@@ -62,7 +62,7 @@ fn describe_phase(
 
 /// Returns how long the deployments and the soaks of these clusters took, if there were several,
 /// and where they took longest.
-pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, String)> {
+pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<Fact> {
     [("Deployments", RolloutClusterState::Deploying), ("Soaks", RolloutClusterState::Soaking)]
         .into_iter()
         .filter_map(|(name, purpose)| Some((name, describe_span(clusters, purpose)?)))

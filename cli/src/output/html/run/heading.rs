@@ -11,7 +11,7 @@ use switchyard_service::rollout::ROLLOUT_LABEL;
 use crate::{
     output::html::{
         address::Address,
-        page::{Link, Live},
+        page::{Fact, Link, Live, known},
         timeline,
     },
     view::{
@@ -97,7 +97,7 @@ fn has_differences(run: &Run) -> bool {
 }
 
 /// `most` is the number of clusters that a fact names.
-pub(super) fn facts(run: &Run, most: usize) -> Vec<(&'static str, String)> {
+pub(super) fn facts(run: &Run, most: usize) -> Vec<Fact> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let labels = started.labels.iter().map(|(key, value)| format!("{key}={value}"));
@@ -119,7 +119,7 @@ pub(super) fn facts(run: &Run, most: usize) -> Vec<(&'static str, String)> {
         .into_iter()
         .flat_map(clusters_by_state)
         .map(|(state, names)| (state, some_of(&names, most)));
-    states.chain(facts).filter(|(_, value)| !value.is_empty()).collect()
+    known(states.chain(facts))
 }
 
 pub(super) fn notices(run: &Run) -> Vec<String> {
