@@ -129,14 +129,13 @@ impl<'a> DriftReport<'a> {
 }
 
 fn describe_count(verdict: DriftVerdict, number: usize) -> String {
-    match verdict {
-        DriftVerdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
-        DriftVerdict::Drifted => paint(WARY, &format!("{number} drifted")),
-        DriftVerdict::WouldFail => {
-            paint(BAD, &format!("{number} drifted, whose repair would fail"))
-        }
-        DriftVerdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
-    }
+    let (style, words) = match verdict {
+        DriftVerdict::Unchanged => (GOOD, "unchanged"),
+        DriftVerdict::Drifted => (WARY, "drifted"),
+        DriftVerdict::WouldFail => (BAD, "drifted, whose repair would fail"),
+        DriftVerdict::Unknown => (WARY, "not compared in full"),
+    };
+    paint(style, &format!("{number} {words}"))
 }
 
 fn title(DriftFinding { deployment, clusters, .. }: &DriftFinding<'_>) -> String {

@@ -182,7 +182,7 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
 
 /// Returns the findings and the diffs of one deployment of a project.
 fn section(row: &DeploymentRow, room: ContentRoom) -> Vec<String> {
-    let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
+    let run = row.shown_run().unwrap_or_default();
     let objects = listed_objects(&run, &MergedChanges::of(&run));
 
     let findings = project::findings(row);

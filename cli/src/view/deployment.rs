@@ -7,7 +7,7 @@ use switchyard_proto::{
 };
 
 use super::{
-    names::time,
+    names::{and_more, time},
     states::{StateLabel, Tone},
 };
 
@@ -96,8 +96,7 @@ pub(crate) fn foreign_change(change: &ForeignChange) -> (String, String) {
     let ForeignChange { owner, fields, fields_left_out } = change;
     let owner = owner.clone().unwrap_or_default();
     let at = owner.time.map(|written| format!(" at {}", time(Some(written)))).unwrap_or_default();
-    let more =
-        if *fields_left_out == 0 { String::new() } else { format!(" and {fields_left_out} more") };
+    let fields = and_more(fields.join(", "), *fields_left_out as usize);
 
-    (format!("changed by {}{at}:", owner.manager), fields.join(", ") + &more)
+    (format!("changed by {}{at}:", owner.manager), fields)
 }

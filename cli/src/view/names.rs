@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event,
     target_result::Target,
@@ -169,11 +170,13 @@ pub(crate) fn target_name(result: &TargetResult) -> &str {
 
 /// Joins the first names, and counts the others.
 pub(crate) fn some_of<T: AsRef<str>>(names: &[T], most: usize) -> String {
-    let first: Vec<_> = names.iter().take(most).map(AsRef::as_ref).collect();
-    match names.len().saturating_sub(most) {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
+    let first = names.iter().take(most).map(T::as_ref).join(", ");
+    and_more(first, names.len().saturating_sub(most))
+}
+
+/// Appends the number of omitted items to a list, as in `a, b and 3 more`.
+pub(crate) fn and_more(list: String, more: usize) -> String {
+    if more == 0 { list } else { format!("{list} and {more} more") }
 }
 
 /// Returns a time as RFC 3339, in seconds; empty if there is none.

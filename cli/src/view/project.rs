@@ -229,6 +229,10 @@ impl DeploymentRow {
         self.runs.first().or(preview)
     }
 
+    pub(crate) fn shown_run(&self) -> Option<Run<'_>> {
+        self.shown().map(RecordedRun::run)
+    }
+
     /// Returns why the deployment has no result.
     pub(crate) fn error_text(&self) -> Option<String> {
         self.error.as_deref().map(Error::cause)

@@ -10,7 +10,9 @@ use switchyard_proto::v1::{
 use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
 pub(crate) use switchyard_service::{rollout::stage_name, text::subject};
 
-use super::{changes::without_cluster, checks, counts::values_by_key, states::Tone};
+use super::{
+    changes::without_cluster, checks, counts::values_by_key, names::and_more, states::Tone,
+};
 use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
@@ -251,8 +253,8 @@ impl View {
 
 /// Says that these clusters, and `left_out` more, get nothing.
 pub(crate) fn in_no_stage(names: &[String], left_out: u32) -> String {
-    let more = if left_out > 0 { format!(" and {left_out} more") } else { String::new() };
-    format!("no stage selects {}{more}, so nothing is deployed there", names.join(", "))
+    let names = and_more(names.join(", "), left_out as usize);
+    format!("no stage selects {names}, so nothing is deployed there")
 }
 
 /// Turns `ROLLOUT_STATE_ROLLED_BACK` into `rolled back`.

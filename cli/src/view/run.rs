@@ -303,6 +303,11 @@ impl<'a> Run<'a> {
             || self.started.labels.contains_key(ROLLBACK_TO)
     }
 
+    pub(crate) fn rolls_back_on_failure(&self) -> bool {
+        let options = self.started.options.as_ref();
+        options.is_some_and(|options| options.on_failure() == v1::OnFailure::RollBack)
+    }
+
     /// Returns the summary if the run is a rollout's rollback of a cluster. The executor treats
     /// such a rollback as a cancellation of the run that has deployed, so only the summary's state
     /// says how the rollback went, and its verdict does not.

@@ -209,11 +209,9 @@ fn standing(result: &TargetResult) -> Option<StateLabel> {
 }
 
 pub(super) fn field(diff: &FieldDiff) -> ChangedField {
-    let lines =
-        lines::of(diff).into_iter().map(|(sign, text)| (choose_class(sign), text)).collect();
     let changed_by =
         diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
-    ChangedField { path: lines::title(diff), changed_by, lines }
+    ChangedField { changed_by, ..content_field(lines::title(diff), lines::of(diff)) }
 }
 
 /// Returns the content of a new object as if it were a field.

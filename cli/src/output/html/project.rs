@@ -15,7 +15,7 @@ use crate::{
     output::{style::plain, text},
     view::{
         names::{Label, some_of},
-        project::{DeploymentRow, Ending, Outcome},
+        project::{DeploymentRow, Ending, Outcome, RecordedRun},
         run::Run,
         states::{StateLabel, Tone},
     },
@@ -63,9 +63,8 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
             format!(", needs {}", some_of(&needs, NAMED))
         };
 
-        let mut diff =
-            DryRunDiff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default());
-        let runs: Vec<_> = row.runs.iter().map(|recorded| recorded.run()).collect();
+        let mut diff = DryRunDiff::of(&with_diffs.map(RecordedRun::run).unwrap_or_default());
+        let runs: Vec<_> = row.runs.iter().map(RecordedRun::run).collect();
         diff.carried_out_by(&runs, row.ending == Ending::RolledBack);
 
         deployments.push(DeploymentSection {
@@ -92,12 +91,8 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
 
     let clusters: Vec<_> =
         outcome.rows.iter().flat_map(|row| &row.clusters).sorted().dedup().collect();
-    let trace = outcome
-        .rows
-        .iter()
-        .filter_map(DeploymentRow::shown)
-        .map(|recorded| recorded.run().started.trace_id)
-        .next();
+    let trace =
+        outcome.rows.iter().find_map(DeploymentRow::shown_run).map(|run| run.started.trace_id);
     let facts = known([
         ("Clusters", some_of(&clusters, NAMED)),
         ("Took", super::timeline::time(outcome.elapsed)),

@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
     ListModelsResponse, ModelSource, Outcome, StepResult, plan_step::Route, target_result::Target,
 };
 
-use super::tables::table;
+use super::{results::is_reverted_on, tables::table};
 use crate::{
     output::style::{some_of, words},
     view::{counts::values_by_key, names::target_name, run::Run},
@@ -146,9 +146,7 @@ fn places(result: &StepResult, route: Option<&Route>) -> Vec<(Outcome, String)> 
 /// rolled back.
 fn group_by_outcome(result: &StepResult) -> Vec<(Outcome, String)> {
     let outcomes = result.targets.iter().map(|target| {
-        let is_back = result.rolled_back.iter().any(|reverted| {
-            reverted.target == target.target && reverted.error.is_none() && reverted.kept.is_none()
-        });
+        let is_back = is_reverted_on(result, target);
         (if is_back { Outcome::RolledBack } else { target.outcome() }, target_name(target))
     });
     let groups = values_by_key(outcomes.sorted().dedup());

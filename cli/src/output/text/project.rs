@@ -47,7 +47,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     let room = room_of_each(outcome, ContentRoom::TEXT);
     let mut parts = Vec::new();
     for row in &outcome.rows {
-        let lines = match row.shown().map(|recorded| recorded.run()) {
+        let lines = match row.shown_run() {
             Some(run) if run.changes_nothing() && MergedChanges::of(&run).shown().is_empty() => {
                 findings(row)
             }
@@ -68,7 +68,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
 
 /// Divides the room for new objects among the deployments that have some.
 pub(crate) fn room_of_each(outcome: &Outcome, room: ContentRoom) -> ContentRoom {
-    let runs = outcome.rows.iter().filter_map(|row| Some(row.shown()?.run()));
+    let runs = outcome.rows.iter().filter_map(DeploymentRow::shown_run);
     let with_new = runs.filter(|run| run.results().any(|result| !result.content.is_empty()));
     room.divided_by(with_new.count())
 }
@@ -82,7 +82,7 @@ fn heading(row: &DeploymentRow) -> String {
 pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
     let mut lines = Vec::new();
     if row.runs.is_empty() {
-        lines.extend(row.shown().iter().flat_map(|preview| summary::warnings(&preview.run())));
+        lines.extend(row.shown_run().iter().flat_map(summary::warnings));
     }
 
     for (position, recorded) in row.runs.iter().enumerate() {
@@ -143,17 +143,13 @@ pub(crate) fn details(row: &DeploymentRow) -> String {
 }
 
 fn details_of_first_run(row: &DeploymentRow) -> String {
-    match (row.shown().map(|recorded| recorded.run()), &row.rollout) {
+    match (row.shown_run(), &row.rollout) {
         (Some(run), _) if run.changes_nothing() => {
             plain(&counts_by_action(&MergedChanges::of(&run)).join(", "))
         }
         (_, Some(rollout)) => format!("rollout {}", rollout.view.info.rollout_id),
-        (Some(run), None) if run.summary.is_some() => {
-            format!(
-                "{} in {}",
-                summary::counts(&run),
-                elapsed(run.summary.and_then(|summary| summary.elapsed))
-            )
+        (Some(run), None) if let Some(summary) = run.summary => {
+            format!("{} in {}", summary::counts(&run), elapsed(summary.elapsed))
         }
         _ if row.error.is_some() => String::new(),
         _ => row.notes.join("; "),

@@ -2,7 +2,7 @@
 //! summary.
 
 use anstyle::Style;
-use switchyard_proto::v1::{Change, KeptObject, Outcome, TargetResult};
+use switchyard_proto::v1::{Change, KeptObject, Outcome, StepResult, TargetResult};
 
 use crate::{
     output::style::{ALARM, BAD, FAINT, GOOD, WARY, words},
@@ -37,4 +37,16 @@ pub(crate) fn word(outcome: Outcome, change: Change, kept: Option<&KeptObject>) 
             (WARY, words(outcome.as_str_name()))
         }
     }
+}
+
+/// Reports whether a result of a rollback shows that the object was reverted.
+pub(super) fn is_reverted(result: &TargetResult) -> bool {
+    result.error.is_none() && result.kept.is_none()
+}
+
+/// Reports whether a rollback reverted the step on one of its targets.
+pub(super) fn is_reverted_on(step: &StepResult, target: &TargetResult) -> bool {
+    step.rolled_back
+        .iter()
+        .any(|reverted| reverted.target == target.target && is_reverted(reverted))
 }

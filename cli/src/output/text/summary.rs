@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
-    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, OnFailure, Outcome, PlanStep,
+    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep,
     PrerequisiteResult, Readiness, Route, TargetResult, Verdict, target_result::Target,
 };
 
-use super::{models::components, results::word};
+use super::{
+    models::components,
+    results::{is_reverted, is_reverted_on, word},
+};
 use crate::{
     output::style::{
         ALARM, FAINT, GOOD, STRONG, WARY, elapsed, escape, is_code_shown, paint, paragraph,
@@ -215,8 +218,7 @@ fn failures(run: &Run<'_>) -> Vec<String> {
         .filter(|step| step.rolled_back.iter().any(has_failed))
         .map(|step| &step.step_id)
         .collect();
-    let options = run.started.options.as_ref();
-    let rolls_back = options.is_some_and(|options| options.on_failure() == OnFailure::RollBack);
+    let rolls_back = run.rolls_back_on_failure();
     let is_installed = |chart: &PrerequisiteResult| {
         chart.error.is_none() && matches!(chart.change(), Change::Created | Change::Configured)
     };
@@ -315,12 +317,7 @@ pub(super) fn counts(run: &Run<'_>) -> String {
                     count(target.outcome(), target.change(), None);
                 }
             }
-            Some(step)
-                if step
-                    .rolled_back
-                    .iter()
-                    .any(|reverted| reverted.target == target.target && is_reverted(reverted)) =>
-            {
+            Some(step) if is_reverted_on(step, target) => {
                 count(Outcome::RolledBack, Change::Unspecified, None)
             }
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
@@ -362,11 +359,6 @@ pub(super) fn counts(run: &Run<'_>) -> String {
 
 fn is_hook_that_ran(result: &TargetResult) -> bool {
     hook_event(result).is_some() && result.outcome() == Outcome::Succeeded
-}
-
-/// Reports whether a result of a rollback shows that the object was reverted.
-fn is_reverted(result: &TargetResult) -> bool {
-    result.error.is_none() && result.kept.is_none()
 }
 
 pub(crate) fn verdict(run: &Run<'_>) -> String {

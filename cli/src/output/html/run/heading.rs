@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use itertools::Itertools as _;
-use switchyard_proto::v1::{
-    CancelledBy, Change, OnFailure, Operation, Outcome, RolloutClusterState, Verdict,
-};
+use switchyard_proto::v1::{CancelledBy, Change, Operation, Outcome, RolloutClusterState, Verdict};
 use switchyard_service::rollout::ROLLOUT_LABEL;
 
 use crate::{
@@ -71,11 +69,9 @@ pub(super) fn verdict(run: &Run) -> StateLabel {
 }
 
 fn verdict_so_far(run: &Run) -> StateLabel {
-    let options = run.started.options.as_ref();
-    let goes_back = options.is_some_and(|options| options.on_failure() == OnFailure::RollBack);
     let has_failed = run.steps.iter().any(|step| step.outcome() == Outcome::Failed);
 
-    if goes_back && has_failed && !run.changes_nothing() {
+    if run.rolls_back_on_failure() && has_failed && !run.changes_nothing() {
         StateLabel::new("failed, rolling back", Tone::Bad)
     } else {
         StateLabel::RUNNING
