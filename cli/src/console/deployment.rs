@@ -117,7 +117,7 @@ pub(super) async fn page(viewer: &Viewer, live: Live<'_>) -> Result<Page, Proble
         clusters: places.map(|(name, record)| ClusterRow {
             name,
             record,
-            images: some_of(&Vec::from_iter(images_of(record)), NAMED),
+            images: some_of(&images_of(record), NAMED),
             time: Moment::of(record.time),
             health: healths.next().expect("each row has a status"),
         }),
@@ -158,8 +158,8 @@ fn unknown_clusters(clusters: &[Cluster]) -> Option<String> {
     Some(format!("What runs on {} is unknown.", some_of(&names, NAMED)))
 }
 
-fn images_of(record: &Record) -> impl Iterator<Item = String> {
-    record.deployed.images.iter().map(|image| short_image(image))
+fn images_of(record: &Record) -> Vec<String> {
+    record.deployed.images.iter().map(|image| short_image(image)).collect()
 }
 
 async fn status(

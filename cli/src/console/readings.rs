@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -90,7 +90,7 @@ impl Readings {
 
     fn state_of(&self, key: (TypeId, Vec<String>)) -> watch::Sender<State> {
         let last_use = Instant::now();
-        let mut slots = self.slots();
+        let mut slots = self.0.lock();
         let new = || Slot { state: watch::Sender::default(), last_use };
 
         let slot = slots.entry(key).or_insert_with(new);
@@ -100,15 +100,11 @@ impl Readings {
 
     /// Has the next request for a key read it afresh.
     pub(super) fn forget<T: 'static>(&self, key: Vec<String>) {
-        self.slots().remove(&(TypeId::of::<T>(), key));
+        self.0.lock().remove(&(TypeId::of::<T>(), key));
     }
 
     pub(super) fn sweep(&self) {
-        self.slots().retain(|_, slot| slot.last_use.elapsed() < UNUSED);
-    }
-
-    fn slots(&self) -> MutexGuard<'_, HashMap<(TypeId, Vec<String>), Slot>> {
-        self.0.lock()
+        self.0.lock().retain(|_, slot| slot.last_use.elapsed() < UNUSED);
     }
 }
 
@@ -260,7 +256,7 @@ mod tests {
 
         counter.readings.sweep();
 
-        let slots = counter.readings.slots();
+        let slots = counter.readings.0.lock();
         assert_eq!(Vec::from_iter(slots.keys().map(|(_, key)| &key[0])), ["here"]);
     }
 }

@@ -1,15 +1,10 @@
 //! The calls for one request, with the credentials of whoever has sent it.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use http::HeaderValue;
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{DeploymentFilter, ExecutorServiceGetCapabilitiesResponse};
 use tokio::sync::Semaphore;
@@ -59,8 +54,8 @@ pub(super) struct Viewer {
     /// executor may tell them different things.
     user: String,
     capabilities: ExecutorServiceGetCapabilitiesResponse,
-    /// The age of the oldest value that the page has got, in milliseconds.
-    age: AtomicU64,
+    /// The age of the oldest value that the page has got.
+    age: Mutex<Duration>,
 }
 
 impl Source {
@@ -90,7 +85,7 @@ impl Source {
             executor: Arc::new(executor),
             user: user.unwrap_or_default(),
             capabilities,
-            age: AtomicU64::new(0),
+            age: Mutex::default(),
         };
         if !viewer.user.is_empty() && !viewer.has_feature("callers") {
             return Err(Problem::TokensUnchecked);
@@ -110,7 +105,7 @@ impl Viewer {
 
     /// Returns the age of the oldest data that has been read for the page.
     pub(super) fn age(&self) -> Duration {
-        Duration::from_millis(self.age.load(Ordering::Relaxed))
+        *self.age.lock()
     }
 
     /// Returns what `read` gives, or has given for the same type, key and user a short time ago.
@@ -127,8 +122,8 @@ impl Viewer {
         let read = |before| read(self.executor.clone(), before);
         let (value, age) = self.source.readings.get(self.key(key), pace, read).await?;
 
-        let millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        self.age.fetch_max(millis, Ordering::Relaxed);
+        let mut oldest = self.age.lock();
+        *oldest = age.max(*oldest);
         Ok(value)
     }
 

@@ -7,12 +7,13 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     board::{Board, Tag},
     mask::Hidden,
+    style::paragraph,
 };
 use crate::input::source_map::SourceMap;
 
@@ -160,11 +161,11 @@ impl Screen {
 
     /// Writes a plain sentence to standard error, wrapped for the terminal.
     pub(crate) fn say(&self, text: &str) {
-        self.note(&super::style::paragraph("", text, ""));
+        self.note(&paragraph("", text, ""));
     }
 
     pub(crate) fn say_once(&self, text: &str) {
-        self.note_once(super::style::paragraph("", text, ""));
+        self.note_once(paragraph("", text, ""));
     }
 
     pub(crate) fn prompt(&self, text: &str) {

@@ -221,26 +221,23 @@ impl View {
     /// Returns the badge of a stage whose clusters are being or were rolled back. The stage keeps
     /// the state `passed` then, so only the states of its clusters show the rollback.
     fn badge_after_rollback(&self, stage: &RolloutStage) -> Option<Badge> {
+        let states: Vec<_> = self.members(stage).into_iter().map(RolloutCluster::state).collect();
         // Clusters that have failed within the stage's budget are rolled back while the others keep
         // the new version.
-        let keeps_version = self.has_member_in(stage, RolloutClusterState::Passed)
-            || self.has_member_in(stage, RolloutClusterState::Pruning);
+        let keeps_version = states.contains(&RolloutClusterState::Passed)
+            || states.contains(&RolloutClusterState::Pruning);
 
-        if self.has_member_in(stage, RolloutClusterState::RollingBack) {
+        if states.contains(&RolloutClusterState::RollingBack) {
             Some(Badge::new(Tone::Warn, "rolling back"))
         } else if keeps_version {
             None
-        } else if self.has_member_in(stage, RolloutClusterState::NotRolledBack) {
+        } else if states.contains(&RolloutClusterState::NotRolledBack) {
             Some(Badge::new(Tone::Bad, INCOMPLETE))
-        } else if self.has_member_in(stage, RolloutClusterState::RolledBack) {
+        } else if states.contains(&RolloutClusterState::RolledBack) {
             Some(Badge::new(Tone::Warn, "rolled back"))
         } else {
             None
         }
-    }
-
-    fn has_member_in(&self, stage: &RolloutStage, state: RolloutClusterState) -> bool {
-        self.members(stage).iter().any(|cluster| cluster.state() == state)
     }
 
     /// Says which clusters of the fleet get nothing.

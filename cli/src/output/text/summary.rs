@@ -147,13 +147,13 @@ pub(super) fn log(log: &Cause) -> Vec<String> {
     if log.reason == LOG_WITHHELD {
         return vec![paint(
             FAINT,
-            &escape(&format!("  the log of {} is not shown, since {}", log.field, log.message)),
+            &format!("  the log of {} is not shown, since {}", log.field, log.message),
         )];
     }
 
     let lines =
         log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
-    [paint(FAINT, &format!("  end of the log of {}:", escape(&log.field)))]
+    [paint(FAINT, &format!("  end of the log of {}:", log.field))]
         .into_iter()
         .chain(lines)
         .collect()
@@ -188,7 +188,7 @@ fn failures(run: &Run<'_>) -> Vec<String> {
                 reverted.kept.as_ref(),
             );
         }
-        for chart in result.prerequisites.iter() {
+        for chart in &result.prerequisites {
             add_failure(
                 &mut lines,
                 chart.outcome(),
@@ -335,7 +335,7 @@ pub(super) fn counts(run: &Run<'_>) -> String {
     for step in run.steps.iter().filter(|step| step.targets.is_empty()) {
         count(step.outcome(), Change::Unspecified, None);
     }
-    for left_over in run.left_overs.iter() {
+    for left_over in &run.left_overs {
         count(left_over.outcome(), left_over.change(), left_over.kept.as_ref());
     }
 
