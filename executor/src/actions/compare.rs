@@ -249,7 +249,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         );
     }
     let cx = task.cx;
-    let name = classify::name(&task.subject);
+    let name = task.name();
     let live = match seen.and_then(InventoryObject::object) {
         Some(listed) => Some(listed),
         None => task.read().await?,
@@ -308,7 +308,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         }
         Ok(None) | Err(_) => {}
     }
-    if let Owner::Design(other) = cx.state.instance.owner_of_planned(&metadata)
+    if let Owner::Design(other) = task.owner(&metadata)
         && !task.is_protected()
     {
         if write::may_share(task.options().existing(), &task.object.head)
@@ -325,7 +325,7 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         }
         let owner = task.describe(other).await;
         let text = format!("{name} belongs to {owner}");
-        if task.options().existing() != switchyard_proto::v1::Existing::TakeOver {
+        if !task.takes_objects() {
             let no_causes = Failure::new(Reason::OwnedByDesign, "");
             let refusal = classify::owned_by_design(&task.subject, &owner, &[], no_causes);
             let would_fail = Some(refusal.failure().clone());

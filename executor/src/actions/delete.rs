@@ -14,10 +14,7 @@ use super::{
 use crate::{
     kubernetes::objects::{Change, apply::AppliedObject, look_back, remove},
     plan::target::{ClusterIx, StepIx},
-    policy::{
-        responses::classify::{self, Verdict},
-        resume::ResumeState,
-    },
+    policy::{responses::classify::Verdict, resume::ResumeState},
     wire::Metadata,
 };
 
@@ -117,7 +114,7 @@ pub(super) fn into_attempt(
     let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
     let mut result = Ok(UnitSuccess { shared_with, ..done(&task.subject, applied, evidence) });
     if let Some(kept) = &kept {
-        match kept.as_failure(&classify::name(&task.subject)) {
+        match kept.as_failure(&task.name()) {
             Some(failure) => result = Err(Verdict::Refused(failure)),
             // The caller has asked for that, or has not asked for anything else.
             None if kept.reason == KeepReason::Disowned || kept.is_for_data() => {}

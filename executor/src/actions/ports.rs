@@ -73,7 +73,7 @@ async fn make_room(
         let text = message!(
             "{} needs the node port or address of Service {names}, which an earlier version of the \
              deployment left; {}",
-            classify::name(&task.subject),
+            task.name(),
             way_out
         );
         Verdict::Refused(Failure { message: text.map(capped), ..refused.clone() })

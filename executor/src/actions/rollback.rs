@@ -453,9 +453,7 @@ impl Formers {
 async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
     let subject = &task.subject;
     // A forced write may take fields that somebody has changed since the list.
-    let options = &task.cx.plan.options;
-    let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
-    let listed = if may_take {
+    let listed = if task.may_take_fields() {
         None
     } else {
         task.inventory.seen_before(task.unit()).map(|seen| seen.body.clone())

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
-use switchyard_proto::v1::Evidence;
+use switchyard_proto::v1::{Evidence, Existing, RunOptions};
 use tokio::sync::OnceCell;
 
 use self::adoption::{Permission, Previewed};
@@ -83,8 +83,24 @@ impl<'a> ObjectTask<'a> {
         (self.order.step, self.at)
     }
 
-    pub(super) fn options(&self) -> &'a switchyard_proto::v1::RunOptions {
+    pub(super) fn options(&self) -> &'a RunOptions {
         &self.cx.plan.options
+    }
+
+    /// Returns the object's name for messages.
+    pub(super) fn name(&self) -> String {
+        classify::name(&self.subject)
+    }
+
+    /// Reports whether the run takes over objects of other designs.
+    pub(super) fn takes_objects(&self) -> bool {
+        self.options().existing() == Existing::TakeOver
+    }
+
+    /// Reports whether the options let the run take fields from other managers.
+    pub(super) fn may_take_fields(&self) -> bool {
+        let options = self.options();
+        options.force_conflicts || !options.take_over_managers.is_empty()
     }
 
     /// Reports whether the run waits until the object is ready.
@@ -145,10 +161,15 @@ impl<'a> ObjectTask<'a> {
         self.cluster.describe(design, self.subject.namespace).await
     }
 
+    /// Returns the owner of the object with this metadata.
+    pub(super) fn owner<'m>(&self, metadata: &'m Metadata) -> Owner<'m> {
+        self.cx.state.instance.owner_of_planned(metadata)
+    }
+
     /// Returns what a write does with the object, by who owns it.
     pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> WriteTreatment<'m> {
         write::treatment(
-            self.cx.state.instance.owner_of_planned(metadata),
+            self.owner(metadata),
             adoption::permission(self, metadata) != Permission::Missing,
             self.options().existing(),
             &self.object.head,
@@ -194,6 +215,11 @@ impl<'a> ObjectTask<'a> {
             None
         };
         self.inventory.origin(self.cx, self.at, tracking)
+    }
+
+    /// Returns the design's tracking annotation in the object's metadata.
+    pub(super) fn tracking_in(&self, metadata: &Metadata) -> Option<Tracking> {
+        Tracking::of(&self.cx.plan.design.id, metadata, &self.address())
     }
 
     /// Returns the tracking annotation that the object should have, if it has `present` now.

@@ -4,8 +4,6 @@
 //! The common case needs no extra request: if somebody else owns fields, the API server itself
 //! reports a conflict. Only then is the object read.
 
-use switchyard_proto::v1::Existing;
-
 use super::adjust;
 use crate::{
     actions::task::ObjectTask,
@@ -58,7 +56,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
         if may_be_of_a_design { other_design(task, &conflict, &failure).await? } else { None };
 
     let may_take = conflict.others
-        && (design.is_none() || options.existing() == Existing::TakeOver)
+        && (design.is_none() || task.takes_objects())
         && (!options.take_over_managers.is_empty() || may_be_with_former_version(&failure));
     let facts = write::ApplyConflictFacts {
         design: design.as_deref(),
@@ -92,7 +90,7 @@ async fn other_design(
         return Err(classify::being_deleted(&task.subject));
     }
 
-    let other = match task.cx.state.instance.owner_of_planned(&metadata) {
+    let other = match task.owner(&metadata) {
         Owner::Ours => None,
         Owner::Design(other) => Some(other),
         Owner::Nobody => {
@@ -121,11 +119,10 @@ async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<boo
     let metadata =
         if may_be_with_former_version(conflict) { task.read_metadata().await? } else { None };
     let taken = task.overwritten_in(&metadata.unwrap_or_default());
-    let takes_objects = task.options().existing() == Existing::TakeOver;
     if !conflict.causes.iter().all(|cause| {
         is_ownership_metadata(&cause.field)
             || manager_in(&cause.message).is_some_and(|manager| {
-                taken.has(manager) || (takes_objects && is_of_a_design(manager))
+                taken.has(manager) || (task.takes_objects() && is_of_a_design(manager))
             })
     }) {
         return Ok(false);

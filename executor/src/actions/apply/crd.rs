@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use switchyard_proto::v1::Existing;
 use switchyard_service::message;
 
 use super::hold::{Prepared, UntouchedObject};
@@ -19,7 +18,7 @@ use crate::{
         fields,
         proof::revert,
         responses::{
-            classify::{self, Verdict},
+            classify::Verdict,
             failure::{Failure, Reason, capped},
         },
     },
@@ -35,14 +34,10 @@ const NAMED: usize = 5;
 ///
 /// Fails if the change would delete data that the run may not delete.
 pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Prepared, Verdict> {
-    let options = task.options();
-    let keeps = options.keep_crds_in_use;
+    let keeps = task.options().keep_crds_in_use;
     // A CRD that is not the deployment's can only be changed by taking the fields of its managers.
     // In other runs, a list by the label saves a read of each new CRD.
-    let may_take = options.force_conflicts
-        || !options.take_over_managers.is_empty()
-        || options.existing() == Existing::TakeOver
-        || task.may_be_of_meshery();
+    let may_take = task.may_take_fields() || task.takes_objects() || task.may_be_of_meshery();
     let is_as_planned = task.listed().await.map(|seen| seen.is_proven);
     let is_listed = task.inventory.may_be_there(task.cx, task.at) && !task.is_unlisted();
     if task.policy.is_create_only || is_as_planned.unwrap_or(is_listed && !keeps && !may_take) {
@@ -69,7 +64,7 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
         let text = message!(
             "{} was not changed, because that may delete data: {loss}; keep these fields in the \
              CRD, or {} to delete them",
-            classify::name(&task.subject),
+            task.name(),
             data::permission_for_crd(task.subject.name)
         );
         return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))));

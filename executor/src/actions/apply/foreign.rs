@@ -77,7 +77,7 @@ pub(in crate::actions) async fn of_unowned(
     live: &Value,
 ) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let metadata = Metadata::of(live);
-    if task.is_protected() || task.cx.state.instance.owner_of_planned(&metadata) != Owner::Nobody {
+    if task.is_protected() || task.owner(&metadata) != Owner::Nobody {
         return Ok(None);
     }
     // Once it is gone, the run can create its own object.
@@ -103,7 +103,7 @@ pub(in crate::actions) async fn of_unowned(
             let text = message!(
                 "{} belongs to {release}; remove it from that release or from this deployment, or \
                  add {}",
-                classify::name(&task.subject),
+                task.name(),
                 TAKE_OVER
             );
             Err(Verdict::Refused(Failure::new(Reason::NotOurs, text.map(capped))))
@@ -142,10 +142,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
 
     let is_only_of_copies = tracking.default_namespaces.is_subset(copies)
         && !tracking.default_namespaces.contains(&task.options().default_namespace);
-    if !is_only_of_copies
-        || task.proven().is_some()
-        || task.options().existing() == Existing::TakeOver
-    {
+    if !is_only_of_copies || task.proven().is_some() || task.takes_objects() {
         return Ok(());
     }
 
@@ -157,7 +154,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
     let text = message!(
         "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give \
          one of the two another name, or add {}",
-        classify::name(&task.subject),
+        task.name(),
         tracking.namespaces(),
         fields.join(", "),
         TAKE_OVER

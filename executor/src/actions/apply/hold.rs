@@ -1,7 +1,7 @@
 //! Finds the existing objects that are not written at all, because they are paused or create-only.
 
 use serde_json::Value;
-use switchyard_proto::v1::{Evidence, Existing, Standing};
+use switchyard_proto::v1::{Evidence, Standing};
 use switchyard_service::message::UserMessage;
 
 use super::conflict;
@@ -14,7 +14,6 @@ use crate::{
     kubernetes::objects::apply::AppliedObject,
     policy::{
         fields,
-        ownership::tracking::Tracking,
         responses::{
             classify::{self, Verdict},
             failure::Failure,
@@ -150,8 +149,7 @@ async fn read(
     };
 
     if task.seen.is_none() {
-        task.tracking =
-            Tracking::of(&task.cx.plan.design.id, &Metadata::of(&live), &task.address());
+        task.tracking = task.tracking_in(&Metadata::of(&live));
         // An earlier attempt, whose response was lost, may have written the object that was just
         // read. Another apply shows whether that attempt succeeded.
         if task.order.lost_since.is_some() && !fields::is_paused(&live) && task.tracking.is_some() {
@@ -172,10 +170,8 @@ pub(super) async fn in_conflict(
     task: &ObjectTask<'_>,
     conflict: &Failure,
 ) -> Option<Box<UntouchedObject>> {
-    let options = task.options();
-    let may_force = options.force_conflicts
-        || options.existing() == Existing::TakeOver
-        || !options.take_over_managers.is_empty()
+    let may_force = task.may_take_fields()
+        || task.takes_objects()
         || conflict::may_be_with_former_version(conflict);
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
         return None;

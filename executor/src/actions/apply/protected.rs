@@ -16,7 +16,7 @@ use crate::{
     policy::{
         ownership::{
             Owner,
-            tracking::{SharingDesign, Tracking, user_key},
+            tracking::{SharingDesign, user_key},
             without_ownership_metadata,
         },
         proof::{Stamped, Wanted, prove_fields},
@@ -35,9 +35,8 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Result<Pre
     }
 
     let live = foreign::read(task).await?;
-    task.is_unowned_namespace = live.as_ref().is_some_and(|live| {
-        task.cx.state.instance.owner_of_planned(&Metadata::of(live)) == Owner::Nobody
-    });
+    task.is_unowned_namespace =
+        live.as_ref().is_some_and(|live| task.owner(&Metadata::of(live)) == Owner::Nobody);
     if !task.is_protected() {
         return Ok(Prepared::HARMLESS);
     }
@@ -60,7 +59,7 @@ fn as_user(task: &mut ObjectTask<'_>, live: &Value) -> Option<AttemptResult> {
     let mut manifest = without_ownership_metadata(declared);
 
     let metadata = Metadata::of(live);
-    task.tracking = Tracking::of(&instance.id, &metadata, &task.address());
+    task.tracking = task.tracking_in(&metadata);
 
     let user = SharingDesign { tracking: task.wanted_tracking(), ..SharingDesign::default() };
     for (map, value) in [("labels", "true".to_owned()), ("annotations", user.text())] {
@@ -75,7 +74,7 @@ fn as_user(task: &mut ObjectTask<'_>, live: &Value) -> Option<AttemptResult> {
         .ok()?;
     if options.write_always
         || metadata.deletion_timestamp.is_some()
-        || instance.owner_of_planned(&metadata) == Owner::Ours
+        || task.owner(&metadata) == Owner::Ours
     {
         return None;
     }

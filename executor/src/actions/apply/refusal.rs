@@ -60,9 +60,7 @@ pub(in crate::actions) fn is_with_a_design(cause: &FailureCause) -> bool {
 
 /// Returns the object if it is `invalid` only because of fields that the run removes anyway.
 pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option<Value> {
-    let options = task.options();
-    let may_be = options.force_conflicts
-        || !options.take_over_managers.is_empty()
+    let may_be = task.may_take_fields()
         || task.may_be_of_meshery()
         || invalid.causes.iter().any(|cause| cause.field.ends_with(".rollingUpdate"));
     if !may_be || task.is_of_an_adapter() {
@@ -211,7 +209,7 @@ fn not_recreated(
     why: impl Into<UserMessage>,
 ) -> Verdict {
     let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
-    let name = classify::name(&task.subject);
+    let name = task.name();
     let text = message!(
         "{name} changes an immutable field ({}) and is not recreated: {}",
         fields.join(", "),

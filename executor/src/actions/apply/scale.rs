@@ -115,7 +115,7 @@ pub(in crate::actions) async fn check(
 
     let text = message!(
         "{} is not scaled down, because its policy `whenScaled: Delete` would delete {}",
-        classify::name(&task.subject),
+        task.name(),
         loss
     );
     Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))))

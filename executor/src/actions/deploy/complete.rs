@@ -21,7 +21,7 @@ use crate::{
     },
     policy::{
         fields::{self, others::ForeignFieldOutcome},
-        ownership::{Owner, managers, tracking::Tracking},
+        ownership::{Owner, managers},
         proof::TRACKING,
         responses::classify::Verdict,
     },
@@ -106,11 +106,10 @@ async fn complete_records(
             apply::before(cluster, subject, resource, &applied, order.response_deadline).await
         && is_labelled(task.object)
     {
-        if cx.state.instance.owner_of_planned(&before) == Owner::Nobody {
+        if task.owner(&before) == Owner::Nobody {
             warnings.push(adoption::warning(Permission::Granted));
         }
-        let wanted = task
-            .tracking_after(Tracking::of(&cx.state.instance.id, &before, &task.address()).as_ref());
+        let wanted = task.tracking_after(task.tracking_in(&before).as_ref());
         if wanted != task.wanted_tracking()
             && let Ok(mut manifest) = serde_json::from_slice::<Value>(&patch.manifest)
         {

@@ -133,7 +133,7 @@ impl ApplyWriter for Writes {
         match removed.result {
             Ok(Removed { kept: None, .. }) => {}
             Ok(Removed { kept: Some(kept), .. }) => {
-                let name = classify::name(&task.subject);
+                let name = task.name();
                 let text = message!(
                     "{name} changes an immutable field and is not recreated: {}",
                     kept.about("it")
@@ -267,7 +267,7 @@ pub(super) async fn take_over(
     let text = format!(
         "the managed fields of {} could not be changed: the object keeps changing, or the cluster \
          refuses that",
-        classify::name(&task.subject)
+        task.name()
     );
     failed(classify::changed_meanwhile(&task.subject).with_message(text))
 }
