@@ -20,7 +20,7 @@ use self::before::StateBeforeCall;
 pub(super) use self::variants::carry_out;
 use super::{
     AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, context::Context,
-    direct::DirectActions, ready_observations::ReadyObservation,
+    direct::DirectActions, manifests, ready_observations::ReadyObservation,
 };
 use crate::{
     clients::adapter::{AdapterCall, Adapters, Error, oam},
@@ -300,7 +300,7 @@ async fn until_ready(cx: &Context, checked: &mut ClusterCheckResult, order: &Att
 
     let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
     if report.readiness == v1::Readiness::Ready {
-        let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
+        let declared = manifests::parse(object);
         let observation = ReadyObservation {
             ready: Instant::now(),
             settings_changed: None,

@@ -14,7 +14,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
-    AttemptRequest, ClusterHandle, manifests::Manifests, ready_observations::ReadyObservations,
+    AttemptRequest, ClusterHandle,
+    manifests::{self, Manifests},
+    ready_observations::ReadyObservations,
 };
 use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
@@ -171,7 +173,7 @@ impl Context {
     /// Returns the token for the state of an object, with which a caller can demand that a later
     /// run finds it the same.
     pub(super) fn token(&self, object: &plan::DirectObject, found: Option<&Value>) -> String {
-        let mut declared: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
+        let mut declared = manifests::parse(object);
         let secrets = |found: &Value| Secrets::as_planned(&object.manifest, found, &self.secrets);
         let Some(found) = found else {
             return observed::token(&declared, None, &self.manager, secrets);

@@ -8,7 +8,6 @@ mod writer;
 use std::{collections::HashSet, sync::Arc};
 
 use parking_lot::Mutex;
-use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 use switchyard_service::message::UserMessage;
 
@@ -251,7 +250,7 @@ async fn leave(
 /// the version that last changed the object.
 async fn keep_design_version(task: &mut ObjectTask<'_>) {
     let Some(version) = task.seen.and_then(|seen| seen.design_version.as_deref()) else { return };
-    if let Ok(mut manifest) = serde_json::from_slice::<Value>(&task.manifest().await)
+    if let Some(mut manifest) = task.parsed_manifest().await
         && !manifest["metadata"]["annotations"][DESIGN_VERSION].is_null()
     {
         manifest["metadata"]["annotations"][DESIGN_VERSION] = version.into();

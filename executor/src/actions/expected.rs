@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
@@ -96,8 +95,7 @@ async fn bind(
         }
     }
     if let Some(uid) = uid {
-        let mut manifest: Value =
-            serde_json::from_slice(&task.manifest().await).unwrap_or_default();
+        let mut manifest = task.parsed_manifest().await.unwrap_or_default();
         manifest["metadata"]["uid"] = uid.into();
         task.send_instead(&manifest);
     } else if !has_written && task.read_metadata().await?.is_some() {

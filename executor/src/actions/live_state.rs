@@ -9,7 +9,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use tokio::{sync::OnceCell, time::Instant};
 
-use super::{context::Context, diff::describe_owner, inventory::Inventory};
+use super::{context::Context, diff::describe_owner, inventory::Inventory, manifests};
 use crate::{
     kubernetes::client::read_error::ReadError,
     kubernetes::{
@@ -107,7 +107,7 @@ impl<'a> LiveStateReader<'a> {
             Err(verdict) => return verdict.failure().message.text.clone(),
         };
 
-        let declared: Value = serde_json::from_slice(&planned.manifest).unwrap_or_default();
+        let declared = manifests::parse(planned);
         let differences = compare::differences(&declared, &live);
         let secrets = Secrets::between(&planned.manifest, &live, &self.cx.secrets);
         let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], &secrets);

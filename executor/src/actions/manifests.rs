@@ -146,6 +146,11 @@ pub(super) fn depends_on<'a>(
     depends_on
 }
 
+/// Returns an object's manifest as the plan has it; null if it is not JSON.
+pub(super) fn parse(object: &plan::DirectObject) -> Value {
+    serde_json::from_slice(&object.manifest).unwrap_or_default()
+}
+
 /// Reports whether a manifest has the ownership label. In a plan that no planner made it may not,
 /// and then nobody owns the object.
 pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {

@@ -11,6 +11,7 @@ use super::{
     apply::refusal,
     direct::DirectActions,
     inventory::Labelled,
+    manifests,
     prune::Pruner,
     task::{ObjectTask, applied_object, done},
 };
@@ -112,8 +113,7 @@ async fn conflicting_services<'a>(
     direct: &'a DirectActions,
     task: &ObjectTask<'_>,
 ) -> Vec<(&'a Labelled, Value)> {
-    let wanted =
-        fields::allocated(&serde_json::from_slice(&task.object.manifest).unwrap_or_default());
+    let wanted = fields::allocated(&manifests::parse(task.object));
     let mut conflicting = Vec::new();
     for other in direct.inventory.others(task.at) {
         if wanted.is_empty() || (&*other.kind.api_version, &*other.kind.kind) != ("v1", "Service") {

@@ -285,6 +285,11 @@ impl<'a> ObjectTask<'a> {
         self.manifest.get_or_init(prepare).await.clone()
     }
 
+    /// Like [`Self::manifest`], parsed.
+    pub(super) async fn parsed_manifest(&self) -> Option<Value> {
+        serde_json::from_slice(&self.manifest().await).ok()
+    }
+
     /// Replaces the manifest that is sent.
     pub(super) fn send_instead(&mut self, manifest: &Value) {
         self.manifest = Bytes::from(manifest.to_string()).into();

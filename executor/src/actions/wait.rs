@@ -13,7 +13,7 @@ use super::{
     Ready, UnitSuccess,
     context::Context,
     inventory::{Inventory, InventoryObject},
-    new_volume,
+    manifests, new_volume,
     output::Output,
     ready_observations::ReadyObservation,
     task::{ObjectTask, done},
@@ -104,7 +104,7 @@ pub(super) fn is_intended(cx: &Context, (step, at): (StepIx, ClusterIx), stop: S
     if stop == Stop::ScaledToZero && (cx.earlier.is_of_rollout || leaves_replicas()) {
         return true;
     }
-    stop.is_declared_in(&serde_json::from_slice(&object.manifest).unwrap_or_default())
+    stop.is_declared_in(&manifests::parse(object))
 }
 
 /// Returns when the run has last changed a ConfigMap or Secret that the object uses.

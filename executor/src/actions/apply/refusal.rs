@@ -132,7 +132,7 @@ pub(super) async fn to_empty(
 
 async fn custom_resource(task: &ObjectTask<'_>) -> Option<Value> {
     let is_meant = is_custom(task.subject.api_version) && !task.is_of_an_adapter();
-    if is_meant { serde_json::from_slice(&task.manifest().await).ok() } else { None }
+    if is_meant { task.parsed_manifest().await } else { None }
 }
 
 pub(in crate::actions) fn stale_strategy(task: &ObjectTask<'_>, live: &Value) -> Option<Value> {
@@ -196,7 +196,7 @@ pub(in crate::actions) async fn validate_as_new(
 
 /// Returns the manifest without the uid that binds it to the present object.
 pub(in crate::actions) async fn as_new(task: &ObjectTask<'_>) -> Value {
-    let mut manifest: Value = serde_json::from_slice(&task.manifest().await).unwrap_or_default();
+    let mut manifest = task.parsed_manifest().await.unwrap_or_default();
     if let Some(Value::Object(metadata)) = manifest.get_mut("metadata") {
         metadata.shift_remove("uid");
     }

@@ -198,7 +198,7 @@ fn creates_namespace(task: &ObjectTask<'_>) -> bool {
 /// object itself is an error everywhere. Any other obstacle there proves nothing, and the result is
 /// `None`.
 async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunApplied>> {
-    let mut manifest: Value = serde_json::from_slice(&task.manifest().await).ok()?;
+    let mut manifest = task.parsed_manifest().await?;
     manifest.get_mut("metadata")?.as_object_mut()?.insert("namespace".into(), TRIED_IN.into());
     let subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
     let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };

@@ -11,6 +11,7 @@ use crate::{
     actions::{
         AttemptResult,
         apply::{crd, scale},
+        manifests,
         task::{ObjectTask, done, unchanged},
         wait,
     },
@@ -141,11 +142,7 @@ async fn prepare<'a>(
 }
 
 fn with_changes_of_others(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
-    revert::with_changes_of_others(former, &planned(task), found, &task.cx.manager)
-}
-
-fn planned(task: &ObjectTask<'_>) -> Value {
-    serde_json::from_slice(&task.object.manifest).unwrap_or_default()
+    revert::with_changes_of_others(former, &manifests::parse(task.object), found, &task.cx.manager)
 }
 
 fn gone(subject: &Subject<'_>) -> Verdict {
@@ -257,7 +254,7 @@ async fn repair(
     mut now: Value,
 ) -> Result<(Value, bool), Verdict> {
     let records = MetadataPatcher { subject, ..task.records() };
-    let planned = planned(task);
+    let planned = manifests::parse(task.object);
     let mut is_repaired = false;
     for _ in 0..TRIES {
         let mut target = revert::target(former, found, &now, &is_of_a_design);
