@@ -316,6 +316,11 @@ impl AttemptResult {
         all.map(|ready| ready.readiness)
     }
 
+    /// Returns an attempt that was refused before anything was sent.
+    fn refused(failure: Failure) -> Self {
+        Self::ended(Verdict::Refused(failure))
+    }
+
     /// Returns an attempt that ended before anything was sent.
     pub(crate) fn ended(verdict: Verdict) -> Self {
         Self::new(Err(verdict), 0, Vec::new())

@@ -34,7 +34,7 @@ use crate::{
     policy::{
         deletion::Live,
         readiness::{AwaitedWrite, restarts},
-        responses::classify::{self, Verdict},
+        responses::classify,
         resume::{Checkpoint, checkpoint},
     },
     wire::Metadata,
@@ -110,7 +110,7 @@ async fn call(
 
     let committed = cx.recorder.commit(|| checkpoint_call(order, &called)).await;
     if let Err(failure) = committed {
-        return AttemptResult::ended(Verdict::Refused(failure));
+        return AttemptResult::refused(failure);
     }
 
     let response = turn.call(&call).await;

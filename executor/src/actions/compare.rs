@@ -443,8 +443,8 @@ fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) 
 }
 
 fn not_as_planned(text: impl Into<UserMessage>, observed: Observed) -> AttemptResult {
-    let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, text.into().map(capped)));
-    AttemptResult::ended(verdict).with_observed(observed)
+    let failure = Failure::new(Reason::NotAsAsked, text.into().map(capped));
+    AttemptResult::refused(failure).with_observed(observed)
 }
 
 fn unknown(failure: Failure) -> AttemptResult {

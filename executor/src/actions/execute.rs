@@ -32,10 +32,7 @@ use crate::{
     },
     policy::{
         deletion::KeepDecision,
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason},
-        },
+        responses::failure::{Failure, Reason},
     },
 };
 
@@ -158,14 +155,14 @@ impl Actions for Execute {
     async fn roll_back(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match self.revertible(&order) {
             Ok(what) => Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await,
-            Err(failure) => AttemptResult::ended(Verdict::Refused(failure)),
+            Err(failure) => AttemptResult::refused(failure),
         }
     }
 
     async fn check_rollback(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match self.revertible(&order) {
             Ok(what) => Box::pin(self.deploy.formers.check(&self.direct, what, &order)).await,
-            Err(failure) => AttemptResult::ended(Verdict::Refused(failure)),
+            Err(failure) => AttemptResult::refused(failure),
         }
     }
 

@@ -147,10 +147,7 @@ impl<'a> HookRunner<'a> {
         let mut attempt = match decision.event(&hook.events).filter(|_| decision.runs()) {
             None => skipped(because),
             Some(_) if let Some(refusal) = self.refusal_after_last_look(hook, order).await => {
-                AttemptResult {
-                    hook: Some(Box::default()),
-                    ..AttemptResult::ended(Verdict::Refused(refusal))
-                }
+                AttemptResult { hook: Some(Box::default()), ..AttemptResult::refused(refusal) }
             }
             Some(event) => {
                 self.announce(decision).await;

@@ -80,7 +80,7 @@ fn removed(
                 "the adapter at {address} reported that it removed the component, but {}",
                 state(looks)
             );
-            AttemptResult::ended(Verdict::Refused(Failure::new(Reason::AdapterFailed, text)))
+            AttemptResult::refused(Failure::new(Reason::AdapterFailed, text))
         }
         // The object is gone, whatever the adapter answered.
         Err(error) if looks.iter().all(StateAfterCall::is_absent) => {

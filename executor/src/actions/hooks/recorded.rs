@@ -265,7 +265,7 @@ impl HookRunner<'_> {
         let began = Instant::now();
         if stop.is_cancelled() {
             let failure = Failure::new(Reason::Cancelled, "not attempted: the run was stopped");
-            report(Some((AttemptResult::ended(Verdict::Refused(failure.clone())), Duration::ZERO)));
+            report(Some((AttemptResult::refused(failure.clone()), Duration::ZERO)));
             return Some(failure);
         }
         report(None);

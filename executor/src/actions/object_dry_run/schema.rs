@@ -149,10 +149,7 @@ impl CrdSchemas {
             Ok(Err(Unusable::NotServed)) => {
                 let text =
                     format!("{owner} defines kind {}, but not in version {version}", subject.kind);
-                return AttemptResult::ended(Verdict::Refused(Failure {
-                    message: text.into(),
-                    ..failure.clone()
-                }));
+                return AttemptResult::refused(Failure { message: text.into(), ..failure.clone() });
             }
             Ok(Err(Unusable::Unreadable)) => {
                 let text =
