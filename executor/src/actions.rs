@@ -72,8 +72,8 @@ pub(crate) use self::{
 };
 use crate::{
     kubernetes::{
-        client::access::KubeconfigRecipient,
-        objects::{Cluster, lease::KindInventory, logs, readiness::ReadinessReport},
+        client::{access::KubeconfigRecipient, discovery::Resource},
+        objects::{Cluster, lease::KindInventory, listing::Kind, logs, readiness::ReadinessReport},
     },
     mask::{Secrets, Unmasked},
     plan::{
@@ -86,7 +86,7 @@ use crate::{
         deletion::{KeepDecision, Live},
         diff::{changes::FieldDiff, content::ObjectContent},
         responses::{
-            classify::Verdict,
+            classify::{Subject, Verdict},
             failure::{Failure, FailureCause},
         },
     },
@@ -691,4 +691,13 @@ pub(crate) trait Actions: Send + Sync + 'static {
 /// Returns the end of a list in a message, such as `, and 3 more`; empty if nothing is left out.
 fn and_more(separator: &str, left_out: usize) -> String {
     if left_out == 0 { String::new() } else { format!("{separator}and {left_out} more") }
+}
+
+/// Returns the kind of an object, in order to list it.
+fn kind_of(subject: &Subject<'_>, resource: &Resource) -> Kind {
+    Kind {
+        api_version: subject.api_version.into(),
+        kind: subject.kind.into(),
+        resource: resource.clone(),
+    }
 }

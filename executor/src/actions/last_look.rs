@@ -11,12 +11,12 @@ use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    LostReadiness, Ready, context::Context, gone, inventory::list::Query,
+    LostReadiness, Ready, context::Context, gone, inventory::list::Query, kind_of,
     ready_observations::ReadyObservation, wait,
 };
 use crate::{
     kubernetes::objects::{
-        listing::{Kind, ListError},
+        listing::ListError,
         look::{ObjectLocation, Unseen},
         object::{self, ReadResult},
         pods::{FRESH, ListedPod},
@@ -250,11 +250,7 @@ impl LastLook<'_> {
             budget: self.budget,
             deadline,
         };
-        let kind = Kind {
-            api_version: subject.api_version.into(),
-            kind: subject.kind.into(),
-            resource: resource.clone(),
-        };
+        let kind = kind_of(subject, resource);
         let named = |text: &str| {
             let mut object: Value = serde_json::from_str(text).ok().filter(Value::is_object)?;
             // Items of a list do not always name their kind.

@@ -9,14 +9,13 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use tokio::{sync::OnceCell, time::Instant};
 
-use super::{context::Context, diff::describe_owner, inventory::Inventory, manifests};
+use super::{context::Context, diff::describe_owner, inventory::Inventory, kind_of, manifests};
 use crate::{
     kubernetes::client::read_error::ReadError,
     kubernetes::{
         client::discovery::{Absence, Resource},
         objects::{
-            Cluster,
-            listing::{self, Kind},
+            Cluster, listing,
             look::{ObjectLocation, Unseen},
             object::{self, ReadResult},
         },
@@ -188,11 +187,7 @@ impl<'a> LiveStateReader<'a> {
             ObjectLocation::new(&subject, &api_version, resource);
 
         if let Some(others) = others.filter(|others| others.count > 1) {
-            let kind = Kind {
-                api_version: api_version.clone(),
-                kind: subject.kind.into(),
-                resource: resource.clone(),
-            };
+            let kind = kind_of(&subject, &resource);
             let list = || listing::names(cluster, &kind, subject.namespace, self.deadline);
             let existing = others.existing.get_or_init(list).await;
             if existing.as_ref().is_some_and(|names| !names.contains(subject.name)) {

@@ -12,11 +12,8 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::Inventory;
 use crate::{
-    actions::context::Context,
-    kubernetes::{
-        client::discovery::Resource,
-        objects::listing::{self, Kind},
-    },
+    actions::{context::Context, kind_of},
+    kubernetes::{client::discovery::Resource, objects::listing},
     plan::{Plan, target::ClusterIx},
     policy::{
         ownership::{Owner, owner},
@@ -64,11 +61,7 @@ impl Inventory {
             if is_alone(&cx.plan, at, subject, resource) {
                 return None;
             }
-            let kind = Kind {
-                api_version: subject.api_version.into(),
-                kind: subject.kind.into(),
-                resource: resource.clone(),
-            };
+            let kind = kind_of(subject, resource);
             let is_unowned = |metadata: &Metadata| owner(metadata, "") == Owner::Nobody;
             listing::names_where(cx.cluster(at), &kind, subject.namespace, deadline, is_unowned)
                 .await

@@ -13,8 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 
 use crate::{
-    actions::{inventory::deadline_of, task::ObjectTask},
-    kubernetes::objects::listing::{self, Kind},
+    actions::{inventory::deadline_of, kind_of, task::ObjectTask},
+    kubernetes::objects::listing,
     plan::{kind::group, target::ClusterIx},
 };
 
@@ -67,9 +67,10 @@ impl NameListCache {
         tokio::time::sleep(GATHER).await;
         *self.next().get_mut(&collection)?.as_mut()? = CollectionNamesCell::default();
         let reads = Some(Arc::strong_count(shared)).filter(|count| *count >= MANY)?;
-        let [api_version, kind, namespace] = collection.1.clone();
-        let kind = Kind { api_version, kind, resource: task.resource.clone() };
-        let names = listing::names(task.cluster, &kind, &namespace, deadline_of(task.order)).await;
+        let kind = kind_of(&task.subject, &task.resource);
+        let names =
+            listing::names(task.cluster, &kind, task.subject.namespace, deadline_of(task.order))
+                .await;
         if names.as_ref().is_none_or(|all| all.len() > reads * PER_READ) {
             self.next().insert(collection, None);
         }
