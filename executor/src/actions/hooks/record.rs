@@ -8,14 +8,14 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::HookRunner;
 use crate::{
-    actions::hook_state::StoredHookRecord,
+    actions::{hook_state::StoredHookRecord, task::read_metadata},
     kubernetes::{
         client::discovery::Resource,
         locks::DesignHistory,
         objects::{
             apply::{self, Patch},
             look::ObjectLocation,
-            object::{self, Bare, METADATA_ONLY, ReadResult},
+            object::{self, ReadResult},
         },
     },
     policy::{
@@ -165,12 +165,11 @@ impl<'a> HookRunner<'a> {
         let place = self.place(&name);
         let deadline = Instant::now() + TIMEOUT;
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
-        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await
-        {
-            Ok(ReadResult::There(Bare { metadata })) => {
+        match read_metadata(cluster, &place.subject, &place.resource, deadline).await {
+            Ok(Some(metadata)) => {
                 self.delete(&place, &metadata.uid, Purpose::ReplaceHook, b"{}", deadline).await
             }
-            Ok(ReadResult::NotThere) => Ok(()),
+            Ok(None) => Ok(()),
             // Credentials without rights to Secrets have written no record either.
             Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden && !was_found => {
                 Ok(())

@@ -6,14 +6,14 @@ use switchyard_proto::v1;
 
 use super::HookRunner;
 use crate::{
-    actions::{AttemptRequest, compare::compare, hook_state::StoredHookRecord, task::ObjectTask},
-    kubernetes::{
-        locks::DesignHistory,
-        objects::{
-            look::Unseen,
-            object::{self, Bare, METADATA_ONLY, ReadResult},
-        },
+    actions::{
+        AttemptRequest,
+        compare::compare,
+        hook_state::StoredHookRecord,
+        inventory::deadline_of,
+        task::{ObjectTask, read_metadata},
     },
+    kubernetes::{locks::DesignHistory, objects::look::Unseen},
     plan::{self, Work, target::StepIx},
     policy::{
         deletion::{self, Live, hook::HookKind},
@@ -29,11 +29,7 @@ impl HookRunner<'_> {
     pub(super) async fn decide(self, order: &AttemptRequest) -> Result<HookDecision, Verdict> {
         let Self { plan, direct, at, .. } = self;
         // An unchanged deployment needs both the record and the lists.
-        let lists = direct.inventory.seen(
-            &direct.cx,
-            (order.step, at),
-            crate::actions::inventory::deadline_of(order),
-        );
+        let lists = direct.inventory.seen(&direct.cx, (order.step, at), deadline_of(order));
         let (stored, _) =
             tokio::join!(self.stored(), async { if plan.deploys() { lists.await } else { None } });
         let stored = stored?;
@@ -106,9 +102,8 @@ impl HookRunner<'_> {
             Err(Unseen::Unreadable(again @ Verdict::Again { .. })) => return Err(again),
             Err(_) => return Ok(false),
         };
-        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await
-        {
-            Ok(ReadResult::There(Bare { metadata })) => {
+        match read_metadata(cluster, &place.subject, &place.resource, deadline).await {
+            Ok(Some(metadata)) => {
                 let api_version = place.subject.api_version;
                 let kind = place.subject.kind;
                 let plural = &place.resource.plural;
@@ -118,7 +113,7 @@ impl HookRunner<'_> {
                 ))
             }
             // The object's own step reports a refusal.
-            Ok(ReadResult::NotThere) | Err(Verdict::Refused(_)) => Ok(false),
+            Ok(None) | Err(Verdict::Refused(_)) => Ok(false),
             Err(verdict) => Err(verdict),
         }
     }
@@ -160,14 +155,8 @@ impl HookRunner<'_> {
         let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else {
             return false;
         };
-        let read = object::read::<Bare>(
-            cluster,
-            &place.subject,
-            &place.resource,
-            METADATA_ONLY,
-            self.deadline(),
-        );
-        matches!(read.await, Ok(ReadResult::NotThere))
+        let read = read_metadata(cluster, &place.subject, &place.resource, self.deadline());
+        matches!(read.await, Ok(None))
     }
 
     /// Reports whether the run changes an object, or may. Only those that the lists do not prove to

@@ -20,12 +20,9 @@ use crate::{
         AttemptRequest, AttemptResult, and_more,
         context::Context,
         shared_map::{self, SharedMap},
-        task::{ObjectTask, applied_object, done, namespace_of},
+        task::{ObjectTask, applied_object, done, namespace_of, read_metadata},
     },
-    kubernetes::objects::{
-        Change, Cluster,
-        object::{self, ReadResult},
-    },
+    kubernetes::objects::{Change, Cluster},
     plan::{
         self, Work,
         target::{ClusterIx, StepIx},
@@ -224,15 +221,8 @@ async fn without_namespace(
     if object.namespace_by.is_none() {
         let (namespace, resource) = namespace_of(subject);
         let deadline = order.response_deadline;
-        let found = object::read::<object::Bare>(
-            cluster,
-            &namespace,
-            &resource,
-            object::METADATA_ONLY,
-            deadline,
-        )
-        .await;
-        if !matches!(found, Ok(ReadResult::NotThere)) {
+        let found = read_metadata(cluster, &namespace, &resource, deadline).await;
+        if !matches!(found, Ok(None)) {
             return None;
         }
     }
