@@ -7,7 +7,7 @@ use switchyard_service::message;
 
 use super::hold::{Prepared, UntouchedObject};
 use crate::{
-    actions::{Ready, and_more, task::ObjectTask, wait},
+    actions::{and_more, task::ObjectTask, wait},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
@@ -73,12 +73,8 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
     let warning = capped(&format!(
         "the CRD was left as it is, since the planned one may destroy data: {loss}"
     ));
-    let mut attempt = UntouchedObject::read(task, &live, vec![warning.into()]).into_attempt(task);
+    let attempt = UntouchedObject::read(task, &live, vec![warning.into()]).into_ready_attempt(task);
     wait::note_conversion(task);
-    if let Ok(done) = &mut attempt.result {
-        done.readiness =
-            (task.options().wait_until_ready && !task.cx.plan.dry_run).then(Ready::served);
-    }
     Ok(Prepared::LeftAsItIs(attempt.into()))
 }
 

@@ -7,7 +7,7 @@ use switchyard_service::message::UserMessage;
 use super::conflict;
 use crate::{
     actions::{
-        AttemptResult, Observed,
+        AttemptResult, Observed, Ready,
         inventory::{InventoryObject, Signs},
         task::{ObjectTask, done, unchanged},
     },
@@ -100,6 +100,16 @@ impl UntouchedObject {
                 self.warnings,
             )
         }
+    }
+
+    /// Like [`Self::into_attempt`], for an object that counts as ready without a wait.
+    pub(super) fn into_ready_attempt(self, task: &ObjectTask<'_>) -> AttemptResult {
+        let mut attempt = self.into_attempt(task);
+        if let Ok(done) = &mut attempt.result {
+            done.readiness =
+                (task.options().wait_until_ready && !task.cx.plan.dry_run).then(Ready::served);
+        }
+        attempt
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     actions::{
-        AttemptResult, Ready,
+        AttemptResult,
         manifests::{is_labelled, without_records},
         task::ObjectTask,
     },
@@ -49,7 +49,6 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Result<Pre
 /// result if the Namespace needs no write.
 fn as_user(task: &mut ObjectTask<'_>, live: &Value) -> Option<AttemptResult> {
     let cx = task.cx;
-    let options = task.options();
     let instance = &cx.state.instance;
 
     let declared = serde_json::from_slice(&without_records(&task.object.manifest)).ok()?;
@@ -72,16 +71,12 @@ fn as_user(task: &mut ObjectTask<'_>, live: &Value) -> Option<AttemptResult> {
 
     prove_fields(&Wanted { manager: &cx.manager, api_version: "v1", stamped: &stamped }, live)
         .ok()?;
-    if options.write_always
+    if task.options().write_always
         || metadata.deletion_timestamp.is_some()
         || task.owner(&metadata) == Owner::Ours
     {
         return None;
     }
 
-    let mut attempt = UntouchedObject::read(task, live, Vec::new()).into_attempt(task);
-    if let Ok(done) = &mut attempt.result {
-        done.readiness = (options.wait_until_ready && !cx.plan.dry_run).then(Ready::served);
-    }
-    Some(attempt)
+    Some(UntouchedObject::read(task, live, Vec::new()).into_ready_attempt(task))
 }
