@@ -13,7 +13,7 @@ mod variants;
 use std::borrow::Cow;
 
 use futures::future::join_all;
-use switchyard_proto::v1::{self, Operation};
+use switchyard_proto::v1;
 use tokio::time::{Duration, Instant};
 
 use self::before::StateBeforeCall;
@@ -64,7 +64,7 @@ async fn call(
 ) -> AttemptResult {
     let cx = &direct.cx;
     let adapter = adapters.at(&work.host, work.port);
-    let removes = cx.plan.operation == Operation::Undeploy;
+    let removes = cx.plan.undeploys();
     let task = &AdapterTask { cx, work, order, address: adapter.address(), removes };
 
     if let Some(recorded) = task.earlier_call() {

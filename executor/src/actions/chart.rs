@@ -304,7 +304,7 @@ impl ChartInstaller {
 
     /// Removes what a removed unit needed, if nothing else needs it.
     pub(crate) async fn clear_up(&self, progress: &ProgressReporter) -> Needs {
-        if self.plan.operation != v1::Operation::Undeploy {
+        if !self.plan.undeploys() {
             return Vec::new();
         }
         // The removal of the component itself is already proven. What follows ignores a

@@ -32,7 +32,7 @@ use crate::{
         removal::RemovalTarget,
         target::{ClusterIx, StepIx},
     },
-    policy::deletion::{DeletionJudge, Live},
+    policy::deletion::Live,
     wire::OwnerReference,
 };
 
@@ -293,7 +293,7 @@ impl RemovalWait<'_> {
         }
 
         let claims = cluster.dependents(DependentSearch::of_claims(), deadline).await?;
-        let judge = DeletionJudge { state: &cx.state, at, step: None };
+        let judge = cx.judge(at, None);
         Ok(judge.kept_in_need(&staying, in_need, &claims.objects).as_ref().map(Live::label))
     }
 

@@ -9,7 +9,7 @@ use super::{context::Context, inventory::Labelled, task::ObjectTask};
 use crate::plan::{
     Step,
     relations::{Relations, may_give_rights},
-    removal::{self, OwnRights},
+    removal::OwnRights,
     target::{ClusterIx, StepIx},
 };
 
@@ -28,7 +28,7 @@ pub(super) async fn of_steps(
     if !objects.is_empty() && !cx.plan.dry_run {
         let users: Vec<_> = cx.sites.iter().map(|site| site.cluster.user()).collect();
         let mut users: Vec<_> = join_all(users).await.into_iter().flatten().collect();
-        users.dedup_by(|one, other| one == other);
+        users.dedup();
         users.into_iter().for_each(|user| {
             own.add(user, objects.iter().map(|(object, relations)| (*object, relations)))
         });
@@ -46,9 +46,7 @@ pub(super) async fn of_left_overs(cx: &Context, at: ClusterIx, objects: &[&Label
         && !cx.plan.dry_run
         && let Some(user) = cx.cluster(at).user().await
     {
-        let objects = objects.iter().map(|object| -> (removal::RemovalTarget<'_>, _) {
-            (object.live().to_remove(), &object.relations)
-        });
+        let objects = objects.iter().map(|object| (object.live().to_remove(), &object.relations));
         own.add(user, objects);
     }
     own

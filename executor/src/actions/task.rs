@@ -463,5 +463,5 @@ pub(super) fn namespace_of<'a>(object: &Subject<'a>) -> (Subject<'a>, Resource) 
         name: object.namespace,
         ..object.clone()
     };
-    (subject, Resource { plural: "namespaces".into(), namespaced: false, has_status: false })
+    (subject, Resource::cluster_scoped("namespaces"))
 }

@@ -211,7 +211,7 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
         Some(object) => {
             let step_id = &cx.plan.steps[order.step].id;
             let show = &|output| order.progress.output(output);
-            let output = Output { cx, at: task.unit().1, step_id, object, secrets: &secrets, show };
+            let output = Output { cx, at: task.at, step_id, object, secrets: &secrets, show };
             Box::pin(output.beside(wait, None)).await
         }
         None => wait.await,

@@ -62,7 +62,7 @@ impl<'a> HookRunner<'a> {
     where
         'a: 'n,
     {
-        let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+        let resource = Resource::namespaced("secrets");
         ObjectLocation {
             subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name),
             resource,

@@ -28,7 +28,7 @@ use crate::{
         target::{ClusterIx, Clusters},
     },
     policy::{
-        hooks::{HookDecision, HookRecord},
+        hooks::HookRecord,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -95,8 +95,7 @@ impl HookRunner<'_> {
         // Without both options, an undeploy without steps deletes nothing.
         let removes_all = plan.undeploys() && plan.prunes() && plan.options.allow_prune_all;
         // Helm uninstalls a release whose install has failed.
-        let installs =
-            self.state.decision.get().is_some_and(|decision| HookDecision::installs(*decision));
+        let installs = self.state.decision.get().is_some_and(|decision| decision.installs());
         let event = match moment {
             Moment::Start | Moment::End if !plan.steps.is_empty() || plan.partial => return None,
             Moment::Start if plan.tests() => Event::Test,

@@ -25,8 +25,7 @@ impl Inventory {
     ) {
         let read_all = async || {
             let cluster = cx.cluster(at);
-            let resource =
-                &Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+            let resource = &Resource::namespaced("secrets");
             let mut reads = Vec::new();
             for (ix, step) in cx.plan.steps.iter_enumerated() {
                 let Some(secret) = step
