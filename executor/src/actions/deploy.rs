@@ -109,8 +109,7 @@ impl Deploy {
             unit.touch(false);
         }
         if done.change == v1::Change::Configured && task.object.head.is_crd() {
-            let mut updated = self.updated_crds.lock();
-            updated.insert(task.unit());
+            self.updated_crds.lock().insert(task.unit());
         }
         Ok(attempt)
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use switchyard_proto::v1::{Change, Readiness};
 use tokio::time::{Duration, Instant};
 
@@ -69,17 +69,18 @@ impl ReadyObservations {
     }
 
     pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), observation: ReadyObservation) {
-        self.all().entry(cluster).or_default().insert(step, observation);
+        self.0.lock().entry(cluster).or_default().insert(step, observation);
     }
 
     /// Returns when the wait for an object has ended, if it can lose its readiness.
     pub(super) fn wait_ended(&self, (step, cluster): (StepIx, ClusterIx)) -> Option<Instant> {
-        Some(self.all().get(&cluster)?.get(&step)?.ready)
+        Some(self.0.lock().get(&cluster)?.get(&step)?.ready)
     }
 
     /// Notes that an object has been reported as no longer ready.
     pub(super) fn reported(&self, (step, cluster): (StepIx, ClusterIx)) {
-        self.all()
+        self.0
+            .lock()
             .entry(cluster)
             .or_default()
             .entry(step)
@@ -88,7 +89,7 @@ impl ReadyObservations {
 
     /// Forgets an object that is being reverted.
     pub(super) fn forget(&self, (step, cluster): (StepIx, ClusterIx)) {
-        self.all().entry(cluster).or_default().remove(&step);
+        self.0.lock().entry(cluster).or_default().remove(&step);
     }
 
     /// Returns the objects to look at on a cluster.
@@ -97,15 +98,11 @@ impl ReadyObservations {
         cluster: ClusterIx,
         is_rolled_back: bool,
     ) -> BTreeMap<StepIx, ReadyObservation> {
-        let mut observations = self.all().get(&cluster).cloned().unwrap_or_default();
+        let mut observations = self.0.lock().get(&cluster).cloned().unwrap_or_default();
         observations.retain(|_, observation| {
             !observation.is_reported || (is_rolled_back && observation.changed.is_none())
         });
         observations
-    }
-
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ClusterIx, BTreeMap<StepIx, ReadyObservation>>> {
-        self.0.lock()
     }
 }
 

@@ -152,8 +152,7 @@ impl ChartTask<'_> {
         let deleted_data = Mutex::new(Vec::new());
         let judge = |object: Live<'_>| {
             if object.holds_data() {
-                let mut deleted = deleted_data.lock();
-                deleted.push(object.reference());
+                deleted_data.lock().push(object.reference());
             }
             match is_of_release(object.metadata, &release.name, &release.namespace) {
                 true if judge.is_asked_to_keep(object) => ContentClass::Kept,

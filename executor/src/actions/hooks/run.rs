@@ -333,7 +333,6 @@ impl HookRun<'_> {
     ) -> Result<UnitSuccess, Verdict> {
         let HookRunner { direct, at, state, .. } = self.runner;
         let object = &self.hook.object;
-        let temporary = || state.temporary.lock();
         log.changed = Some(applied.change.into());
         self.order.iter().for_each(|order| order.progress.written());
         let ended = match object.head.is_crd() {
@@ -374,15 +373,15 @@ impl HookRun<'_> {
                     .commit(|| Checkpoint::HookDone(ended))
                     .await
                     .map_err(Verdict::Unknown)?;
-                temporary().extend(is_temporary.then_some((id, when)));
+                state.temporary.lock().extend(is_temporary.then_some((id, when)));
                 Ok(done)
             }
             Err(verdict) => {
                 if !matches!(verdict, Verdict::Refused(_)) {
                     // The hook may still be running, and need the hooks before it.
-                    temporary().clear();
+                    state.temporary.lock().clear();
                 } else if may_delete && self.hook.spec.deletes_on_failure {
-                    temporary().push((id, EndOf::Event));
+                    state.temporary.lock().push((id, EndOf::Event));
                 }
                 Err(verdict)
             }
@@ -524,8 +523,10 @@ impl HookRunner<'_> {
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for
     /// each that stays.
     pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<UserMessage> {
-        let temporary = || self.state.temporary.lock();
-        let objects: Vec<_> = temporary()
+        let objects: Vec<_> = self
+            .state
+            .temporary
+            .lock()
             .extract_if(.., |(_, when)| *when <= now)
             .map(|(object, _)| object)
             .collect();

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -30,9 +30,11 @@ type Collection = (ClusterIx, [String; 3]);
 /// The names in a collection, or `None` if each object has to be read.
 type CollectionNamesCell = Arc<OnceCell<Option<HashSet<String>>>>;
 
-/// The next list of each collection; `None` once one has failed or was too long.
 #[derive(Default)]
-pub(super) struct NameListCache(Mutex<HashMap<Collection, Option<CollectionNamesCell>>>);
+pub(super) struct NameListCache {
+    /// The next list of each collection; `None` once one has failed or was too long.
+    next: Mutex<HashMap<Collection, Option<CollectionNamesCell>>>,
+}
 
 impl NameListCache {
     /// Reports whether the object is known not to exist.
@@ -49,7 +51,8 @@ impl NameListCache {
         let collection =
             (task.at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
         let next = self
-            .next()
+            .next
+            .lock()
             .entry(collection.clone())
             .or_insert_with(|| Some(CollectionNamesCell::default()))
             .clone();
@@ -65,19 +68,15 @@ impl NameListCache {
         shared: &CollectionNamesCell,
     ) -> Option<HashSet<String>> {
         tokio::time::sleep(GATHER).await;
-        *self.next().get_mut(&collection)?.as_mut()? = CollectionNamesCell::default();
+        *self.next.lock().get_mut(&collection)?.as_mut()? = CollectionNamesCell::default();
         let reads = Some(Arc::strong_count(shared)).filter(|count| *count >= MANY)?;
         let kind = kind_of(&task.subject, &task.resource);
         let names =
             listing::names(task.cluster, &kind, task.subject.namespace, deadline_of(task.order))
                 .await;
         if names.as_ref().is_none_or(|all| all.len() > reads * PER_READ) {
-            self.next().insert(collection, None);
+            self.next.lock().insert(collection, None);
         }
         names
-    }
-
-    fn next(&self) -> MutexGuard<'_, HashMap<Collection, Option<CollectionNamesCell>>> {
-        self.0.lock()
     }
 }
