@@ -6,11 +6,12 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join_all};
+use itertools::Itertools as _;
 use switchyard_proto::v1::Hooks;
 use tokio::time::Instant;
 
 use super::{
-    AttemptResult,
+    AttemptResult, and_more,
     direct::DirectActions,
     live_state::{LiveState, LiveStateReader, ObjectUnit},
     prune,
@@ -244,16 +245,13 @@ impl DirectActions {
         let own =
             objects.filter(|object| !object.is_terminating() && !judge.is_of_another_copy(*object));
 
-        let mut deletable: Vec<_> = own
-            .map(|object| DeletableObject {
-                cluster: self.cx.plan.clusters[at].clone(),
-                name: object.label(),
-                uid: object.metadata.uid.clone(),
-                is_asked_to_keep: judge.is_asked_to_keep(object),
-            })
-            .collect();
-        deletable.sort_unstable();
-        deletable
+        let deletable = own.map(|object| DeletableObject {
+            cluster: self.cx.plan.clusters[at].clone(),
+            name: object.label(),
+            uid: object.metadata.uid.clone(),
+            is_asked_to_keep: judge.is_asked_to_keep(object),
+        });
+        deletable.sorted_unstable().collect()
     }
 
     /// Collects the basis. It takes the tokens that the run has shown, and reads the others.
@@ -292,8 +290,7 @@ impl DirectActions {
             }
             tokens.insert(unit, state.token);
         }
-        deletable.sort_unstable();
-        let (deletable, origins) = deletable.into_iter().unzip();
+        let (deletable, origins) = deletable.into_iter().sorted_unstable().unzip();
 
         let basis = ApprovalBasis {
             outline: content::outline(plan, &units),
@@ -330,9 +327,7 @@ impl DirectActions {
         });
         let records = with_hooks.filter_map(|at| self.cx.cluster(at).record.get());
 
-        let mut runs: Vec<_> = records.map(|record| record.run.clone()).collect();
-        runs.sort_unstable();
-        runs
+        records.map(|record| record.run.clone()).sorted_unstable().collect()
     }
 
     async fn explain(
@@ -389,19 +384,17 @@ impl DirectActions {
 /// Names the objects that would be deleted now. Those of the preview are not known.
 fn changed_deletions(deletable: &[DeletableObject]) -> Vec<Changed> {
     let to_delete: Vec<_> = deletable.iter().filter(|object| !object.is_asked_to_keep).collect();
-    let mut names: Vec<_> = to_delete
+    let names = to_delete
         .iter()
         .take(NAMED)
         .map(|object| format!("{} on cluster {}", object.name, object.cluster))
-        .collect();
-    if to_delete.len() > NAMED {
-        names.push(format!("and {} more", to_delete.len() - NAMED));
-    }
+        .join(", ");
+    let more = and_more(", ", to_delete.len().saturating_sub(NAMED));
 
-    let what = if names.is_empty() {
+    let what = if to_delete.is_empty() {
         "they are not those of the preview; now there are none".to_owned()
     } else {
-        format!("they are not those of the preview; now they are {}", names.join(", "))
+        format!("they are not those of the preview; now they are {names}{more}")
     };
     vec![Changed { subject: "the objects to delete".into(), what }]
 }

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence, Standing};
 use switchyard_service::{message, message::UserMessage};
@@ -455,7 +456,7 @@ fn unknown(failure: Failure) -> AttemptResult {
 /// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote
 /// it.
 fn describe(Differences { fields, left_out, .. }: &Differences) -> String {
-    let named = fields.iter().take(NAMED).map(|field| {
+    let mut named = fields.iter().take(NAMED).map(|field| {
         let by = field.changed_by.as_deref().map(describe_owner).unwrap_or_default();
         format!(
             "{} is {}, planned: {}{by}",
@@ -465,5 +466,5 @@ fn describe(Differences { fields, left_out, .. }: &Differences) -> String {
         )
     });
     let more = and_more("; ", fields.len().saturating_sub(NAMED) + *left_out as usize);
-    named.collect::<Vec<_>>().join("; ") + &more
+    named.join("; ") + &more
 }

@@ -1,6 +1,7 @@
 //! Differences between a manifest and an object that are found without a dry run, and what a write
 //! has changed. Secret values are masked.
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use switchyard_service::{message, message::UserMessage};
@@ -119,12 +120,12 @@ pub(super) fn altered(
     }
     let secrets = Secrets::between(task.declared(), after, &task.cx.secrets);
     let fields = to_diffs(&differences[..differences.len().min(MOST_ALTERED)], &secrets);
-    let paths: Vec<_> = fields.iter().take(NAMED).map(|field| field.path.as_str()).collect();
+    let paths = fields.iter().take(NAMED).map(|field| &field.path).join(", ");
     let more = and_more(" ", differences.len().saturating_sub(NAMED));
     warnings.push(message!(
         "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy \
          may have changed them",
-        paths.join(", ")
+        paths
     ));
     // `before` becomes the value sent, `after` the value stored.
     let turned = |FieldDiff { path, before, after, .. }| FieldDiff {

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use itertools::Itertools as _;
 use serde_json::Value;
 use tokio::{sync::OnceCell, time::Instant};
 
@@ -114,13 +115,13 @@ impl<'a> LiveStateReader<'a> {
             return format!("the {kind} now has the values of its manifest");
         }
 
-        let named = fields.iter().map(|field| {
+        let mut named = fields.iter().map(|field| {
             let by = owners::owner(&live, &field.path)
                 .map(|owner| describe_owner(&owner))
                 .unwrap_or_default();
             format!("{} is {}{by}", field.path, field.before.in_sentence())
         });
-        format!("the {kind} differs from its manifest: {}", named.collect::<Vec<_>>().join("; "))
+        format!("the {kind} differs from its manifest: {}", named.join("; "))
     }
 
     fn planned(self, (step, at): ObjectUnit) -> &'a DirectObject {

@@ -2,6 +2,7 @@
 //! left-over of its design has them: the prune waits for the new Service, which would wait for the
 //! prune.
 
+use itertools::Itertools as _;
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 use switchyard_service::{message, message::UserMessage};
@@ -68,7 +69,6 @@ async fn make_room(
     let names = found
         .iter()
         .map(|holder| format!("{}/{}", holder.metadata.namespace, holder.metadata.name))
-        .collect::<Vec<_>>()
         .join(", ");
     let blocked = |way_out: UserMessage| {
         let text = message!(

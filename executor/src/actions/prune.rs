@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use itertools::Itertools as _;
 use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
 use switchyard_service::{
     message,
@@ -196,23 +197,23 @@ impl<'a> Pruner<'a> {
 
         let warning = |(at, name): (ClusterIx, &String)| {
             let cluster = self.cx.cluster(at);
-            let copies = Vec::from_iter(cluster.copies.get()?.iter().map(String::as_str));
+            let copies = cluster.copies.get()?;
             if cluster.record.get().is_some() || copies.is_empty() {
                 return None;
             }
-            let advice = self.deployed_with(&copies);
+            let advice = self.deployed_with(copies);
             Some(message!("the deployment stays on cluster {name}: {}", advice).map(capped))
         };
         plan.clusters.iter_enumerated().filter_map(warning).collect()
     }
 
-    fn deployed_with(&self, namespaces: &[&str]) -> UserMessage {
+    fn deployed_with(&self, namespaces: &BTreeSet<String>) -> UserMessage {
         message!(
             "it was deployed there with namespace {}, not {}; run again with {} {}",
-            namespaces.join(" and "),
+            namespaces.iter().join(" and "),
             &self.cx.plan.options.default_namespace,
             DEFAULT_NAMESPACE,
-            namespaces.join(" or ")
+            namespaces.iter().join(" or ")
         )
     }
 
@@ -320,7 +321,7 @@ impl<'a> Pruner<'a> {
         for &(at, dropped) in all.iter().filter(|(_, dropped)| !dropped.objects.is_empty()) {
             let namespaces: BTreeSet<_> =
                 dropped.objects.iter().flat_map(|object| self.default_namespaces(object)).collect();
-            let advice = self.deployed_with(&Vec::from_iter(namespaces.iter().map(String::as_str)));
+            let advice = self.deployed_with(&namespaces);
             let warning =
                 message!("nothing was deleted on cluster {}: {}", &plan.clusters[at], advice);
             elsewhere.push((at, warning.map(capped)));

@@ -1,5 +1,6 @@
 //! Derives the verdict on an adapter's work from its response and the state of the clusters. Pure.
 
+use itertools::Itertools as _;
 use switchyard_proto::v1;
 use switchyard_service::message;
 
@@ -135,14 +136,11 @@ fn acknowledged(address: &str, looks: &[StateAfterCall]) -> AttemptResult {
 
 /// Combines the changes on all clusters.
 fn overall(changes: &[Change]) -> Change {
-    match changes {
-        [first, rest @ ..] if rest.iter().all(|change| change == first) => *first,
-        _ => Change::Configured,
-    }
+    changes.iter().copied().all_equal_value().unwrap_or(Change::Configured)
 }
 
 fn state(looks: &[StateAfterCall]) -> String {
-    looks.iter().map(StateAfterCall::describe).collect::<Vec<_>>().join("; ")
+    looks.iter().map(StateAfterCall::describe).join("; ")
 }
 
 fn with_state(error: &Error, looks: &[StateAfterCall]) -> String {

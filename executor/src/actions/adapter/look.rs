@@ -1,6 +1,7 @@
 //! The check after a call: the state of each cluster.
 
 use futures::future::join_all;
+use itertools::Itertools as _;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Duration, Instant, sleep_until};
@@ -194,11 +195,11 @@ impl StateAfterCall {
 
 /// Describes the fields that differ.
 fn fields(differs: &[FieldDiff]) -> String {
-    let named = differs.iter().take(NAMED).map(|FieldDiff { path, before, after, .. }| {
+    let mut named = differs.iter().take(NAMED).map(|FieldDiff { path, before, after, .. }| {
         format!("{path} is {}, declared as {}", before.in_sentence(), after.in_sentence())
     });
     let more = and_more(", ", differs.len().saturating_sub(NAMED));
-    named.collect::<Vec<_>>().join(", ") + &more
+    named.join(", ") + &more
 }
 
 impl AdapterTask<'_> {

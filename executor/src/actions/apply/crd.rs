@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 use switchyard_service::message;
 
@@ -125,11 +126,10 @@ pub(in crate::actions) async fn loss(
         }
     }
 
-    let named: Vec<_> =
-        lost.iter().take(NAMED).map(|(field, object)| format!("{field} (in {object})")).collect();
+    let named =
+        lost.iter().take(NAMED).map(|(field, object)| format!("{field} (in {object})")).join(", ");
     let more = and_more(" ", lost.len().saturating_sub(NAMED));
-    (!lost.is_empty())
-        .then(|| format!("it lacks what stored objects have: {}{more}", named.join(", ")))
+    (!lost.is_empty()).then(|| format!("it lacks what stored objects have: {named}{more}"))
 }
 
 /// Adds the fields that `object` would lose to `lost`, each with the name of the object.

@@ -6,6 +6,7 @@
 
 use std::sync::OnceLock;
 
+use itertools::Itertools as _;
 use serde_json::{Value, json};
 use switchyard_service::{message, message::UserMessage};
 
@@ -208,12 +209,9 @@ fn not_recreated(
     immutable: &Failure,
     why: impl Into<UserMessage>,
 ) -> Verdict {
-    let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
+    let fields = immutable.causes.iter().map(|cause| &cause.field).join(", ");
     let name = task.name();
-    let text = message!(
-        "{name} changes an immutable field ({}) and is not recreated: {}",
-        fields.join(", "),
-        why
-    );
+    let text =
+        message!("{name} changes an immutable field ({}) and is not recreated: {}", fields, why);
     Verdict::Refused(Failure { message: text.map(capped), ..immutable.clone() })
 }

@@ -6,6 +6,7 @@
 
 use std::{cmp::Ordering, collections::BTreeSet};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::Change;
 use switchyard_service::{
     message,
@@ -264,11 +265,8 @@ impl ChartTask<'_> {
         let mut note =
             format!("installed already, as release {name} in namespace {namespace}, from {chart}");
         if let Some(wanted) = self.wanted_releases().filter(|wanted| wanted.len() > 1) {
-            let wanted: Vec<_> = wanted.keys().map(String::as_str).collect();
-            note.push_str(&format!(
-                "; components disagree on its namespace: {}",
-                wanted.join(", ")
-            ));
+            let namespaces = wanted.keys().join(", ");
+            note.push_str(&format!("; components disagree on its namespace: {namespaces}"));
         }
         note
     }

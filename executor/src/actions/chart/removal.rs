@@ -1,5 +1,6 @@
 //! Removes a chart after the last component that needs it is gone.
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::Change;
 use switchyard_service::{
     message,
@@ -40,8 +41,7 @@ impl ChartTask<'_> {
             Err(_) if !removes => return Ok(left(String::new(), ", if there is one".into())),
             ours => self.of_this_design(ours?),
         };
-        let names: Vec<_> = ours.iter().map(|release| release.name.as_str()).collect();
-        let names = names.join(", ");
+        let names = ours.iter().map(|release| &release.name).join(", ");
         if ours.is_empty() {
             let note = "there is no release that Switchyard installed".into();
             return Ok(ChartResult { change: Change::Absent, release: names, note });

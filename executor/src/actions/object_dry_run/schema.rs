@@ -6,6 +6,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use parking_lot::Mutex;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
@@ -235,12 +236,12 @@ async fn without_namespace(
 
 /// Returns the verdict on an object that does not match the schema of its kind.
 fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<FailureCause>) -> Verdict {
-    let named =
+    let mut named =
         causes.iter().take(NAMED).map(|FailureCause { field, message, .. }| match field.as_str() {
             "" => message.clone(),
             field => format!("{field}: {message}"),
         });
-    let named = named.collect::<Vec<_>>().join("; ");
+    let named = named.join("; ");
     let more = and_more("; ", causes.len().saturating_sub(NAMED));
     let text =
         format!("{} does not match the schema of {owner}: {named}{more}", classify::name(subject));

@@ -2,6 +2,7 @@
 //! result.
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use switchyard_service::{message, message::UserMessage};
@@ -156,11 +157,11 @@ fn without_advice(subject: &Subject<'_>, verdict: Verdict) -> Verdict {
         return verdict;
     };
 
-    let conflicts = causes.iter().map(|cause| format!("{} {}", cause.message, cause.field));
+    let mut conflicts = causes.iter().map(|cause| format!("{} {}", cause.message, cause.field));
     let message = format!(
         "{} was changed during the run, and stays: {}",
         classify::name(subject),
-        conflicts.collect::<Vec<_>>().join("; ")
+        conflicts.join("; ")
     );
     verdict.with_message(capped(&message))
 }
@@ -266,13 +267,9 @@ async fn repair(
         }
         let differs = |reason, cause: &str| {
             let (differing, _) = changes::diff(Some(&now), &target, Secrets::default);
-            let paths: Vec<_> =
-                differing.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-            let text = format!(
-                "{} is not what it was in {}: {cause}",
-                classify::name(subject),
-                paths.join(", ")
-            );
+            let paths = differing.iter().take(NAMED).map(|field| &field.path).join(", ");
+            let text =
+                format!("{} is not what it was in {paths}: {cause}", classify::name(subject));
             refused(reason, text)
         };
         if is_repaired {
