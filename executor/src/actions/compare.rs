@@ -39,7 +39,7 @@ use super::{
 use crate::{
     kubernetes::client::discovery::Absence,
     plan::{
-        self, AdapterWork, Work,
+        AdapterWork, DirectObject, Work,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
@@ -125,7 +125,7 @@ impl Compare {
 
     async fn object(
         &self,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         at: ClusterIx,
         order: &AttemptRequest,
     ) -> AttemptResult {
@@ -167,7 +167,7 @@ impl Compare {
 
     async fn compared(
         &self,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         at: ClusterIx,
         order: &AttemptRequest,
     ) -> AttemptResult {
@@ -410,11 +410,7 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
     }
 }
 
-fn absent(
-    cx: &Context,
-    object: &plan::DirectObject,
-    text: impl Into<UserMessage>,
-) -> AttemptResult {
+fn absent(cx: &Context, object: &DirectObject, text: impl Into<UserMessage>) -> AttemptResult {
     not_as_planned(
         text,
         Observed {
@@ -427,7 +423,7 @@ fn absent(
 
 /// Returns the result for a component that only its adapter knows, by what that has last
 /// acknowledged.
-fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) -> AttemptResult {
+fn acknowledged(cx: &Context, object: &DirectObject, is_as_planned: bool) -> AttemptResult {
     let token = cx.token(object, None);
     if !is_as_planned {
         let text = "it differs from what its adapter has last acknowledged; the cluster does not \

@@ -22,7 +22,7 @@ use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
     plan::{
-        self, Plan, Work,
+        self, DirectObject, Plan, Work,
         outcome::{PredecessorState, RetryPolicy},
         relations::is_custom,
         target::{ClusterIx, Clusters, StepIx, Steps},
@@ -126,7 +126,7 @@ impl Context {
     /// Returns the identity of an object as the design declares it.
     pub(super) fn subject<'a>(
         &'a self,
-        object: &'a plan::DirectObject,
+        object: &'a DirectObject,
         cluster: &'a Cluster,
     ) -> Subject<'a> {
         Subject {
@@ -172,7 +172,7 @@ impl Context {
 
     /// Returns the token for the state of an object, with which a caller can demand that a later
     /// run finds it the same.
-    pub(super) fn token(&self, object: &plan::DirectObject, found: Option<&Value>) -> String {
+    pub(super) fn token(&self, object: &DirectObject, found: Option<&Value>) -> String {
         let mut declared = manifests::parse(object);
         let secrets = |found: &Value| Secrets::as_planned(&object.manifest, found, &self.secrets);
         let Some(found) = found else {
@@ -200,7 +200,7 @@ impl Context {
     pub(super) fn own_webhook(
         &self,
         failure: &Failure,
-        object: &plan::DirectObject,
+        object: &DirectObject,
     ) -> Option<WebhookParts> {
         if !failure.reason.is_of_a_webhook() {
             return None;
@@ -223,7 +223,7 @@ impl Context {
     fn may_be_provided(
         &self,
         failure: &Failure,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         order: &AttemptRequest,
     ) -> bool {
         match failure.reason {
@@ -243,7 +243,7 @@ impl Context {
     pub(super) fn with_patience(
         &self,
         verdict: Verdict,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         order: &AttemptRequest,
     ) -> Verdict {
         match verdict {
@@ -263,7 +263,7 @@ impl Context {
         &self,
         verdict: Verdict,
         subject: &Subject<'_>,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         order: &AttemptRequest,
     ) -> Verdict {
         let awaits_operator = matches!(

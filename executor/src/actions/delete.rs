@@ -12,7 +12,12 @@ use super::{
     task::{ObjectTask, after_lost_response, applied_object, done},
 };
 use crate::{
-    kubernetes::objects::{Change, apply::AppliedObject, look_back, remove},
+    kubernetes::objects::{
+        Change,
+        apply::AppliedObject,
+        look_back,
+        remove::{self, RemovalOutcome, Removed},
+    },
     plan::target::{ClusterIx, StepIx},
     policy::{responses::classify::Verdict, resume::ResumeState},
     wire::Metadata,
@@ -57,7 +62,7 @@ pub(super) async fn remove_in_turn(
     first_seen: &OnceLock<String>,
     listed: Option<&Metadata>,
     response_deadline: Instant,
-) -> remove::RemovalOutcome {
+) -> RemovalOutcome {
     let order = task.order;
     let waits = task.removal_wait();
     let began = Instant::now();
@@ -71,7 +76,7 @@ pub(super) async fn remove_in_turn(
         remove::remove(task.cluster, &removal, listed, response_deadline, order.deadline, accepted)
             .await;
 
-    if let Ok(remove::Removed { change: Change::Removed, uid, .. }) = &outcome.result {
+    if let Ok(Removed { change: Change::Removed, uid, .. }) = &outcome.result {
         let warning = Box::pin(waits.for_owned(uid, WorkloadNeeds::OfStep(order.step))).await;
         outcome.warnings.extend(warning.map(Into::into));
     }
@@ -102,9 +107,9 @@ pub(super) fn uid_before(
 /// or watched after it.
 pub(super) fn into_attempt(
     task: &ObjectTask<'_>,
-    remove::RemovalOutcome { result, mut warnings, sent }: remove::RemovalOutcome,
+    RemovalOutcome { result, mut warnings, sent }: RemovalOutcome,
 ) -> AttemptResult {
-    let remove::Removed { change, uid, proven_by_response, kept } = match result {
+    let Removed { change, uid, proven_by_response, kept } = match result {
         Ok(removed) => removed,
         Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };

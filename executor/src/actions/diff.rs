@@ -15,7 +15,7 @@ use crate::{
     mask::Secrets,
     policy::{
         diff::{
-            changes::{self, FieldDiff},
+            changes::{self, FieldChange, FieldDiff},
             compare::{Difference, all_differences, to_diffs},
             owners::{self, FieldOwner},
         },
@@ -44,16 +44,11 @@ pub(super) fn dropped(task: &ObjectTask<'_>, live: &Value, manager: &str) -> Vec
     changes::show(no_longer(&applied, &declared).collect(), &task.secrets(live)).0
 }
 
-fn no_longer<'a>(
-    applied: &'a Value,
-    declared: &'a Value,
-) -> impl Iterator<Item = changes::FieldChange<'a>> {
+fn no_longer<'a>(applied: &'a Value, declared: &'a Value) -> impl Iterator<Item = FieldChange<'a>> {
     let dropped = all_differences(applied, declared)
         .into_iter()
         .filter(|difference| difference.found.is_none());
-    dropped.map(|difference| {
-        changes::FieldChange::at(&difference.path, Some(difference.declared), None)
-    })
+    dropped.map(|difference| FieldChange::at(&difference.path, Some(difference.declared), None))
 }
 
 /// Returns the fields that a write has changed, if the plan asks for them, and the number of those
@@ -94,7 +89,7 @@ pub(super) async fn written(
     before["apiVersion"] = after["apiVersion"].clone();
     before["kind"] = after["kind"].clone();
     // Others, such as an autoscaler, may have written the object since it was listed.
-    let is_ours = |change: &changes::FieldChange<'_>| {
+    let is_ours = |change: &FieldChange<'_>| {
         change.after.is_none()
             || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)
     };

@@ -33,7 +33,7 @@ use crate::{
         objects::{look::ObjectLocation, readiness},
     },
     plan::{
-        self, ManifestHead, Work,
+        DirectObject, ManifestHead, Plan, Work,
         kind::is_stateful_set,
         target::{ClusterIx, Clusters, StepIx},
     },
@@ -144,7 +144,7 @@ impl DirectActions {
     /// do the rest. An error of `act` means that it has sent no write.
     pub(super) async fn attempt(
         &self,
-        (object, at): (&plan::DirectObject, ClusterIx),
+        (object, at): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
         act: impl AsyncFnOnce(ObjectTask<'_>) -> Result<AttemptResult, Verdict>,
     ) -> AttemptResult {
@@ -193,7 +193,7 @@ impl DirectActions {
 
     fn task<'a>(
         &'a self,
-        (object, at): (&'a plan::DirectObject, ClusterIx),
+        (object, at): (&'a DirectObject, ClusterIx),
         order: &'a AttemptRequest,
         ObjectLocation { subject, resource }: ObjectLocation<'a>,
     ) -> ObjectTask<'a> {
@@ -287,7 +287,7 @@ impl DirectActions {
     async fn without_resource(
         &self,
         error: discovery::Error,
-        (object, at): (&plan::DirectObject, ClusterIx),
+        (object, at): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> Result<Option<(String, Resource)>, Verdict> {
         let cx = &self.cx;
@@ -331,7 +331,7 @@ impl DirectActions {
 }
 
 /// Returns the result of a Job that a repair must not start again.
-fn as_deployed(plan: &plan::Plan) -> AttemptResult {
+fn as_deployed(plan: &Plan) -> AttemptResult {
     let attempt = AttemptResult::of_change(v1::Change::Unchanged);
     if !plan.compares {
         return attempt;

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     clients::adapter::Adapters,
     plan::{
-        self, Work, kind,
+        DirectObject, Work, kind,
         removal::OwnRights,
         target::{ClusterIx, Clusters, StepIx, Target},
     },
@@ -68,7 +68,7 @@ impl Execute {
     }
 
     /// Returns the object of an order and its cluster, unless an adapter carries the order out.
-    fn object(&self, order: &AttemptRequest) -> Option<(&plan::DirectObject, ClusterIx)> {
+    fn object(&self, order: &AttemptRequest) -> Option<(&DirectObject, ClusterIx)> {
         match (self.direct.cx.work(order), order.target) {
             (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
             (Work::Adapter(_) | Work::Direct(_) | Work::Hook(_), _) => None,
@@ -76,10 +76,7 @@ impl Execute {
     }
 
     /// Does the same for a rollback. The error is why that leaves the object alone.
-    fn revertible(
-        &self,
-        order: &AttemptRequest,
-    ) -> Result<(&plan::DirectObject, ClusterIx), Failure> {
+    fn revertible(&self, order: &AttemptRequest) -> Result<(&DirectObject, ClusterIx), Failure> {
         let text = "not rolled back: what an adapter has done cannot be reverted";
         let (object, at) =
             self.object(order).ok_or_else(|| Failure::new(Reason::Cancelled, text))?;
@@ -88,7 +85,7 @@ impl Execute {
 
     async fn directly(
         &self,
-        what: (&plan::DirectObject, ClusterIx),
+        what: (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
         let Self { direct, deploy, .. } = self;

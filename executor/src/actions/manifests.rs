@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::{
     kubernetes::objects::Cluster,
     plan::{
-        self, Plan,
+        DirectObject, Plan,
         target::{ClusterIx, StepIx, Steps},
     },
     policy::{
@@ -39,7 +39,7 @@ pub(super) struct Manifests {
 
 impl Manifests {
     pub(super) fn new(plan: Arc<Plan>) -> Self {
-        let target = |object: &plan::DirectObject| {
+        let target = |object: &DirectObject| {
             let manifest = serde_json::from_slice(&object.manifest).ok()?;
             let (kind, name) = fields::scale_target(&manifest)?;
             Some((plan.namespace_of(object).to_owned(), kind.to_owned(), name.to_owned()))
@@ -82,7 +82,7 @@ impl Manifests {
     }
 
     /// Returns the object of a step, prepared for the annotation.
-    pub(super) fn stamp(&self, step: StepIx, object: &plan::DirectObject) -> Option<&Stamp> {
+    pub(super) fn stamp(&self, step: StepIx, object: &DirectObject) -> Option<&Stamp> {
         let prepare = || {
             Some(
                 Stamp::new(&without_records(&object.manifest))?
@@ -95,7 +95,7 @@ impl Manifests {
     /// Returns the name of the schema of the object's kind.
     pub(super) async fn schema<'a>(
         &'a self,
-        (object, at): (&plan::DirectObject, ClusterIx),
+        (object, at): (&DirectObject, ClusterIx),
         cluster: &'a Cluster,
         deadline: Instant,
     ) -> Option<&'a str> {
@@ -108,7 +108,7 @@ impl Manifests {
         }
     }
 
-    pub(super) fn has_autoscaler(&self, object: &plan::DirectObject, at: ClusterIx) -> bool {
+    pub(super) fn has_autoscaler(&self, object: &DirectObject, at: ClusterIx) -> bool {
         let key = || {
             (
                 self.plan.namespace_of(object).to_owned(),
@@ -127,7 +127,7 @@ impl Manifests {
 pub(super) fn depends_on<'a>(
     Plan { steps, .. }: &'a Plan,
     step: StepIx,
-    object: &'a plan::DirectObject,
+    object: &'a DirectObject,
 ) -> Vec<&'a str> {
     let planned = steps[step]
         .depends_on
@@ -147,13 +147,13 @@ pub(super) fn depends_on<'a>(
 }
 
 /// Returns an object's manifest as the plan has it; null if it is not JSON.
-pub(super) fn parse(object: &plan::DirectObject) -> Value {
+pub(super) fn parse(object: &DirectObject) -> Value {
     serde_json::from_slice(&object.manifest).unwrap_or_default()
 }
 
 /// Reports whether a manifest has the ownership label. In a plan that no planner made it may not,
 /// and then nobody owns the object.
-pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {
+pub(super) fn is_labelled(object: &DirectObject) -> bool {
     mentions(&object.manifest, DESIGN_LABEL)
 }
 

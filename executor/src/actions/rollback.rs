@@ -47,7 +47,7 @@ use crate::{
         },
     },
     plan::{
-        self,
+        DirectObject,
         relations::may_have_pods,
         target::{ClusterIx, StepIx, Target},
     },
@@ -304,7 +304,7 @@ impl Formers {
     pub(super) async fn roll_back(
         &self,
         direct: &DirectActions,
-        (object, cluster): (&plan::DirectObject, ClusterIx),
+        (object, cluster): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
         let Some(before) = self.of((order.step, cluster)) else {
@@ -357,7 +357,7 @@ impl Formers {
     pub(super) async fn check(
         &self,
         direct: &DirectActions,
-        (object, cluster): (&plan::DirectObject, ClusterIx),
+        (object, cluster): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
         let Some(before) = self.of((order.step, cluster)) else {
@@ -427,7 +427,7 @@ impl Formers {
     pub(super) async fn await_restored(
         &self,
         direct: &DirectActions,
-        (object, cluster): (&plan::DirectObject, ClusterIx),
+        (object, cluster): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
         let restored =

@@ -17,7 +17,7 @@ use crate::{
         object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
         remove::{self, Removable, Removal, Removed},
     },
-    plan::{self, outcome::UnitOutcome, target::ClusterIx},
+    plan::{DirectObject, outcome::UnitOutcome, target::ClusterIx},
     policy::{
         deletion::KeepDecision,
         deletion::Purpose,
@@ -165,7 +165,7 @@ impl AdapterTask<'_> {
     async fn before_write(
         &self,
         at: ClusterIx,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
@@ -205,7 +205,7 @@ impl AdapterTask<'_> {
     async fn shared(
         &self,
         at: ClusterIx,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         other: &str,
         deadline: Instant,
     ) -> StateBeforeCall {
@@ -252,7 +252,7 @@ impl AdapterTask<'_> {
     async fn before_removal(
         &self,
         at: ClusterIx,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         deadline: Instant,
     ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);

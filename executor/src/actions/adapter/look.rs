@@ -15,7 +15,7 @@ use crate::{
     clients::adapter::{Error, oam},
     kubernetes::objects::{Change, Cluster, look::Unseen, object::ReadResult, remove},
     mask::{Secrets, Unmasked},
-    plan::{self, outcome::UnitOutcome, target::ClusterIx},
+    plan::{DirectObject, outcome::UnitOutcome, target::ClusterIx},
     policy::{
         diff::{changes::FieldDiff, compare},
         ownership::{Owner, owner},
@@ -232,7 +232,7 @@ impl AdapterTask<'_> {
     async fn going(
         &self,
         cluster: &Cluster,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         before: &StateBeforeCall,
         is_ok: bool,
     ) -> ObjectPresence {
@@ -286,7 +286,7 @@ impl AdapterTask<'_> {
     async fn written(
         &self,
         cluster: &Cluster,
-        object: &plan::DirectObject,
+        object: &DirectObject,
         before: &StateBeforeCall,
     ) -> ObjectPresence {
         let deadline = self.order.deadline;
@@ -318,7 +318,7 @@ impl AdapterTask<'_> {
     }
 
     /// Returns the declared fields that differ in the cluster, masked.
-    pub(super) fn differs(&self, object: &plan::DirectObject, live: &Value) -> Vec<FieldDiff> {
+    pub(super) fn differs(&self, object: &DirectObject, live: &Value) -> Vec<FieldDiff> {
         let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else {
             return Vec::new();
         };

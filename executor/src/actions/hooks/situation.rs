@@ -14,7 +14,7 @@ use crate::{
         task::{ObjectTask, read_metadata},
     },
     kubernetes::{locks::DesignHistory, objects::look::Unseen},
-    plan::{self, Work, target::StepIx},
+    plan::{self, DirectObject, Work, target::StepIx},
     policy::{
         deletion::{self, Live, hook::HookKind},
         hooks::{self, HookCause, HookDecision, HookDecisionFacts, HookTrigger},
@@ -93,7 +93,7 @@ impl HookRunner<'_> {
         Ok(false)
     }
 
-    async fn shows_deployment(self, object: &plan::DirectObject) -> Result<bool, Verdict> {
+    async fn shows_deployment(self, object: &DirectObject) -> Result<bool, Verdict> {
         let cx = &self.direct.cx;
         let deadline = self.deadline();
         let cluster = self.cluster();
@@ -149,7 +149,7 @@ impl HookRunner<'_> {
     }
 
     /// An object that cannot be read counts as present.
-    async fn is_absent(self, object: &plan::DirectObject) -> bool {
+    async fn is_absent(self, object: &DirectObject) -> bool {
         let cx = &self.direct.cx;
         let cluster = self.cluster();
         let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else {
@@ -191,12 +191,7 @@ impl HookRunner<'_> {
                 .any(|left_over| is_deleted(left_over.live()))
     }
 
-    async fn differs(
-        self,
-        step: StepIx,
-        object: &plan::DirectObject,
-        order: &AttemptRequest,
-    ) -> bool {
+    async fn differs(self, step: StepIx, object: &DirectObject, order: &AttemptRequest) -> bool {
         let order = AttemptRequest {
             step,
             attempt: 1,

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     kubernetes::objects::{ahead::ListedCrd, listing::Kind},
     plan::{
-        self,
+        DirectObject,
         kind::{self, group},
         relations::Relations,
         target::{ClusterIx, StepIx},
@@ -40,7 +40,7 @@ pub(super) enum InventoryItem {
 /// The plan's objects by namespace and name, each with the step that it is checked for. There is
 /// none if an adapter writes the object, or if it is listed in another version, or if two steps
 /// declare it, so that each may undo the other's changes.
-type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a plan::DirectObject)>>;
+type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a DirectObject)>>;
 
 /// Reads the items of one list.
 pub(super) struct InventoryItemReader<'a> {
@@ -61,11 +61,11 @@ impl<'a> InventoryItemReader<'a> {
         prover: &'a Prover<'a>,
         kind: &'a Arc<Kind>,
         at: ClusterIx,
-        steps: &[(StepIx, &'a plan::DirectObject)],
+        steps: &[(StepIx, &'a DirectObject)],
         memory: &'a Mutex<Share>,
     ) -> Self {
         let plan = &prover.cx.plan;
-        let key = |object: &plan::DirectObject| {
+        let key = |object: &DirectObject| {
             let namespace = if kind.resource.namespaced { plan.namespace_of(object) } else { "" };
             (namespace.to_owned(), object.head.metadata.name.clone())
         };
@@ -73,7 +73,7 @@ impl<'a> InventoryItemReader<'a> {
         for step in steps {
             planned.entry(key(step.1)).and_modify(|twice| *twice = None).or_insert(Some(*step));
         }
-        let is_of_kind = |object: &&plan::DirectObject| {
+        let is_of_kind = |object: &&DirectObject| {
             object.head.kind == kind.kind && object.head.group() == group(&kind.api_version)
         };
         for object in plan.objects_on(at).filter(is_of_kind) {

@@ -38,7 +38,7 @@ use crate::{
         objects::{
             DeploymentRecord,
             dependents::DependentSearch,
-            lease,
+            lease::KindInventory,
             listing::{self, ListError},
             users::UserSearch,
         },
@@ -80,7 +80,7 @@ pub(in crate::actions) struct Dropped {
     /// Uids of those that have been reported.
     pub(in crate::actions) reported: Mutex<HashSet<String>>,
     /// What the Lease should record from now on.
-    pub(in crate::actions) inventory: Option<lease::KindInventory>,
+    pub(in crate::actions) inventory: Option<KindInventory>,
     /// The token for those that the run may delete, once a preview has needed it.
     pub(in crate::actions) token: OnceCell<String>,
     /// Whether the design may have more objects, as far as the Lease and the lists can tell.
@@ -203,10 +203,7 @@ impl LeftOverSearch<'_> {
         let (lists, ()) = join(inventory.lists(cx, at, deadline), self.prefetch().boxed()).await;
         let mut recorded = match design_history {
             Some(DesignHistory::Kinds(recorded)) => recorded.clone(),
-            _ => lease::KindInventory {
-                kinds: plan.kinds_on(at).collect(),
-                ..lease::KindInventory::default()
-            },
+            _ => KindInventory { kinds: plan.kinds_on(at).collect(), ..KindInventory::default() },
         };
         let is_lost = design_history == Some(&DesignHistory::Nothing)
             && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());

@@ -12,7 +12,7 @@ use crate::{
     actions::context::Context,
     kubernetes::objects::{Change, apply::AppliedObject, listing::Kind},
     plan::{
-        self, kind,
+        DirectObject, kind,
         target::{ClusterIx, StepIx},
     },
     policy::{
@@ -117,7 +117,7 @@ impl Prover<'_> {
     /// Returns a step's manifest as it is compared with an object, whose schemas may be hashed.
     pub(super) fn stamp(
         &self,
-        (step, planned): (StepIx, &plan::DirectObject),
+        (step, planned): (StepIx, &DirectObject),
         is_hashed: bool,
     ) -> Option<&Stamp> {
         let whole = self.cx.manifests.stamp(step, planned);
@@ -132,7 +132,7 @@ impl Prover<'_> {
     /// if it is needed and `has_memory`.
     pub(super) fn check(
         &self,
-        step: (StepIx, &plan::DirectObject),
+        step: (StepIx, &DirectObject),
         (mut listed, is_hashed): (Value, bool),
         seen: InventoryObject,
         has_memory: impl FnOnce() -> bool,
@@ -168,7 +168,7 @@ impl Prover<'_> {
         seen
     }
 
-    fn proves(&self, stamp: &Stamp, planned: &plan::DirectObject, listed: &Value) -> bool {
+    fn proves(&self, stamp: &Stamp, planned: &DirectObject, listed: &Value) -> bool {
         let Self { cx, kind: Kind { api_version, kind, .. }, schema, .. } = self;
         let needs_migration = managers::former(listed, &cx.manager).next().is_some()
             || cx.taken(&planned.head, listed).is_in(listed)
@@ -185,7 +185,7 @@ impl Prover<'_> {
     /// Returns a manifest as it is adjusted to the listed object.
     fn as_it_would_be_sent(
         &self,
-        planned: &plan::DirectObject,
+        planned: &DirectObject,
         manifest: Bytes,
         listed: &Value,
     ) -> Bytes {

@@ -25,7 +25,7 @@ use crate::{
     },
     kubernetes::objects::{Change, Cluster},
     plan::{
-        self, Work,
+        DirectObject, Work,
         target::{ClusterIx, StepIx},
     },
     policy::{
@@ -68,7 +68,7 @@ enum CrdId {
 }
 
 impl<'a> Crd<'a> {
-    fn of(cx: &'a Context, object: &plan::DirectObject, at: ClusterIx) -> Option<Self> {
+    fn of(cx: &'a Context, object: &DirectObject, at: ClusterIx) -> Option<Self> {
         if let Some(by) = object.kind_by {
             let step = &cx.plan.steps[by];
             let crd = step.work_on(at).and_then(Work::object_or_hook)?;
@@ -130,7 +130,7 @@ impl CrdSchemas {
         &self,
         cx: &Context,
         missing: Verdict,
-        (object, at): (&plan::DirectObject, ClusterIx),
+        (object, at): (&DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
         let (Some(crd), false) = (Crd::of(cx, object, at), cx.is_of_an_adapter(order)) else {
@@ -195,7 +195,7 @@ impl CrdSchemas {
 /// Returns what is wrong with an object; `None` if that takes too long.
 async fn judge(
     schema: Arc<Schema>,
-    object: &plan::DirectObject,
+    object: &DirectObject,
     deadline: Instant,
 ) -> Option<Vec<FailureCause>> {
     let manifest = object.manifest.clone();
@@ -213,7 +213,7 @@ async fn without_namespace(
     cx: &Context,
     cluster: &Cluster,
     subject: &Subject<'_>,
-    object: &plan::DirectObject,
+    object: &DirectObject,
     order: &AttemptRequest,
 ) -> Option<Verdict> {
     if subject.namespace.is_empty() {
