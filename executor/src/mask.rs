@@ -16,6 +16,7 @@ mod views;
 
 use std::{fmt, ops::Range, sync::Arc};
 
+use itertools::Itertools as _;
 use serde::Deserialize;
 use serde_json::Value;
 pub(crate) use switchyard_proto::mask::MASK;
@@ -315,8 +316,8 @@ fn places<'a>(
 
 /// Replaces each line of a secret value that is not empty with the mask.
 pub(crate) fn mask_in_each_line(secret: &str) -> String {
-    let lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
-    lines.collect::<Vec<_>>().join("\n")
+    let mut lines = secret.split('\n').map(|line| if line.is_empty() { "" } else { MASK });
+    lines.join("\n")
 }
 
 /// Where a secret value is in a text, in bytes.
@@ -395,13 +396,7 @@ fn find_cmp_diff(text: &str) -> Option<usize> {
 fn without_dumps(text: &str) -> String {
     const BEFORE: &str = "Invalid value: ";
     let mut parts = text.split(BEFORE);
-    parts
-        .next()
-        .map(str::to_owned)
-        .into_iter()
-        .chain(parts.map(shorten_dump))
-        .collect::<Vec<_>>()
-        .join(BEFORE)
+    parts.next().map(str::to_owned).into_iter().chain(parts.map(shorten_dump)).join(BEFORE)
 }
 
 /// Shortens a part of a refusal that begins with the value of a field.

@@ -11,6 +11,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Limited};
+use itertools::Itertools as _;
 use percent_encoding::percent_decode_str;
 use reqwest::Body;
 use ring::hmac;
@@ -284,7 +285,7 @@ impl Webhook {
 
         let secrets = Secrets::of_values(self.private_texts.iter().map(String::as_str));
         let masked = secrets.and(self.endpoint.secrets()).mask(text).replace(is_unsafe, " ");
-        Some(capped(&Vec::from_iter(masked.split_whitespace()).join(" "), MAX_REASON))
+        Some(capped(&masked.split_whitespace().join(" "), MAX_REASON))
     }
 
     /// The headers are those of Standard Webhooks. The time is that of the attempt, since receivers
@@ -297,10 +298,10 @@ impl Webhook {
             .header("webhook-timestamp", seconds);
         if !self.keys.is_empty() {
             let signed = format!("{id}.{seconds}.{body}");
-            let signatures = self.keys.iter().map(|key| {
+            let mut signatures = self.keys.iter().map(|key| {
                 format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(key, signed.as_bytes())))
             });
-            request = request.header("webhook-signature", Vec::from_iter(signatures).join(" "));
+            request = request.header("webhook-signature", signatures.join(" "));
         }
         request.body(body.into()).expect("an id has only hexadecimal digits")
     }

@@ -674,14 +674,12 @@ impl Locks {
             .flatten()
             .map(|record| record.finish(end, lease::deadline().at_most(within)));
         for held in &self.held {
-            let mut records = self
+            let record = self
                 .records
                 .iter()
                 .flatten()
-                .filter(|record| Arc::ptr_eq(&record.cluster, &held.cluster));
-            if let Some(deployments) =
-                records.next().and_then(|record| record.for_lease(&held.claim))
-            {
+                .find(|record| Arc::ptr_eq(&record.cluster, &held.cluster));
+            if let Some(deployments) = record.and_then(|record| record.for_lease(&held.claim)) {
                 held.deployments.get_or_init(|| deployments);
             }
         }

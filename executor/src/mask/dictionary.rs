@@ -1,6 +1,7 @@
 //! Dictionary of secret values, which finds them in a text.
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
+use itertools::Itertools as _;
 
 /// Minimum length, in bytes, of values that are masked anywhere. A shorter value is masked only as
 /// a separate word, since it may be part of harmless words: `test` in `latest`.
@@ -74,10 +75,8 @@ impl Dictionary {
         }
 
         let pieces = values.iter().chain(&rests);
-        let mut starts: Vec<_> = pieces.map(|piece| &piece[..piece.len().min(ANYWHERE)]).collect();
-        starts.sort_unstable();
-        starts.dedup();
-        let starts = searcher(starts);
+        let starts = pieces.map(|piece| &piece[..piece.len().min(ANYWHERE)]);
+        let starts = searcher(starts.sorted_unstable().dedup());
         Self { values, within, rests, starts, short_values }
     }
 

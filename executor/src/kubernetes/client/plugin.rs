@@ -16,6 +16,7 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Request, Response, StatusCode, header::AUTHORIZATION};
 use hyper::body::Incoming;
+use itertools::Itertools as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
     client::Body,
@@ -242,10 +243,7 @@ impl Plugin {
 
     /// Drops a credential that an API server rejected, unless it has been replaced already.
     fn reject(&self, rejected: &Arc<PluginCredential>) {
-        let mut state = self.state.lock();
-        if state.credential.as_ref().is_some_and(|credential| Arc::ptr_eq(credential, rejected)) {
-            state.credential = None;
-        }
+        self.state.lock().credential.take_if(|credential| Arc::ptr_eq(credential, rejected));
     }
 
     async fn renew(&self, asked: Instant) -> Result<Arc<PluginCredential>, Error> {
@@ -351,9 +349,8 @@ impl Plugin {
 
         let hint = self.exec.install_hint.as_deref().filter(|hint| !hint.trim().is_empty());
         // Hints are paragraphs, and an error is one line.
-        let words: Vec<_> =
-            hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().collect();
-        let hint = words.join(" ");
+        let hint =
+            hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().join(" ");
 
         if self.user == PluginUser::Remote {
             tracing::warn!(command, hint, "an exec plugin of --kubeconfig was not found");

@@ -6,6 +6,7 @@
 
 use backon::Retryable as _;
 use http::{Request, StatusCode};
+use itertools::Itertools as _;
 use kube::client::Body;
 use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -40,16 +41,16 @@ impl WrittenCrd {
         let reasons = self.status.find("Established", "False").into_iter();
         let reasons = reasons.chain(self.status.find("NonStructuralSchema", "True"));
         let reasons = reasons.filter(|condition| !condition.message.is(""));
-        let reasons: Vec<_> = reasons
+        let reasons = reasons
             .map(|condition| {
                 format!("{}: {}", render(&condition.reason), render(&condition.message))
             })
-            .collect();
+            .join("; ");
 
         if reasons.is_empty() {
             "it is not established".into()
         } else {
-            format!("it is not established ({})", reasons.join("; "))
+            format!("it is not established ({reasons})")
         }
     }
 }

@@ -10,9 +10,7 @@
 //! own, which lives as long as helm.
 
 use std::{
-    env,
-    ffi::OsString,
-    io,
+    env, io,
     os::unix::process::CommandExt as _,
     path::Path,
     process::{Command, ExitCode, Stdio},
@@ -69,7 +67,7 @@ pub(in crate::clients::helm) fn command(
     let mut command =
         tokio::process::Command::new(if has_guard { Path::new(THIS_PROGRAM) } else { program });
     if has_guard {
-        command.arg(ARGUMENT).arg(OsString::from(std::process::id().to_string())).arg(program);
+        command.arg(ARGUMENT).arg(std::process::id().to_string()).arg(program);
     }
     command.stdin(Stdio::null()).process_group(0);
     command

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools as _;
 use kube::config::AuthInfo;
 use switchyard_service::{auth::Identity, status::capped};
 
@@ -56,14 +57,13 @@ impl Impersonation {
         }
 
         let groups = caller.groups.iter().filter(|group| is_passed_on(group));
-        let groups = groups.map(|group| sendable("group", group)).collect::<Result<_, _>>()?;
+        let groups = groups.map(|group| sendable("group", group)).try_collect()?;
 
         let mut scopes = BTreeMap::new();
         for (key, values) in
             caller.extra.iter().filter(|(key, _)| key.to_ascii_lowercase().contains("scope"))
         {
-            let values =
-                values.iter().map(|value| sendable("scope", value)).collect::<Result<_, _>>()?;
+            let values = values.iter().map(|value| sendable("scope", value)).try_collect()?;
             scopes.insert(sendable("extra field", key)?, values);
         }
 
@@ -89,8 +89,8 @@ impl Impersonation {
         }];
 
         if !self.groups.is_empty() {
-            let groups: Vec<_> = self.groups.iter().map(|group| quote(group)).collect();
-            all.push(format!("groups {}", capped(&groups.join(", "), 4 * MAX_QUOTED)));
+            let groups = self.groups.iter().map(|group| quote(group)).join(", ");
+            all.push(format!("groups {}", capped(&groups, 4 * MAX_QUOTED)));
         }
         all.extend(self.scopes.keys().map(|key| {
             format!("{} of authentication.k8s.io", quote(&format!("userextras/{key}")))

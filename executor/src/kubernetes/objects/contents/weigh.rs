@@ -204,9 +204,9 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
 /// that were listed.
 pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>) -> Foreign {
     let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
-    let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
+    let items = lists.into_iter().flat_map(|list| list.items);
     let (held, free): (Vec<_>, Vec<_>) =
-        items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
+        items.partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
 
     if foreign.more {
