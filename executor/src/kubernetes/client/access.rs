@@ -109,17 +109,14 @@ impl ClusterConfig {
         let credentials = [password, token, client_key_data].into_iter().flatten();
         let credentials = Secrets::of_values(credentials.map(|secret| secret.expose_secret()));
         let entries = Box::new(entries);
-        let known_as = None;
-        let caller = None;
-        let proxy = None;
         Self {
             config,
             plugin,
             reach: Reach::All,
             credentials,
-            known_as,
-            caller,
-            proxy,
+            known_as: None,
+            caller: None,
+            proxy: None,
             connector: None,
             entries,
         }
@@ -171,12 +168,12 @@ impl Access {
 
     /// Returns the `current-context` of the executor's own kubeconfig.
     pub(crate) fn current_context(&self) -> Option<String> {
-        self.own.as_ref()?.last().current_context.clone()
+        self.own_kubeconfig()?.current_context.clone()
     }
 
     /// Returns the namespace that a context of the executor's own kubeconfig sets.
     pub(crate) fn namespace_of(&self, context: &str) -> Option<String> {
-        let kubeconfig = self.own.as_ref()?.last();
+        let kubeconfig = self.own_kubeconfig()?;
         namespace(kubeconfig.contexts.iter().find(|named| named.name == context)?)
             .map(str::to_owned)
     }
@@ -188,12 +185,16 @@ impl Access {
         cluster_config: &'a ClusterConfig,
     ) -> Option<&'a str> {
         namespace(cluster_config.entries.contexts.first()?)
-            .filter(|name| *name != "default" && self.user == plugin::PluginUser::Remote)
+            .filter(|name| *name != "default" && !self.is_of_a_user())
+    }
+
+    fn own_kubeconfig(&self) -> Option<Arc<Kubeconfig>> {
+        self.own.as_ref().map(ExecutorKubeconfig::last)
     }
 
     fn refresh(&self) {
         if let Some(kubeconfig) = &self.own {
-            kubeconfig.refresh(self.user != plugin::PluginUser::Remote);
+            kubeconfig.refresh(self.is_of_a_user());
         }
     }
 
@@ -284,7 +285,7 @@ impl Access {
     /// Returns the problems of the executor's own contexts that can be found without a request: one
     /// message each.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let Some(kubeconfig) = &self.own.as_ref().map(ExecutorKubeconfig::last) else {
+        let Some(kubeconfig) = &self.own_kubeconfig() else {
             return Vec::new();
         };
         let problems = kubeconfig.contexts.iter().filter_map(|context| {
@@ -297,7 +298,7 @@ impl Access {
     /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec
     /// plugin.
     pub(crate) fn has_plugin(&self, context: &str) -> bool {
-        let kubeconfig = self.own.as_ref().map(ExecutorKubeconfig::last);
+        let kubeconfig = self.own_kubeconfig();
         let user = kubeconfig
             .as_ref()
             .and_then(|kubeconfig| select(kubeconfig, Some(context)).ok()?.user.auth_info.as_ref());
@@ -305,8 +306,8 @@ impl Access {
     }
 
     fn has_context(&self, name: &str) -> bool {
-        self.own.as_ref().is_some_and(|kubeconfig| {
-            kubeconfig.last().contexts.iter().any(|context| context.name == name)
+        self.own_kubeconfig().is_some_and(|kubeconfig| {
+            kubeconfig.contexts.iter().any(|context| context.name == name)
         })
     }
 
@@ -333,9 +334,7 @@ impl Access {
 
     fn own_contexts(&self) -> Vec<String> {
         self.refresh();
-        let kubeconfig = self.own.as_ref().map(ExecutorKubeconfig::last);
-        let contexts = kubeconfig.iter().flat_map(|kubeconfig| &kubeconfig.contexts);
-        let mut names: Vec<_> = contexts.map(|context| context.name.clone()).collect();
+        let mut names = self.own_kubeconfig().as_deref().map(context_names).unwrap_or_default();
         names.sort_unstable();
         names
     }
@@ -350,7 +349,7 @@ impl Access {
         context: &str,
         asked: impl FnOnce() -> String,
     ) -> Result<ClusterConfig, Error> {
-        match &self.own.as_ref().map(ExecutorKubeconfig::last) {
+        match &self.own_kubeconfig() {
             Some(kubeconfig) if self.has_context(context) => {
                 let entries = minify(kubeconfig, Some(context))?;
                 let cluster_config = self.with_plugin(entries, context).await?;
@@ -363,12 +362,8 @@ impl Access {
                     .map_err(|error| Error::Unusable(error.to_string()))?;
                 Ok(ClusterConfig { proxy, ..cluster_config })
             }
-            kubeconfig if self.user != plugin::PluginUser::Remote => {
-                let names: Vec<_> = kubeconfig
-                    .iter()
-                    .flat_map(|kubeconfig| &kubeconfig.contexts)
-                    .map(|context| context.name.as_str())
-                    .collect();
+            kubeconfig if self.is_of_a_user() => {
+                let names = kubeconfig.as_deref().map(context_names).unwrap_or_default();
                 let known = if names.is_empty() {
                     "it is empty or has no contexts".into()
                 } else {
@@ -376,22 +371,16 @@ impl Access {
                 };
                 Err(Error::NotInKubeconfig { context: context.into(), known })
             }
-            Some(kubeconfig) if kubeconfig.contexts.is_empty() => Err(Error::UnknownContext {
-                asked: asked(),
-                known: "a kubeconfig that is empty or has no contexts".into(),
-            }),
-            Some(kubeconfig) => {
-                let names: Vec<_> =
-                    kubeconfig.contexts.iter().map(|context| context.name.as_str()).collect();
-                Err(Error::UnknownContext {
-                    asked: asked(),
-                    known: format!("the contexts {}", names.join(", ")),
-                })
+            kubeconfig => {
+                let known = match kubeconfig.as_deref().map(context_names) {
+                    Some(names) if names.is_empty() => {
+                        "a kubeconfig that is empty or has no contexts".into()
+                    }
+                    Some(names) => format!("the contexts {}", names.join(", ")),
+                    None => "no kubeconfig of its own".into(),
+                };
+                Err(Error::UnknownContext { asked: asked(), known })
             }
-            None => Err(Error::UnknownContext {
-                asked: asked(),
-                known: "no kubeconfig of its own".into(),
-            }),
         }
     }
 
@@ -460,6 +449,10 @@ impl Access {
         }
         plugins.entry(context.to_owned()).or_insert_with(|| Arc::new(new)).clone()
     }
+}
+
+fn context_names(kubeconfig: &Kubeconfig) -> Vec<String> {
+    kubeconfig.contexts.iter().map(|context| context.name.clone()).collect()
 }
 
 /// Returns the first problem of a context: a missing entry, or a file that cannot be read.

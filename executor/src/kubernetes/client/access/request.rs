@@ -55,13 +55,12 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
         return Err(Error::Unreadable("it has several YAML documents".into()));
     }
 
-    for (list, entry, what, keys) in [
-        ("users", "user", "user", USER_KEYS.as_slice()),
-        ("clusters", "cluster", "cluster", CLUSTER_KEYS.as_slice()),
-    ] {
+    for (list, what, keys) in
+        [("users", "user", USER_KEYS.as_slice()), ("clusters", "cluster", CLUSTER_KEYS.as_slice())]
+    {
         for named in value[list].as_array().into_iter().flatten() {
             for &(key, does) in keys {
-                let set = &named[entry][key];
+                let set = &named[what][key];
                 let harmless = set.is_null() || *set == Value::Bool(false) || *set == "";
                 if !harmless {
                     let name = named["name"].as_str().unwrap_or_default().to_owned();
