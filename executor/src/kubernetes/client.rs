@@ -47,10 +47,7 @@ use switchyard_service::{
 use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
-use self::{
-    access::ClusterConfig, discovery::Discovery, fence::Fence, plugin::Plugin,
-    schemas::SchemaHashes,
-};
+use self::{access::ClusterConfig, discovery::Discovery, fence::Fence, schemas::SchemaHashes};
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
     policy::responses::classify::{
@@ -88,8 +85,6 @@ pub(crate) struct Connection {
     /// Client for watches, created with the first watch.
     watching: OnceLock<transport::Client>,
     cluster_config: Arc<ClusterConfig>,
-    /// Exec plugin that issues the credentials, if there is one.
-    plugin: Option<Arc<Plugin>>,
     /// Secrets to redact in texts from this cluster.
     secrets: OfCluster,
     discovery: Arc<Discovery>,
@@ -217,11 +212,7 @@ impl Connection {
             version: String::new(),
             client: Self::dial(&cluster_config, Version::Http2)?,
             watching: OnceLock::new(),
-            plugin: cluster_config.plugin.clone(),
-            secrets: OfCluster {
-                credentials: cluster_config.credentials.clone(),
-                design: Arc::default(),
-            },
+            secrets: cluster_config.secrets(),
             cluster_config: Arc::new(cluster_config),
             discovery,
             schemas: Arc::default(),
@@ -306,11 +297,7 @@ impl Connection {
             client: self.client.clone(),
             watching: OnceLock::new(),
             cluster_config: self.cluster_config.clone(),
-            plugin: self.plugin.clone(),
-            secrets: OfCluster {
-                credentials: self.cluster_config.credentials.clone(),
-                design: Arc::default(),
-            },
+            secrets: self.cluster_config.secrets(),
             discovery: self.discovery.clone(),
             schemas: Arc::default(),
             baseline: self.baseline,
@@ -337,8 +324,8 @@ impl Connection {
     ) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
         let deadline = Deadline::without_pauses(deadline);
         tokio::join!(
-            self.get_by("/version", deadline),
-            self.get_by("/api", deadline),
+            self.get("/version", deadline),
+            self.get("/api", deadline),
             self.read_baseline(deadline)
         )
     }
@@ -384,17 +371,13 @@ impl Connection {
 
     /// Adds the credentials that the exec plugin has issued since the start.
     fn with_issued(&self, secrets: Secrets) -> Secrets {
-        match &self.plugin {
+        match &self.cluster_config.plugin {
             Some(plugin) => secrets.and(plugin.secrets()),
             None => secrets,
         }
     }
 
-    async fn get(&self, path: &'static str, deadline: Instant) -> Result<Reply, Error> {
-        self.get_by(path, Deadline::fixed(deadline)).await
-    }
-
-    async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
+    async fn get(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
         let mut reply = self.send_get(path, &mut deadline).await;
 
         for _ in 0..2 {
@@ -407,7 +390,7 @@ impl Connection {
 
         // The cached credential of an exec plugin may have been revoked. The next request uses a
         // new one.
-        if self.plugin.is_some()
+        if self.cluster_config.plugin.is_some()
             && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED)
         {
             reply = self.send_get(path, &mut deadline).await;
@@ -449,7 +432,7 @@ impl Connection {
         // etcd confirms that the cache is current, at most once in 100 ms for each kind. So this
         // lists a kind that designs rarely have, or the run's own list of namespaces would wait.
         for path in ["/api/v1/replicationcontrollers?limit=1", "/api/v1/namespaces?limit=1"] {
-            match self.get_by(path, deadline).await {
+            match self.get(path, deadline).await {
                 Ok(reply) => {
                     let list: List<IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
                     return list.metadata.resource_version.parse().ok();
@@ -493,8 +476,7 @@ impl Connection {
         target: &RequestTarget<'_>,
         deadline: Instant,
     ) -> Result<Reply, NoResponse> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, |_| ())
-            .await
+        self.exchange(request, target, deadline, |_| ()).await
     }
 
     /// Sends a review, which is a question about the credentials, to `path`. Returns `None` if

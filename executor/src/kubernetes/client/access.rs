@@ -37,7 +37,10 @@ use super::{
     discovery::Asker,
     plugin::{self, Plugin},
 };
-use crate::{clients::addresses::Reach, mask::Secrets};
+use crate::{
+    clients::addresses::Reach,
+    mask::{OfCluster, Secrets},
+};
 
 /// Maximum size of a kubeconfig in a request, in bytes.
 const MAX_KUBECONFIG: usize = 1024 * 1024;
@@ -120,6 +123,11 @@ impl ClusterConfig {
             connector: None,
             entries,
         }
+    }
+
+    /// Returns the secrets to redact before a design is known.
+    pub(super) fn secrets(&self) -> OfCluster {
+        OfCluster { credentials: self.credentials.clone(), design: Arc::default() }
     }
 
     /// Makes the executor's own credentials act as `caller`, and refuses them to a run without a

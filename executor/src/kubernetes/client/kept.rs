@@ -11,7 +11,6 @@ use super::{
     access::{self, AccessSource, ClusterConfig},
     discovery::Discovery,
 };
-use crate::mask::OfCluster;
 
 /// The connections to the contexts of the executor's own kubeconfig; `None` until [`Self::begin`]
 /// is called.
@@ -108,11 +107,7 @@ impl SharedConnection {
         let client = first.client.with_config(&cluster_config);
         Ok(Connection {
             client: client.map_err(|error| Error::Credentials(access::unusable(&error)))?,
-            plugin: cluster_config.plugin.clone(),
-            secrets: OfCluster {
-                credentials: cluster_config.credentials.clone(),
-                design: Arc::default(),
-            },
+            secrets: cluster_config.secrets(),
             cluster_config: Arc::new(cluster_config),
             schemas: first.schemas.clone(),
             ..first.for_reads()

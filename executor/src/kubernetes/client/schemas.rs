@@ -8,7 +8,7 @@ use tokio::{
     time::{Duration, Instant},
 };
 
-use super::Connection;
+use super::{Connection, Deadline};
 use crate::wire::discovery::{Document, OpenApi};
 
 /// Timeout for reading the index. Without the index, objects are written as if nothing were known
@@ -24,7 +24,7 @@ impl Connection {
     pub(crate) async fn schema(&self, api_version: &str, deadline: Instant) -> Option<&str> {
         let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
         let hashes = self.schemas.0.get_or_init(async || {
-            let reply = self.get("/openapi/v3", deadline).await;
+            let reply = self.get("/openapi/v3", Deadline::fixed(deadline)).await;
             reply.ok().and_then(|reply| read(&reply.body)).unwrap_or_default()
         });
         tokio::time::timeout_at(deadline, hashes).await.ok()?.get(api_version).map(String::as_str)
