@@ -488,8 +488,7 @@ impl Connection {
         target: RequestTarget<'_>,
         deadline: Instant,
     ) -> Option<Reply> {
-        let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-        let request = request.body(Body::from(review.to_string().into_bytes())).ok()?;
+        let request = with_json(Request::post(path), "application/json", review).ok()?;
         self.send(request, &target, deadline).await.ok()
     }
 
@@ -684,6 +683,17 @@ impl Connection {
     pub(crate) fn is_since_baseline(&self, resource_version: &str) -> Option<bool> {
         Some(resource_version.parse::<u64>().ok()? > self.baseline?)
     }
+}
+
+/// Completes a request with a JSON body.
+pub(crate) fn with_json(
+    request: http::request::Builder,
+    content_type: &str,
+    body: &Value,
+) -> http::Result<Request<Body>> {
+    request
+        .header(header::CONTENT_TYPE, content_type)
+        .body(Body::from(body.to_string().into_bytes()))
 }
 
 /// Returns the time in the `Date` header of a response.

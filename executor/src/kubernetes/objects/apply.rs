@@ -14,7 +14,7 @@ use tokio::time::Instant;
 pub(crate) use self::around::{autoscalers, validate_as_new};
 use super::{Change, Cluster, Storing, listing, object};
 use crate::{
-    kubernetes::client::{Reply, discovery::Resource, warnings},
+    kubernetes::client::{Reply, discovery::Resource, warnings, with_json},
     policy::{
         diff::changes::{self, FieldDiff},
         managed_fields::{self, ManagedFieldsEntry},
@@ -180,8 +180,7 @@ pub(crate) async fn edit(
 
     let path =
         format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
-    let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
-    let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else {
+    let Ok(request) = with_json(Request::patch(path), "application/json-patch+json", &patch) else {
         return false;
     };
 

@@ -4,8 +4,7 @@
 //! resource version that it was computed from, because other designs change the same records under
 //! other Leases.
 
-use http::{Request, StatusCode, header};
-use kube::client::Body;
+use http::{Request, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -15,7 +14,7 @@ use super::{
     object::{self, DESIGN_LABEL},
 };
 use crate::{
-    kubernetes::client::{Reply, discovery::Resource},
+    kubernetes::client::{Reply, discovery::Resource, with_json},
     policy::{
         deletion::Exit,
         managed_fields,
@@ -208,11 +207,9 @@ impl MetadataPatcher<'_> {
     /// Sends a JSON merge patch (RFC 7386).
     pub(super) async fn merge(&self, manager: &str, patch: &Value) -> Result<Reply, Verdict> {
         let Self { cluster, subject, resource, deadline, .. } = *self;
-        let request =
-            Request::patch(format!("{}?fieldManager={manager}", object::path(subject, resource)))
-                .header(header::CONTENT_TYPE, "application/merge-patch+json")
-                .body(Body::from(patch.to_string().into_bytes()))
-                .map_err(|error| classify::no_path(&error))?;
+        let path = format!("{}?fieldManager={manager}", object::path(subject, resource));
+        let request = with_json(Request::patch(path), "application/merge-patch+json", patch)
+            .map_err(|error| classify::no_path(&error))?;
 
         let target = object::target("PATCH", subject, resource, 1);
         cluster

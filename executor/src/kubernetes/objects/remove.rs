@@ -14,7 +14,6 @@ mod response;
 use std::sync::OnceLock;
 
 use http::{Request, StatusCode, header};
-use kube::client::Body;
 use switchyard_proto::v1::ObjectRef;
 use switchyard_service::{message, message::UserMessage};
 use tokio::time::{Duration, Instant, sleep, timeout_at};
@@ -33,7 +32,7 @@ use super::{
 use crate::{
     kubernetes::client::{
         discovery::{Absence, Resource},
-        warnings,
+        warnings, with_json,
     },
     mask::Secrets,
     pauses,
@@ -498,10 +497,8 @@ async fn delete(
         options["dryRun"] = serde_json::json!(["All"]);
     }
 
-    let request = Request::delete(path)
-        .header(header::CONTENT_TYPE, "application/json")
-        .header(header::ACCEPT, METADATA_ONLY)
-        .body(Body::from(options.to_string().into_bytes()))
+    let request = Request::delete(path).header(header::ACCEPT, METADATA_ONLY);
+    let request = with_json(request, "application/json", &options)
         .map_err(|error| classify::no_path(&error))?;
 
     let target = object::target("DELETE", subject, what.resource, what.attempt);

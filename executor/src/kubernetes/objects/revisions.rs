@@ -7,7 +7,6 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use http::{Request, StatusCode, header};
-use kube::client::Body;
 use prost::Message as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1;
@@ -20,7 +19,7 @@ use super::{
     object::{self, METADATA_ONLY, ReadResult},
 };
 use crate::{
-    kubernetes::client::discovery::Resource,
+    kubernetes::client::{discovery::Resource, with_json},
     policy::{
         deletion::hook::REVISION_OF,
         deployment::{
@@ -258,10 +257,8 @@ impl RevisionStore<'_> {
         subject: &Subject<'_>,
         body: &Value,
     ) -> Result<(), Failure> {
-        let request = request
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::ACCEPT, METADATA_ONLY);
-        let request = request.body(Body::from(body.to_string().into_bytes()));
+        let request = request.header(header::ACCEPT, METADATA_ONLY);
+        let request = with_json(request, "application/json", body);
         let request = request.map_err(|error| failure(classify::no_path(&error)))?;
 
         let resource = secrets();
