@@ -177,12 +177,8 @@ impl CustomResources {
     }
 
     fn all(&self) -> impl Iterator<Item = Live<'_>> {
-        self.0.iter().flat_map(|(kind, objects)| objects.iter().map(|object| live(kind, object)))
+        self.0.iter().flat_map(|(kind, objects)| objects.iter().map(|object| kind.live(object)))
     }
-}
-
-fn live<'a>(Kind { api_version, kind, resource }: &'a Kind, metadata: &'a Metadata) -> Live<'a> {
-    Live { api_version, kind, plural: &resource.plural, metadata }
 }
 
 /// Returns the kinds that the cluster serves for CRDs with these names.
@@ -236,7 +232,7 @@ async fn visible_objects(
 
 /// Drops what is large. Labels and annotations matter only if they ask to keep the object.
 fn essentials(kind: &Kind, mut metadata: Metadata) -> Metadata {
-    if !live(kind, &metadata).may_have_to_stay() {
+    if !kind.live(&metadata).may_have_to_stay() {
         metadata.labels.clear();
         metadata.annotations.clear();
     }

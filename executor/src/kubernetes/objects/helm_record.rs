@@ -4,12 +4,9 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
+    listing::{self, Kind, ListError},
 };
-use crate::{
-    kubernetes::client::read_error::ReadError,
-    wire::{Bare, List, Metadata},
-};
+use crate::{kubernetes::client::read_error::ReadError, wire::Metadata};
 
 /// Reports whether a namespace has a release with this name that was not uninstalled. Credentials
 /// that may not list a kind could not use helm with it either, so that kind counts as empty.
@@ -36,17 +33,11 @@ async fn is_kept_in(
     name: &str,
     deadline: Instant,
 ) -> Result<bool, ReadError> {
-    let selector = ListSelector::Label(("owner", "helm"));
-    let ask = Ask { accept: METADATA_LIST, selector, whole: true };
-    let listing =
-        listing::pages(cluster, &kind, namespace, ask, deadline, |all: &mut Vec<_>, reply| {
-            let page: List<Bare> = listing::page(&kind, reply)?;
-            all.extend(page.items.iter().filter_map(|item| revision(&item.metadata, name)));
-            Ok(page.next())
-        });
-
-    match listing.await {
-        Ok(revisions) => Ok(revisions.iter().max().is_some_and(|(_, is_there)| *is_there)),
+    match listing::labelled(cluster, &kind, namespace, ("owner", "helm"), deadline).await {
+        Ok(records) => {
+            let latest = records.iter().filter_map(|record| revision(record, name)).max();
+            Ok(latest.is_some_and(|(_, is_there)| is_there))
+        }
         Err(ListError::Forbidden(_)) => Ok(false),
         Err(ListError::Failed(why)) => Err(why),
     }

@@ -22,6 +22,7 @@ use crate::{
         read_error::{ListFailure, ReadError},
     },
     plan::kind,
+    policy::deletion::Live,
     wire::{List, Metadata, discovery::ApiGroupDiscovery},
 };
 
@@ -62,6 +63,12 @@ impl Kind {
 
     pub(super) fn crd_name(&self) -> String {
         kind::crd_name(&self.api_version, &self.resource.plural)
+    }
+
+    /// Returns the object of this kind that has `metadata`.
+    pub(super) fn live<'a>(&'a self, metadata: &'a Metadata) -> Live<'a> {
+        let Self { api_version, kind, resource } = self;
+        Live { api_version, kind, plural: &resource.plural, metadata }
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant};
 use super::{
     Change, Cluster,
     apply::{AppliedObject, Patch},
-    object::{self, ReadResult},
+    object,
 };
 use crate::{
     kubernetes::client::{Reply, discovery::Resource},
@@ -153,17 +153,11 @@ pub(crate) async fn removed(
     resource: &Resource,
 ) -> LookBack {
     let deadline = Instant::now() + READ_TIMEOUT;
-    match object::read::<object::Bare>(cluster, subject, resource, object::METADATA_ONLY, deadline)
-        .await
-    {
-        Ok(ReadResult::NotThere) => {
+    match object::read_metadata_only(cluster, subject, resource, deadline).await {
+        Ok(None) => {
             LookBack::Done(AppliedObject { change: Change::Removed, ..AppliedObject::default() })
         }
-        Ok(ReadResult::There(object::Bare { metadata }))
-            if metadata.deletion_timestamp.is_none() =>
-        {
-            LookBack::NotDone
-        }
-        Ok(ReadResult::There(_)) | Err(_) => LookBack::Unknown,
+        Ok(Some(metadata)) if metadata.deletion_timestamp.is_none() => LookBack::NotDone,
+        Ok(Some(_)) | Err(_) => LookBack::Unknown,
     }
 }

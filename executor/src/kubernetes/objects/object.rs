@@ -13,7 +13,7 @@ use crate::{
         discovery::{self, Resource},
     },
     policy::responses::classify::{self, Subject, Verdict},
-    wire::ApiStatus,
+    wire::{ApiStatus, Metadata},
 };
 
 pub(crate) use crate::wire::Bare;
@@ -109,6 +109,17 @@ pub(super) async fn read_whole<T: DeserializeOwned>(
     deadline: Instant,
 ) -> Result<Option<T>, Verdict> {
     read(cluster, subject, resource, "application/json", deadline).await.map(ReadResult::found)
+}
+
+/// Like [`read_whole`], for the object's metadata.
+pub(super) async fn read_metadata_only(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+    deadline: Instant,
+) -> Result<Option<Metadata>, Verdict> {
+    let object = read::<Bare>(cluster, subject, resource, METADATA_ONLY, deadline).await?;
+    Ok(object.found().map(|object| object.metadata))
 }
 
 /// Like [`read_whole`], for a kind that needs no discovery. `namespace` is empty if the kind is

@@ -8,10 +8,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{
-    Cluster,
-    object::{self, Bare, METADATA_ONLY, ReadResult},
-};
+use super::{Cluster, object};
 use crate::{
     kubernetes::client::{
         discovery::{self, Resource},
@@ -111,8 +108,8 @@ pub(super) async fn read(
         if resource.namespaced { namespace } else { "" },
         name,
     );
-    match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
-        Ok(ReadResult::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
+    match object::read_metadata_only(cluster, &subject, &resource, deadline).await {
+        Ok(Some(metadata)) if metadata.uid == *uid => Ok(Some(metadata)),
         Ok(_) => Ok(None),
         Err(verdict) => Err(verdict.into()),
     }

@@ -44,7 +44,7 @@ use crate::{
             failure::{Failure, Reason},
         },
     },
-    wire::{Bare, Metadata, Object},
+    wire::{Metadata, Object},
 };
 
 /// Pauses between reads of an object that is being deleted, if its deletion is not watched.
@@ -536,15 +536,13 @@ async fn delete(
     }
 
     // There may be a new object with this name, or the deletion may already be under way.
-    match object::read::<Bare>(cluster, subject, what.resource, METADATA_ONLY, deadline).await? {
-        ReadResult::NotThere => Ok(Some(Deleted::Gone)),
-        ReadResult::There(Bare { metadata }) if metadata.uid != uid => {
-            Ok(Some(Deleted::Recreated(metadata.uid)))
-        }
-        ReadResult::There(Bare { metadata }) if metadata.deletion_timestamp.is_some() => {
+    match object::read_metadata_only(cluster, subject, what.resource, deadline).await? {
+        None => Ok(Some(Deleted::Gone)),
+        Some(metadata) if metadata.uid != uid => Ok(Some(Deleted::Recreated(metadata.uid))),
+        Some(metadata) if metadata.deletion_timestamp.is_some() => {
             Ok(Some(Deleted::Accepted { version: Some(metadata.resource_version) }))
         }
-        ReadResult::There(_) => Err(refused),
+        Some(_) => Err(refused),
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     Cluster,
     lease::{self, MANAGED_BY},
     listing::{self, Kind, ListError},
-    object::{self, METADATA_ONLY, ReadResult},
+    object::{self, METADATA_ONLY},
 };
 use crate::{
     kubernetes::client::{discovery::Resource, with_json},
@@ -31,7 +31,7 @@ use crate::{
             failure::{Failure, Reason},
         },
     },
-    wire::{Bare, Metadata},
+    wire::Metadata,
 };
 
 /// Annotation with the namespace of the deployment's objects, which tells the copies of a design
@@ -178,15 +178,10 @@ impl RevisionStore<'_> {
             reads.push(async move {
                 let name = self.names(place).pop()?;
                 let subject = self.subject(place.namespace, &name);
-                let read = object::read::<Bare>(
-                    self.cluster,
-                    &subject,
-                    &secrets(),
-                    METADATA_ONLY,
-                    self.deadline,
-                )
-                .await;
-                matches!(read, Ok(ReadResult::NotThere)).then_some(place)
+                let read =
+                    object::read_metadata_only(self.cluster, &subject, &secrets(), self.deadline)
+                        .await;
+                matches!(read, Ok(None)).then_some(place)
             });
         }
         join_all(reads).await.into_iter().flatten().collect()

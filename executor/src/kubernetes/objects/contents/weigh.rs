@@ -6,10 +6,7 @@ use super::{ContentDeletionRules, DefaultObjects, Foreign};
 use crate::{
     kubernetes::objects::listing::{Kind, ListResult},
     plan::kind::group,
-    policy::{
-        deletion::{ContentClass, Live},
-        proof::DESIGN_LABEL,
-    },
+    policy::{deletion::ContentClass, proof::DESIGN_LABEL},
     wire::{Metadata, OwnerReference},
 };
 
@@ -132,11 +129,11 @@ pub(super) fn of_kind(
 
 /// Returns the ownership of an object that is not foreign.
 fn judged(
-    Kind { api_version, kind, resource }: &Kind,
+    kind: &Kind,
     metadata: &Metadata,
     rules: &ContentDeletionRules<'_>,
 ) -> Option<ContentOwnership> {
-    match (rules.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
+    match (rules.judge)(kind.live(metadata)) {
         ContentClass::Foreign => None,
         ContentClass::NoLoss => Some(ContentOwnership::NoLoss),
         content => Some(ContentOwnership::Other(content)),
@@ -276,7 +273,10 @@ impl<'a> RootedObjects<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::{client::discovery::Resource, objects::object::DESIGN_LABEL};
+    use crate::{
+        kubernetes::{client::discovery::Resource, objects::object::DESIGN_LABEL},
+        policy::deletion::Live,
+    };
 
     const OWN: ContentDeletionRules<'static> =
         ContentDeletionRules { judge: &by_label, deletes_foreign: false, deletes_crd: &|_| false };
