@@ -207,9 +207,8 @@ fn entity(text: &[u8]) -> Option<(Resolved, usize)> {
 
 /// Removes the indentation of a line, which a YAML block adds to the lines of its value.
 fn indentation(text: &[u8]) -> Option<(Resolved, usize)> {
-    let (b'\n', rest) = text.split_first()? else { return None };
-    let blank = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
-    (blank > 0).then_some((Resolved::Char('\n'), 1 + blank))
+    let (_, length) = fold(text)?;
+    (length > 1).then_some((Resolved::Char('\n'), length))
 }
 
 /// Replaces a line break between words by the space that it stands for.

@@ -21,6 +21,7 @@ pub(crate) struct Breaker {
 struct BreakerState {
     /// The failures so far, as they are reported during a pause.
     error: BreakerOpenError,
+    /// End of the pause; `None` until [`FAILURES`] connections in a row failed.
     next_try: Option<Instant>,
 }
 
@@ -47,13 +48,10 @@ impl Breaker {
     /// starts the next pause.
     pub(crate) fn permit(&self, now: Instant) -> Result<(), BreakerOpenError> {
         let mut state = self.state.lock();
-        if state.error.failures < FAILURES {
-            return Ok(());
-        }
-
         match state.next_try {
+            None => Ok(()),
             Some(next_try) if now < next_try => Err(state.error.clone()),
-            _ => {
+            Some(_) => {
                 state.next_try = Some(now + PAUSE);
                 Ok(())
             }

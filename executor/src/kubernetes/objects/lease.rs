@@ -706,6 +706,9 @@ impl HeldLease {
 /// from the exceptions in `Locks::add`.
 fn refusal(reply: &Reply) -> Error {
     let text = String::from_utf8_lossy(&reply.body);
+    let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let message = body["message"].as_str().unwrap_or_default();
+
     match reply.status {
         StatusCode::FORBIDDEN if text.contains("NamespaceTerminating") => {
             Error::Denied("its namespace is being terminated".into())
@@ -716,7 +719,7 @@ fn refusal(reply: &Reply) -> Error {
         {
             Error::Denied("an admission webhook or policy denies it".into())
         }
-        StatusCode::FORBIDDEN if let Some(quota) = quota(&reply.body) => Error::Denied(format!(
+        StatusCode::FORBIDDEN if let Some(quota) = quota(message) => Error::Denied(format!(
             "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or \
              choose another namespace with --lock-namespace"
         )),
@@ -728,7 +731,7 @@ fn refusal(reply: &Reply) -> Error {
         }
         StatusCode::FORBIDDEN => Error::Forbidden,
         StatusCode::NOT_FOUND => Error::NoNamespace,
-        StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(&reply.body) => {
+        StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(message) => {
             Error::Barred(webhook)
         }
         status => Error::Failed(format!("it answered {status}")),
@@ -736,9 +739,8 @@ fn refusal(reply: &Reply) -> Error {
 }
 
 /// Returns the name of the quota that is exceeded, or whose usage is not counted yet.
-fn quota(body: &[u8]) -> Option<String> {
-    let status: Value = serde_json::from_slice(body).ok()?;
-    let (_, rest) = status["message"].as_str()?.split_once(" quota: ")?;
+fn quota(message: &str) -> Option<String> {
+    let (_, rest) = message.split_once(" quota: ")?;
     Some(
         rest.chars()
             .take_while(|c| c.is_ascii_alphanumeric() || "-.".contains(*c))
@@ -748,9 +750,8 @@ fn quota(body: &[u8]) -> Option<String> {
 }
 
 /// Returns the name of the webhook that could not be called.
-fn webhook(body: &[u8]) -> Option<String> {
-    let status: Value = serde_json::from_slice(body).ok()?;
-    let (_, rest) = status["message"].as_str()?.split_once("failed calling webhook \"")?;
+fn webhook(message: &str) -> Option<String> {
+    let (_, rest) = message.split_once("failed calling webhook \"")?;
     rest.split_once('"').map(|(name, _)| name.to_owned())
 }
 

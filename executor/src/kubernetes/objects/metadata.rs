@@ -128,8 +128,7 @@ impl MetadataPatcher<'_> {
         let rest = Metadata::of(&serde_json::from_slice(&body).unwrap_or_default());
         // The apply does not remove metadata that an adapter or a merge patch has written.
         if instance.owner_of_planned(&rest) == Owner::Ours {
-            let annotations: Value =
-                OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
+            let annotations = null_ownership_annotations();
             self.change(
                 manager,
                 &rest,
@@ -145,8 +144,7 @@ impl MetadataPatcher<'_> {
     /// Removes the design's ownership metadata and its field manager. As long as that manager owned
     /// a field, other tools would conflict with it, and could not remove the field.
     async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
-        let annotations: Value =
-            OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
+        let annotations = null_ownership_annotations();
         for _ in 0..TRIES {
             let Some(object) = self.read().await? else { return Ok(()) };
             let now = Metadata::of(&object);
@@ -236,6 +234,11 @@ impl MetadataPatcher<'_> {
             }
         }
     }
+}
+
+/// Returns the annotations of a merge patch that removes the ownership annotations.
+fn null_ownership_annotations() -> Value {
+    OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect()
 }
 
 fn design_label(object: &Value) -> &Value {
