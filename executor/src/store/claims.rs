@@ -101,7 +101,7 @@ impl Store {
         let [number, _, epoch] = claim.values();
         let mut session = self.database.writer().await?;
         let all = session
-            .numbers(
+            .column::<i64>(
                 "SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2",
                 &[number, epoch],
             )
@@ -144,7 +144,7 @@ impl Store {
             "SELECT number FROM runs WHERE finished IS NULL AND expires <= {{now}} {whose} ORDER \
              BY expires LIMIT 1"
         );
-        if self.database.reader().await?.row::<(i64,)>(&expired, &[]).await?.is_none() {
+        if self.database.reader().await?.scalar::<i64>(&expired, &[]).await?.is_none() {
             return Ok(None);
         }
         // Executors of schema 2 that share the store go by the column `takeovers`.

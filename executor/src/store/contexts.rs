@@ -31,8 +31,8 @@ impl Store {
     }
 
     async fn names(&self, sql: &str, values: &[Value<'_>]) -> Result<BTreeSet<String>, Error> {
-        let rows = self.database.reader().await?.rows::<(Vec<u8>,)>(sql, values).await?;
-        let name = |(name,)| {
+        let rows = self.database.reader().await?.column::<Vec<u8>>(sql, values).await?;
+        let name = |name| {
             String::from_utf8(name)
                 .map_err(|_| self.database.damaged("a context's name is no text"))
         };

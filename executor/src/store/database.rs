@@ -203,13 +203,28 @@ impl DatabaseSession<'_> {
         Ok(self.rows(sql, values).await?.pop())
     }
 
-    /// Runs a statement that returns one number in each row.
-    pub(super) async fn numbers(
+    /// Runs a statement that returns one value in each row.
+    pub(super) async fn column<T>(
         &mut self,
         sql: &str,
         values: &[Value<'_>],
-    ) -> Result<Vec<i64>, Error> {
-        Ok(self.rows::<(i64,)>(sql, values).await?.into_iter().map(|(number,)| number).collect())
+    ) -> Result<Vec<T>, Error>
+    where
+        (T,): FromRow,
+    {
+        Ok(self.rows::<(T,)>(sql, values).await?.into_iter().map(|(value,)| value).collect())
+    }
+
+    /// Runs a statement that returns at most one row with one value.
+    pub(super) async fn scalar<T>(
+        &mut self,
+        sql: &str,
+        values: &[Value<'_>],
+    ) -> Result<Option<T>, Error>
+    where
+        (T,): FromRow,
+    {
+        Ok(self.column::<T>(sql, values).await?.pop())
     }
 
     /// Runs statements without parameters.

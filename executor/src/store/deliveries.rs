@@ -73,8 +73,8 @@ impl Store {
     ) -> Result<bool, Error> {
         let sql = "SELECT webhook FROM webhook_deliveries AS had JOIN rollouts ON number = \
                    rollout WHERE number = $1 AND had.version < rollouts.version";
-        let due = self.database.reader().await?.rows::<(Vec<u8>,)>(sql, &[Int(rollout)]).await?;
-        Ok(due.iter().any(|(subscriber,)| known.iter().all(|own| own != &subscriber[..])))
+        let due = self.database.reader().await?.column::<Vec<u8>>(sql, &[Int(rollout)]).await?;
+        Ok(due.iter().any(|subscriber| known.iter().all(|own| own != &subscriber[..])))
     }
 
     /// Returns the number of rows that the webhook has had by now; `None` if another executor has
@@ -89,7 +89,7 @@ impl Store {
              <= {{now}} RETURNING version"
         );
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number), Int(millis(term))];
-        Ok(self.database.writer().await?.numbers(&sql, &values).await?.pop())
+        self.database.writer().await?.scalar(&sql, &values).await
     }
 
     /// Notes that the first `done` rows have nothing more for the webhook. Without a `claim`, that

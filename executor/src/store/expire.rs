@@ -143,7 +143,7 @@ impl Store {
         most: u64,
     ) -> Result<(), Error> {
         let any = format!("SELECT CAST(1 AS BIGINT) FROM {table} WHERE {condition} LIMIT 1");
-        if self.database.reader().await?.row::<(i64,)>(&any, &[Int(age)]).await?.is_none() {
+        if self.database.reader().await?.scalar::<i64>(&any, &[Int(age)]).await?.is_none() {
             return Ok(());
         }
         let some =
@@ -176,7 +176,7 @@ async fn keep(
     let values = [Blob(deployment), Int(run)];
     if operation == v1::Operation::Undeploy {
         return session
-            .numbers(
+            .column(
                 "DELETE FROM kept_runs WHERE deployment = $1 AND run < $2 RETURNING run",
                 &values,
             )
@@ -188,5 +188,5 @@ async fn keep(
     let sql = "DELETE FROM kept_runs WHERE deployment = $1 AND run NOT IN (SELECT max(run) FROM \
                kept_runs WHERE deployment = $1 GROUP BY plan ORDER BY 1 DESC LIMIT $2) RETURNING \
                run";
-    session.numbers(sql, &[Blob(deployment), Int(KEPT)]).await
+    session.column(sql, &[Blob(deployment), Int(KEPT)]).await
 }

@@ -33,8 +33,8 @@ pub(super) async fn has_live_run(database: &Database) -> Result<bool, Error> {
 }
 
 async fn latest_claim(database: &Database) -> Result<Option<i64>, Error> {
-    let row = database.reader().await?.row::<(Option<i64>,)>(LATEST_CLAIM, &[]).await?;
-    Ok(row.and_then(|(expires,)| expires))
+    let expires = database.reader().await?.scalar::<Option<i64>>(LATEST_CLAIM, &[]).await?;
+    Ok(expires.flatten())
 }
 
 /// Reports whether another program reads a PostgreSQL store. Even an idle executor reads the table
@@ -52,6 +52,6 @@ pub(super) async fn has_reader(
     let sql = "SELECT count(*) FROM pg_catalog.pg_locks JOIN pg_catalog.pg_database ON database = \
                pg_database.oid WHERE datname = current_database() AND relation = \
                'runs'::regclass AND NOT granted";
-    let (waiting,) = session.row::<(i64,)>(sql, &[]).await?.unwrap_or_default();
+    let waiting = session.scalar::<i64>(sql, &[]).await?.unwrap_or_default();
     Ok(waiting > 0)
 }

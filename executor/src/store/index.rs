@@ -32,14 +32,14 @@ impl Store {
     pub(crate) async fn complete_index(&self) -> Result<(), Error> {
         let some =
             format!("SELECT run FROM unindexed_runs WHERE run > $1 ORDER BY run LIMIT {AT_ONCE}");
-        if self.database.reader().await?.numbers(&some, &[Int(0)]).await?.is_empty() {
+        if self.database.reader().await?.column::<i64>(&some, &[Int(0)]).await?.is_empty() {
             return Ok(());
         }
         let _alone = self.indexing.lock().await;
         let mut after = 0;
         loop {
             let mut session = self.database.maintenance(LIMIT).await?;
-            let runs = session.numbers(&some, &[Int(after)]).await?;
+            let runs = session.column::<i64>(&some, &[Int(after)]).await?;
             let Some(last) = runs.last() else { return session.commit().await };
             after = *last;
             complete(&mut session, &runs).await?;

@@ -64,9 +64,12 @@ impl Store {
         }
         if !request.before_run_id.is_empty() {
             let number = session
-                .numbers("SELECT number FROM runs WHERE id = $1", &[Text(&request.before_run_id)])
+                .scalar::<i64>(
+                    "SELECT number FROM runs WHERE id = $1",
+                    &[Text(&request.before_run_id)],
+                )
                 .await?;
-            before = before.min(number.first().copied().unwrap_or(0));
+            before = before.min(number.unwrap_or(0));
         }
         let few = with_rare_prefix(session, &conditions).await?;
         let rarest = match few {
@@ -187,9 +190,7 @@ async fn filters_of(
          $2) SELECT found FROM used WHERE found > $1 AND found < $2 AND {}",
         uses_only(one_run, visible, &mut values)
     );
-    filters.extend(
-        session.rows::<(Filter,)>(&sql, &values.0).await?.into_iter().map(|(filter,)| filter),
-    );
+    filters.extend(session.column::<Filter>(&sql, &values.0).await?);
     Ok(filters)
 }
 
@@ -205,7 +206,7 @@ async fn with_rare_prefix(
     };
     let sql = "SELECT number FROM runs WHERE id {by_bytes} BETWEEN $1 AND $2 ORDER BY id \
                {by_bytes} LIMIT $3";
-    Ok(Some(session.numbers(sql, &[Text(from), Text(to), Int(integer(SAMPLE))]).await?)
+    Ok(Some(session.column::<i64>(sql, &[Text(from), Text(to), Int(integer(SAMPLE))]).await?)
         .filter(|all| all.len() < SAMPLE))
 }
 
@@ -257,7 +258,7 @@ async fn walk(
             "SELECT number FROM runs AS walked WHERE number < $1{met} ORDER BY number DESC LIMIT \
              $2"
         );
-        return session.numbers(&sql, &values.0).await;
+        return session.column(&sql, &values.0).await;
     };
     let mut found = Vec::new();
     for filters in filters.chunks(WALKS) {
@@ -275,7 +276,7 @@ async fn walk(
         }
         found.extend(
             session
-                .numbers(
+                .column::<i64>(
                     &format!("{} ORDER BY run DESC LIMIT $2", walks.join(" UNION ")),
                     &values.0,
                 )

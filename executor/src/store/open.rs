@@ -180,8 +180,8 @@ async fn state(
         _ => {}
     }
     let sql = "SELECT version FROM switchyard_schema ORDER BY version DESC LIMIT 1";
-    let newest = session.row::<(i64,)>(sql, &[]).await?;
-    let (version,) = newest.ok_or_else(|| database.damaged("its schema has no version"))?;
+    let newest = session.scalar::<i64>(sql, &[]).await?;
+    let version = newest.ok_or_else(|| database.damaged("its schema has no version"))?;
     let known = MIGRATIONS.len();
     if version > integer(known) {
         return Err(Error::Config(format!(
@@ -189,8 +189,8 @@ async fn state(
              version {known}; use a newer release of Switchyard"
         )));
     }
-    let ids = session.rows::<(Vec<u8>,)>("SELECT id FROM key_ids", &[]).await?;
-    Ok((usize::try_from(version).unwrap_or(0), ids.into_iter().map(|(id,)| id).collect()))
+    let ids = session.column("SELECT id FROM key_ids", &[]).await?;
+    Ok((usize::try_from(version).unwrap_or(0), ids))
 }
 
 /// Reads the key file, which must have one of the database's keys if there are any.

@@ -132,11 +132,9 @@ impl Store {
         kind: &str,
     ) -> Result<Option<Bytes>, Error> {
         let sql = "SELECT encrypted FROM run_parts WHERE run = $1 AND kind = $2";
-        let row = session.row::<(Vec<u8>,)>(sql, &[Int(run.number), Text(kind)]).await?;
-        row.map(|(value,)| {
-            self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value)
-        })
-        .transpose()
+        let row = session.scalar::<Vec<u8>>(sql, &[Int(run.number), Text(kind)]).await?;
+        row.map(|value| self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value))
+            .transpose()
     }
 
     /// Reads at least one of the items after position `after`, of which there must be one.

@@ -35,8 +35,8 @@ impl Store {
         let mut position = 0;
         while integer(steps.len()) < size {
             let sql = "SELECT encrypted FROM plan_chunks WHERE plan = $1 AND position = $2";
-            let chunk = session.row::<(Vec<u8>,)>(sql, &[Int(plan), Int(position)]).await?;
-            let (chunk,) = chunk.ok_or_else(|| self.lost(run, STEPS))?;
+            let chunk = session.scalar::<Vec<u8>>(sql, &[Int(plan), Int(position)]).await?;
+            let chunk = chunk.ok_or_else(|| self.lost(run, STEPS))?;
             steps.extend_from_slice(&self.decrypt(
                 run,
                 ValueLocation { of: &digest, kind: STEPS, position },
@@ -70,15 +70,15 @@ impl Store {
         // The update below would make the runs of a rollout, which have one plan, wait for each
         // other's commits.
         let sql = "SELECT number FROM plans WHERE digest = $1 AND used > {now} - 10000 {key_share}";
-        if let Some((plan,)) = session.row(sql, &[Blob(digest)]).await? {
+        if let Some(plan) = session.scalar(sql, &[Blob(digest)]).await? {
             return Ok(plan);
         }
         let sql = "INSERT INTO plans (digest, size, used) VALUES ($1, $2, {now}) ON CONFLICT \
                    (digest) DO UPDATE SET used = excluded.used RETURNING number";
-        let row = session.row::<(i64,)>(sql, &[Blob(digest), Int(integer(steps.len()))]).await?;
-        let (plan,) = row.ok_or_else(|| self.database.damaged("a plan has no number"))?;
+        let row = session.scalar::<i64>(sql, &[Blob(digest), Int(integer(steps.len()))]).await?;
+        let plan = row.ok_or_else(|| self.database.damaged("a plan has no number"))?;
         let sql = "SELECT position FROM plan_chunks WHERE plan = $1 LIMIT 1";
-        if session.row::<(i64,)>(sql, &[Int(plan)]).await?.is_none() {
+        if session.scalar::<i64>(sql, &[Int(plan)]).await?.is_none() {
             let digest = hex::encode(digest);
             for (chunk, position) in steps.chunks(CHUNK).zip(0..) {
                 let encrypted =

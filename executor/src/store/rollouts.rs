@@ -94,7 +94,7 @@ impl Store {
                    CONFLICT DO NOTHING RETURNING number";
         let values =
             [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
-        let Some((number,)) = session.row(sql, &values).await? else {
+        let Some(number) = session.scalar::<i64>(sql, &values).await? else {
             return session.roll_back().await.map(|()| None);
         };
         for keys in Vec::from_iter(&new.reserves).chunks(ROWS) {
@@ -164,7 +164,7 @@ impl Store {
         key: &RolloutKey,
         known: i64,
     ) -> Result<(i64, Vec<Bytes>), Error> {
-        let version = session.numbers(sql, &[Int(key.number), Text(&key.id)]).await?.pop();
+        let version = session.scalar::<i64>(sql, &[Int(key.number), Text(&key.id)]).await?;
         let version = version.filter(|version| *version >= known).ok_or(Error::Fenced)?;
         let mut rows = Vec::new();
         for first in (known + 1..=version).step_by(ROWS) {
@@ -343,9 +343,7 @@ impl Store {
             .await?;
         let sql = "SELECT id FROM rollout_deployments JOIN rollouts ON number = rollout WHERE \
                    design = $1 AND place = $2 AND rollout <> $3";
-        let other =
-            session.row::<(String,)>(sql, &[Blob(&design), Blob(key), Int(task.rollout)]).await?;
-        Ok(other.map(|(id,)| id))
+        session.scalar(sql, &[Blob(&design), Blob(key), Int(task.rollout)]).await
     }
 
     /// Returns the error for a part of a rollout that is missing or has been changed.
@@ -379,11 +377,11 @@ impl Store {
         let sql = "SELECT encrypted FROM rollout_parts WHERE rollout = $1 AND kind = $2 AND \
                    position BETWEEN $3 AND $4 ORDER BY position";
         let mut rows = session
-            .rows::<(Vec<u8>,)>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)])
+            .column::<Vec<u8>>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)])
             .await?
             .into_iter();
         let each = (first..=last).map(|position| {
-            let (value,) = rows.next().ok_or(Undecryptable::Damaged)?;
+            let value = rows.next().ok_or(Undecryptable::Damaged)?;
             self.keys.decrypt(ValueLocation { of: &key.id, kind, position }, value)
         });
         each.collect::<Result<_, _>>().map_err(|why| match why {

@@ -242,7 +242,7 @@ impl Store {
     pub(crate) async fn is_unattended(&self, rollout: i64, time: Duration) -> Result<bool, Error> {
         let sql = "SELECT max(expires) - {now} FROM rollout_tasks WHERE rollout = $1";
         let left =
-            self.database.reader().await?.row::<(Option<i64>,)>(sql, &[Int(rollout)]).await?;
-        Ok(left.and_then(|(left,)| left).is_some_and(|left| left <= -millis(time)))
+            self.database.reader().await?.scalar::<Option<i64>>(sql, &[Int(rollout)]).await?;
+        Ok(left.flatten().is_some_and(|left| left <= -millis(time)))
     }
 }

@@ -48,11 +48,11 @@ impl Store {
             Int(millis(term)),
             Int(integer(checkpoints.len())),
         ];
-        let Some((number,)) = session.row::<(i64,)>(sql, &values).await? else {
+        let Some(number) = session.scalar::<i64>(sql, &values).await? else {
             let sql = "SELECT number FROM runs WHERE id = $1";
-            let earlier = session.row::<(i64,)>(sql, &[Text(id)]).await?;
+            let earlier = session.scalar::<i64>(sql, &[Text(id)]).await?;
             session.roll_back().await?;
-            let Some((number,)) = earlier else { return Ok(None) };
+            let Some(number) = earlier else { return Ok(None) };
             let claim = claim(number);
             return self.renew(&claim, term).await.map(|()| Some(claim));
         };
