@@ -32,7 +32,10 @@ mod write;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use switchyard_proto::{Kept, v1};
+use switchyard_proto::{
+    Kept,
+    v1::{self, execute_response::Event},
+};
 
 use self::{database::Database, keys::Keys};
 
@@ -191,4 +194,12 @@ pub(crate) fn digest(texts: &[&str]) -> [u8; 16] {
     }
     let whole = context.finish();
     std::array::from_fn(|index| whole.as_ref()[index])
+}
+
+/// Returns the clusters that the first of a run's events names.
+pub(crate) fn clusters_in(events: &[Kept<v1::ExecuteResponse>]) -> Vec<v1::ClusterInfo> {
+    match events.first().and_then(|first| first.message().ok()?.event) {
+        Some(Event::RunStarted(started)) => started.clusters,
+        _ => Vec::new(),
+    }
 }

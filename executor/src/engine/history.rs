@@ -8,10 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use switchyard_proto::{
-    Kept,
-    v1::{self, execute_response::Event},
-};
+use switchyard_proto::v1;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::{
@@ -168,14 +165,6 @@ impl History {
         run_id: &str,
     ) -> Result<Vec<v1::ClusterInfo>, store::Error> {
         let events = self.counted(self.store.events(run_id, 0).await)?;
-        Ok(events.map(|found| clusters_in(&found.events)).unwrap_or_default())
-    }
-}
-
-/// Returns the clusters that the first of a run's events names.
-pub(super) fn clusters_in(events: &[Kept<v1::ExecuteResponse>]) -> Vec<v1::ClusterInfo> {
-    match events.first().and_then(|first| first.message().ok()?.event) {
-        Some(Event::RunStarted(started)) => started.clusters,
-        _ => Vec::new(),
+        Ok(events.map(|found| store::clusters_in(&found.events)).unwrap_or_default())
     }
 }

@@ -16,7 +16,7 @@ use super::{
     callers::{self, StoredCaller},
     claims::{self, HeldClaim},
     error::Error,
-    history::{self, History, ProgramKind},
+    history::{History, ProgramKind},
     intake::{self, Accepted},
     log,
     preflight::Preflight,
@@ -294,7 +294,7 @@ fn read(
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
-    accepted.earlier_clusters = history::clusters_in(&events);
+    accepted.earlier_clusters = store::clusters_in(&events);
     super::by_name::restore(&mut accepted, info);
 
     // A comparison is stored with a plan that deploys. Without this, its record would be read as

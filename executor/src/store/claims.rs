@@ -213,6 +213,7 @@ fn place_of_reason(run_id: &str) -> ValueLocation<'_> {
     ValueLocation { of: run_id, kind: "cancel", position: 0 }
 }
 
-fn held(changed: u64) -> Result<(), Error> {
+/// Fails if a statement changed no row, because this executor no longer holds the claim.
+pub(super) fn held(changed: u64) -> Result<(), Error> {
     if changed == 0 { Err(Error::Fenced) } else { Ok(()) }
 }

@@ -93,7 +93,7 @@ pub(super) struct SqlParameters<'a>(pub(super) Vec<Value<'a>>);
 
 impl Database {
     pub(super) fn new(location: Location) -> Self {
-        let dialect = if matches!(location, Location::Sqlite(_)) { &SQLITE } else { &POSTGRES };
+        let dialect = if location.is_sqlite() { &SQLITE } else { &POSTGRES };
         Self { pool: Pool::new(&location), location, dialect }
     }
 

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_proto::v1;
 
 use super::{
-    Error, Store,
+    Error, Store, clusters_in,
     database::{
         DatabaseSession, SqlParameters,
         Value::{Blob, Int},
@@ -111,13 +111,8 @@ impl Store {
             return Ok(Vec::new());
         }
         // Different kubeconfigs use the same name for different clusters.
-        let first = if_readable(self.events(&info.run_id, 0).await)?
-            .and_then(|page| page.events.first()?.message().ok()?.event);
-        let servers = if let Some(Event::RunStarted(started)) = first {
-            started.clusters
-        } else {
-            Vec::new()
-        };
+        let page = if_readable(self.events(&info.run_id, 0).await)?;
+        let servers = page.map(|page| clusters_in(&page.events)).unwrap_or_default();
         let server = |name: &String| {
             servers
                 .iter()

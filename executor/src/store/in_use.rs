@@ -18,7 +18,7 @@ const LATEST_CLAIM: &str = "SELECT max(expires) FROM runs WHERE finished IS NULL
 /// connections, so this waits until a claim is renewed, or until the claims of a killed program
 /// have expired.
 pub(super) async fn has_live_run(database: &Database) -> Result<bool, Error> {
-    if !matches!(database.location, Location::Sqlite(_)) {
+    if !database.location.is_sqlite() {
         return Ok(false);
     }
 

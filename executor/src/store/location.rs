@@ -40,6 +40,10 @@ impl Location {
             .map_err(|advice| Error::Config(format!("the URL of the store is not valid: {advice}")))
     }
 
+    pub(super) fn is_sqlite(&self) -> bool {
+        matches!(self, Self::Sqlite(_))
+    }
+
     /// Returns the error for a stored value that is missing or makes no sense.
     pub(super) fn damaged(&self, what: impl fmt::Display) -> Error {
         Error::Unreadable(format!(

@@ -101,7 +101,7 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     let (version, ids) = state(database, &mut session).await?;
     drop(session);
     let keys = if ids.is_empty() { None } else { Some(matching(database, &file, &ids)?) };
-    if matches!(location, Location::Sqlite(_)) {
+    if location.is_sqlite() {
         use_wal(database).await?;
     }
     if let Some(keys) = keys
@@ -131,9 +131,7 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     for (index, migration) in MIGRATIONS.iter().enumerate().skip(version) {
         session.script(migration.sql).await?;
         if let Some([sqlite, postgres]) = migration.then {
-            session
-                .script(if matches!(location, Location::Sqlite(_)) { sqlite } else { postgres })
-                .await?;
+            session.script(if location.is_sqlite() { sqlite } else { postgres }).await?;
         }
         // Earlier releases refuse a store whose `readable_from` is higher than their version.
         let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $1)";

@@ -63,7 +63,7 @@ pub(super) struct BorrowedConnection {
 
 impl Pool {
     pub(super) fn new(location: &Location) -> Self {
-        let is_sqlite = matches!(location, Location::Sqlite(_));
+        let is_sqlite = location.is_sqlite();
         let sizes: [u32; 4] = if is_sqlite { [4, 1, 1, 1] } else { [3, 4, 2, 1] };
         let places = sizes.map(|size| (Arc::new(Semaphore::new(size as usize)), size));
         Self {

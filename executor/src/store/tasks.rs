@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{
     Error, Store,
+    claims::held,
     database::{
         DatabaseSession,
         Value::{Int, Text},
@@ -98,7 +99,7 @@ impl StoredTask {
             Int(self.number.into()),
             Text(owner),
         ];
-        if session.execute(sql, &values).await? == 0 { Err(Error::Fenced) } else { Ok(()) }
+        held(session.execute(sql, &values).await?)
     }
 }
 
