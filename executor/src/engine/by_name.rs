@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use futures::{FutureExt as _, future::join_all};
+use itertools::Itertools as _;
 use switchyard_proto::{derived, v1};
 
 use super::{error::Error, intake::Accepted, preflight::check_deadline, state::Engine};
@@ -112,7 +113,7 @@ fn choose<'a>(
 
     let ids: BTreeSet<_> = candidates.iter().map(|candidate| candidate.design.as_str()).collect();
     if ids.len() > 1 {
-        let ids = Vec::from_iter(ids).join(", ");
+        let ids = ids.iter().join(", ");
         return Err(Error::AmbiguousName { name: in_namespace.name.clone(), ids });
     }
     Ok(candidates.first().copied())

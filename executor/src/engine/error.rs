@@ -2,6 +2,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use itertools::Itertools as _;
 use switchyard_service::{
     attributes as common, auth, message,
     message::UserMessage,
@@ -265,7 +266,7 @@ pub(crate) fn record_refusal(code: Code, reason: &str, why: &str, caller: &str, 
 }
 
 fn list<T>(items: &[T], name: impl Fn(&T) -> &String) -> String {
-    items.iter().map(|item| name(item).as_str()).collect::<Vec<_>>().join(", ")
+    items.iter().map(name).join(", ")
 }
 
 fn changed(objects: usize) -> String {

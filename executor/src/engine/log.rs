@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Instant};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{CancelledBy, DeploymentState, RunInfo, Verdict};
 use switchyard_service::attributes as common;
 use tracing::{Span, field::Empty};
@@ -45,9 +46,7 @@ pub(super) fn span(run_id: &str, caller: &str, Accepted { plan, start, .. }: &Ac
 }
 
 fn as_text(labels: &HashMap<String, String>) -> String {
-    let mut labels: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    labels.sort_unstable();
-    labels.join(",")
+    labels.iter().map(|(key, value)| format!("{key}={value}")).sorted().join(",")
 }
 
 /// A run whose start was logged.

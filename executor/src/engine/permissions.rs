@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::Operation;
 use switchyard_service::auth::{Permission, Verb};
 
@@ -79,7 +80,7 @@ pub(super) fn of_plan<'a>(
     let needed = clusters.map(|(name, source)| {
         context(name, source).map_or_else(Permission::use_kubeconfigs, |name| on(verb, name))
     });
-    needed.collect::<BTreeSet<_>>().into_iter().collect()
+    needed.sorted().dedup().collect()
 }
 
 /// Returns the key under which a caller's request id is looked up; empty without an id. An id has

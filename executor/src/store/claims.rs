@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
+
 use super::{
     COMMAND, Claimed, Error, FormerOwnerCounts, OpenRun, RunClaim, Store,
     database::{
@@ -66,12 +68,11 @@ impl Store {
         term: Duration,
     ) -> Result<Vec<bool>, Error> {
         let mut values = SqlParameters(vec![Int(millis(term))]);
-        let rows: Vec<_> = claims.iter().map(|claim| values.list(claim.values())).collect();
+        let rows = claims.iter().map(|claim| values.list(claim.values())).join(", ");
         let sql = format!(
             "UPDATE runs SET expires = {{now}} + $1 WHERE number IN (SELECT number FROM runs \
-             WHERE (number, id, epoch) IN (VALUES {}) AND owner IS NOT NULL AND finished IS NULL \
-             {{skip_updated}}) RETURNING id, epoch",
-            rows.join(", ")
+             WHERE (number, id, epoch) IN (VALUES {rows}) AND owner IS NOT NULL AND finished IS NULL \
+             {{skip_updated}}) RETURNING id, epoch"
         );
         let renewed = self
             .database

@@ -3,6 +3,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use itertools::Itertools as _;
 use tokio::time::timeout;
 
 pub(super) use super::connection::Value;
@@ -331,8 +332,8 @@ impl<'a> SqlParameters<'a> {
 
     /// Adds parameters, and returns them as a list in SQL.
     pub(super) fn list(&mut self, values: impl IntoIterator<Item = Value<'a>>) -> String {
-        let all: Vec<_> = values.into_iter().map(|value| self.add(value)).collect();
-        if all.is_empty() { "(NULL)".to_owned() } else { format!("({})", all.join(", ")) }
+        let all = values.into_iter().map(|value| self.add(value)).join(", ");
+        if all.is_empty() { "(NULL)".to_owned() } else { format!("({all})") }
     }
 
     /// Returns a list in SQL, and these numbers as its parameters.

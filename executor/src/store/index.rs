@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use prost::Message as _;
 use switchyard_proto::v1;
 
@@ -109,13 +110,9 @@ pub(super) async fn insert(
 ) -> Result<(), Error> {
     for rows in rows.chunks(AT_ONCE) {
         let mut values = SqlParameters::default();
-        let rows: Vec<_> =
-            rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).collect();
+        let rows = rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).join(", ");
         session
-            .execute(
-                &format!("INSERT INTO {into} VALUES {} ON CONFLICT DO NOTHING", rows.join(", ")),
-                &values.0,
-            )
+            .execute(&format!("INSERT INTO {into} VALUES {rows} ON CONFLICT DO NOTHING"), &values.0)
             .await?;
     }
     Ok(())
@@ -150,5 +147,5 @@ pub(super) fn going_on() -> Filter {
 }
 
 fn contexts(all: &BTreeSet<String>) -> Filter {
-    [OF_CONTEXTS[0], &digest(&all.iter().map(String::as_str).collect::<Vec<_>>())].concat()
+    [OF_CONTEXTS[0], &digest(&all.iter().map(String::as_str).collect_vec())].concat()
 }

@@ -1,6 +1,7 @@
 //! The encrypted parts of a run: single values, and the lists of its events and checkpoints.
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use prost::Message;
 
 use super::{
@@ -110,16 +111,14 @@ impl Store {
                 return Ok(());
             }
             let mut values = SqlParameters::default();
-            let rows: Vec<_> = some
+            let rows = some
                 .iter()
                 .map(|(kind, position, encrypted)| {
                     values.list([Int(run.number), Text(kind), Int(*position), Blob(encrypted)])
                 })
-                .collect();
-            let sql = format!(
-                "INSERT INTO run_parts (run, kind, position, encrypted) VALUES {}",
-                rows.join(", ")
-            );
+                .join(", ");
+            let sql =
+                format!("INSERT INTO run_parts (run, kind, position, encrypted) VALUES {rows}");
             session.execute(&sql, &values.0).await?;
         }
     }

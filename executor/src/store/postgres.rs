@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use tokio::time::timeout;
 use tokio_postgres::{
     Client, Config,
@@ -287,11 +288,7 @@ impl fmt::Display for PostgresServer {
                 write!(formatter, "postgres:///{database}?host={}", only.name)
             }
             all => {
-                write!(
-                    formatter,
-                    "postgres://{}/{database}",
-                    all.iter().map(with_port).collect::<Vec<_>>().join(",")
-                )
+                write!(formatter, "postgres://{}/{database}", all.iter().map(with_port).join(","))
             }
         }
     }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use prost::Message;
 use switchyard_proto::v1;
 
@@ -99,14 +100,13 @@ impl Store {
         };
         for keys in Vec::from_iter(&new.reserves).chunks(ROWS) {
             let mut values = SqlParameters(vec![Blob(&design)]);
-            let rows: Vec<_> = keys
+            let rows = keys
                 .iter()
                 .map(|key| format!("($1, {}, {number})", values.add(Blob(*key))))
-                .collect();
+                .join(", ");
             let sql = format!(
-                "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT \
-                 DO NOTHING",
-                rows.join(", ")
+                "INSERT INTO rollout_deployments (design, place, rollout) VALUES {rows} ON \
+                 CONFLICT DO NOTHING"
             );
             if session.execute(&sql, &values.0).await? < keys.len() as u64 {
                 return session.roll_back().await.map(|()| None);

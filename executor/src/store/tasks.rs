@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
+
 use super::{
     Error, Store,
     claims::held,
@@ -108,23 +110,22 @@ impl StoredTask {
 pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]) -> String {
     let mut statements = Vec::new();
     if !ended.is_empty() {
-        let clusters = ended.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+        let clusters = ended.iter().join(", ");
         statements.push(format!(
             "DELETE FROM rollout_tasks WHERE rollout = {rollout} AND position IN ({clusters})"
         ));
     }
     for is_urgent in [true, false] {
         let tasks = begun.iter().filter(|task| task.is_urgent == is_urgent);
-        let rows: Vec<_> = tasks
+        let rows = tasks
             .map(|task| format!("({}, {}, {})", task.cluster, task.number, task.kind.stored()))
-            .collect();
+            .join(", ");
         // Tasks are claimed in the order of `turn`, the time since which they wait.
         let turn = if is_urgent { "0" } else { "{now}" };
         if !rows.is_empty() {
             statements.push(format!(
                 "INSERT INTO rollout_tasks ({KEY}, queue, kind, turn) SELECT {rollout}, \
-                 column1, column2, {queue}, column3, {turn} FROM (VALUES {}) AS begun",
-                rows.join(", ")
+                 column1, column2, {queue}, column3, {turn} FROM (VALUES {rows}) AS begun"
             ));
         }
     }

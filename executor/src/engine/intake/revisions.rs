@@ -1,7 +1,6 @@
 //! Makes one plan of the revisions to which different clusters go back.
 
-use std::collections::HashSet;
-
+use itertools::Itertools as _;
 use switchyard_proto::{
     merge::{Conflict, Merge},
     options, v1,
@@ -24,7 +23,7 @@ impl RevisionIntake {
     pub(crate) fn new(stored: &v1::StoredPlan) -> Result<Self, Error> {
         let clusters: Vec<_> =
             stored.revisions.iter().flat_map(|revision| revision.clusters.clone()).collect();
-        if HashSet::<_>::from_iter(&clusters).len() < clusters.len() {
+        if !clusters.iter().all_unique() {
             return invalid(FIELD, "a cluster is named twice; each can go back to one revision");
         }
         let header = v1::PlanHeader { clusters, ..Default::default() };

@@ -1,6 +1,7 @@
 //! Limits for a run's request id and labels. They are repeated in events, spans and the log, so
 //! they must be short and must not break a line.
 
+use itertools::Itertools as _;
 use switchyard_proto::v1;
 
 use super::{Error, PRUNES, REVERTS, invalid};
@@ -36,9 +37,7 @@ fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), Error> {
         return invalid("start.labels", what);
     }
     // Sorted, so that the same one of several invalid labels is named each time.
-    let mut labels: Vec<_> = labels.iter().collect();
-    labels.sort_unstable();
-    for (key, value) in labels {
+    for (key, value) in labels.iter().sorted() {
         if key.is_empty() || key.len() > MAX_KEY || !key.bytes().all(is_plain) {
             let what =
                 format!("the key of a label is 1 to {MAX_KEY} bytes of letters, digits and `-_./`");

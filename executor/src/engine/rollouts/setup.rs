@@ -6,6 +6,7 @@ use std::{
     ops::Range,
 };
 
+use itertools::Itertools as _;
 use prost::Message;
 use switchyard_proto::v1;
 use switchyard_service::{
@@ -133,7 +134,7 @@ impl Setup {
         let on = |target: &RolloutTarget| {
             [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context))
         };
-        targets.iter().flat_map(on).collect::<BTreeSet<_>>().into_iter().collect()
+        targets.iter().flat_map(on).sorted().dedup().collect()
     }
 
     /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+use itertools::Itertools as _;
 use percent_encoding::percent_decode_str;
 
 use super::error::SettingError;
@@ -144,7 +145,7 @@ impl Parameters {
             .iter()
             .find(|(word, _)| word.eq_ignore_ascii_case(value))
             .map(|(_, choice)| Some(*choice));
-        let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+        let mut words = choices.iter().map(|(word, _)| word);
         found.ok_or_else(|| SettingError::NotAChoice {
             name: name.to_owned(),
             choices: words.join(", "),
