@@ -57,11 +57,10 @@ impl Callers {
         caller: Option<&Identity>,
         accepted: &Accepted,
     ) -> Result<(), Error> {
-        let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         let Accepted { plan, access, .. } = accepted;
         let needed =
             permissions::of_plan(plan.operation, plan.dry_run, plan.clusters.iter().zip(access));
-        Ok(auth.require(caller, &needed).await?)
+        self.require(caller, &needed).await
     }
 
     /// Checks that this executor may continue a run, and that its caller may still run it.
@@ -110,12 +109,10 @@ impl Callers {
         contexts: &[String],
     ) -> Result<Vec<String>, Error> {
         let Some((auth, caller)) = self.to_check(caller)? else { return Ok(contexts.to_vec()) };
-        let mut without: BTreeSet<_> = contexts.iter().cloned().collect();
-        for verb in [Verb::Deploy, Verb::Get, Verb::Compare, Verb::Undeploy, Verb::Cancel] {
-            let with = allowed(&auth.for_lists(), caller, verb, &without).await?;
-            without.retain(|context| !with.contains(context));
-        }
-        Ok(contexts.iter().filter(|context| !without.contains(*context)).cloned().collect())
+        let all = contexts.iter().cloned().collect();
+        let verbs = [Verb::Deploy, Verb::Get, Verb::Compare, Verb::Undeploy, Verb::Cancel];
+        let denied = denied_contexts(&auth.for_lists(), caller, &verbs, all).await?;
+        Ok(contexts.iter().filter(|context| !denied.contains(*context)).cloned().collect())
     }
 
     /// Takes one of the caller's slots for a run, if they are limited.
@@ -129,21 +126,20 @@ impl Callers {
     }
 }
 
-/// Returns those of `contexts` on which the caller has `verb`.
-pub(super) async fn allowed(
+/// Returns those of `contexts` on which the caller has none of the `verbs`.
+pub(super) async fn denied_contexts(
     auth: &Auth,
     caller: &Identity,
-    verb: Verb,
-    contexts: &BTreeSet<String>,
+    verbs: &[Verb],
+    mut contexts: BTreeSet<String>,
 ) -> Result<BTreeSet<String>, Error> {
-    let wanted: Vec<_> = contexts.iter().map(|context| permissions::on(verb, context)).collect();
-    let missing = BTreeSet::from_iter(auth.missing(caller, &wanted).await?);
-    Ok(contexts
-        .iter()
-        .zip(&wanted)
-        .filter(|(_, permission)| !missing.contains(*permission))
-        .map(|(name, _)| name.clone())
-        .collect())
+    for &verb in verbs {
+        let wanted: Vec<_> =
+            contexts.iter().map(|context| permissions::on(verb, context)).collect();
+        let missing = BTreeSet::from_iter(auth.missing(caller, &wanted).await?);
+        contexts.retain(|context| missing.contains(&permissions::on(verb, context)));
+    }
+    Ok(contexts)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use switchyard_service::auth::{self, Identity, Permission, Verb};
 
 use super::{
-    callers::allowed,
+    callers::denied_contexts,
     error::Error,
     permissions::{self, Origin},
     runs::RunFollower,
@@ -155,11 +155,8 @@ impl Engine {
             let auth = if is_named { auth.clone() } else { auth.for_lists() };
             let contexts = clusters.iter().map(|(name, source)| permissions::context(name, source));
             let has_kubeconfig = contexts.clone().any(|context| context.is_none());
-            let mut denied: BTreeSet<_> = contexts.flatten().map(str::to_owned).collect();
-            for verb in [Verb::Get, Verb::Compare] {
-                let granted = allowed(&auth, caller, verb, &denied).await?;
-                denied.retain(|name| !granted.contains(name));
-            }
+            let used = contexts.flatten().map(str::to_owned).collect();
+            let denied = denied_contexts(&auth, caller, &[Verb::Get, Verb::Compare], used).await?;
 
             if is_named {
                 let mut needed: Vec<_> =

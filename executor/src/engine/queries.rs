@@ -9,7 +9,7 @@ use switchyard_service::auth::{Identity, Verb};
 use tokio::sync::SemaphorePermit;
 
 use super::{
-    callers::allowed,
+    callers::denied_contexts,
     error::Error,
     feed::{Feed, FeedEnd},
     intake::outline,
@@ -155,7 +155,8 @@ impl Engine {
             None => self.runs.list().iter().flat_map(|run| run.origin.contexts.clone()).collect(),
         };
         used.remove(UNNAMED);
-        let contexts = allowed(&auth.for_lists(), caller, Verb::Get, &used).await?;
+        let denied = denied_contexts(&auth.for_lists(), caller, &[Verb::Get], used.clone()).await?;
+        let contexts = &used - &denied;
         Ok(Some(Visible { caller: caller.name.clone(), contexts }))
     }
 
