@@ -5,7 +5,11 @@
 use futures::{FutureExt as _, future::join_all};
 use switchyard_proto::v1;
 
-use super::{error::Error, preflight::check_deadline, state::Engine};
+use super::{
+    error::Error,
+    preflight::{check_deadline, refuse_obstacles},
+    state::Engine,
+};
 use crate::{
     actions::ClusterHandle,
     kubernetes::objects::{Cluster, helm_record},
@@ -27,16 +31,9 @@ pub(super) async fn refuse(
         return Ok(());
     }
 
-    let checks = sites.iter_enumerated().map(|(at, site)| {
-        let cluster = &site.cluster;
-        async move {
-            let why = obstacle(engine, plan, at, cluster).await?;
-            Some((cluster.name.clone(), why.into()))
-        }
-    });
-    let obstacles = join_all(checks.map(|check| check.boxed())).await;
-    let obstacles: Vec<_> = obstacles.into_iter().flatten().collect();
-    Error::refuse_unusable(obstacles)
+    let checks =
+        sites.iter_enumerated().map(|(at, site)| obstacle(engine, plan, at, &site.cluster).boxed());
+    refuse_obstacles(sites, join_all(checks).await)
 }
 
 /// Returns why the plan must not run on a cluster.

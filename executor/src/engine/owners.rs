@@ -9,7 +9,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{error::Error, preflight::check_deadline};
+use super::{
+    error::Error,
+    preflight::{check_deadline, refuse_obstacles},
+};
 use crate::{
     actions::ClusterHandle,
     kubernetes::objects::{
@@ -56,13 +59,9 @@ pub(super) async fn refuse_missing(
         return Ok(());
     }
 
-    let checks = sites.iter_enumerated().map(|(at, site)| {
-        let cluster = &site.cluster;
-        async move { Some((cluster.name.clone(), first_missing(plan, at, cluster).await?.into())) }
-            .boxed()
-    });
-    let refusals: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
-    Error::refuse_unusable(refusals)
+    let checks =
+        sites.iter_enumerated().map(|(at, site)| first_missing(plan, at, &site.cluster).boxed());
+    refuse_obstacles(sites, join_all(checks).await)
 }
 
 async fn first_missing(plan: &Plan, at: ClusterIx, cluster: &Cluster) -> Option<String> {

@@ -270,10 +270,7 @@ impl Preflight {
         let is_under_way = self.may_give_up || (self.child.is_some() && !plan.dry_run);
         match &self.engine.locking {
             Some(locking) if plan.is_revision() && !plan.compares && !is_under_way => {
-                let clusters = clusters.iter_enumerated().map(|(at, cluster)| (at, &**cluster));
-                let deadline = check_deadline();
-                revision_place::check(plan, Vec::from_iter(clusters), &locking.namespace, deadline)
-                    .await
+                revision_place::check(plan, clusters, &locking.namespace, check_deadline()).await
             }
             _ => Ok(()),
         }
@@ -424,6 +421,18 @@ pub(super) fn warning_of_namespace(
         capped(namespace, 256),
         DEFAULT_NAMESPACE
     ))
+}
+
+/// Fails if any cluster has an obstacle. `obstacles` has one entry for each of the `sites`.
+pub(super) fn refuse_obstacles(
+    sites: &Clusters<ClusterHandle>,
+    obstacles: Vec<Option<String>>,
+) -> Result<(), Error> {
+    let unusable = sites
+        .iter()
+        .zip(obstacles)
+        .filter_map(|(site, why)| Some((site.cluster.name.clone(), why?.into())));
+    Error::refuse_unusable(unusable.collect())
 }
 
 /// Returns a cluster as `RunStarted` names it.

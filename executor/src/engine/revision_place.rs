@@ -1,5 +1,7 @@
 //! Refuses a run whose revision could only be stored where it would reveal a Secret.
 
+use std::sync::Arc;
+
 use futures::future::join_all;
 use k8s_openapi::api::authorization::v1::ResourceAttributes;
 use switchyard_service::{message, message::options::WITHOUT_REVISIONS};
@@ -8,13 +10,16 @@ use tokio::time::Instant;
 use super::error::Error;
 use crate::{
     kubernetes::objects::{Cluster, rights},
-    plan::{Plan, target::ClusterIx},
+    plan::{
+        Plan,
+        target::{ClusterIx, Clusters},
+    },
 };
 
 /// Checks that the lock namespace can take the revision on each cluster that needs it there.
 pub(super) async fn check(
     plan: &Plan,
-    clusters: Vec<(ClusterIx, &Cluster)>,
+    clusters: &Clusters<Arc<Cluster>>,
     lock_namespace: &str,
     deadline: Instant,
 ) -> Result<(), Error> {
@@ -43,7 +48,8 @@ pub(super) async fn check(
         Some((cluster.name.clone(), why))
     };
 
-    let reviews: Vec<_> = clusters.into_iter().map(|(at, cluster)| refusal(at, cluster)).collect();
+    let reviews: Vec<_> =
+        clusters.iter_enumerated().map(|(at, cluster)| refusal(at, cluster)).collect();
     let refusals: Vec<_> = join_all(reviews).await.into_iter().flatten().collect();
     Error::refuse_unusable(refusals)
 }
