@@ -169,7 +169,7 @@ impl Embedded {
             max_in_flight: None,
             budget: Budget::new(max_held_bytes),
             shutdown: Shutdown::new(),
-            grace: std::time::Duration::ZERO,
+            grace: Duration::ZERO,
             history: config::history(
                 store.as_deref(),
                 store_key_file.as_deref(),

@@ -23,6 +23,7 @@ mod variants;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    mem,
     sync::Arc,
 };
 
@@ -308,7 +309,7 @@ impl Intake {
             );
         };
         self.share.take(bounds::held_for(&part))?;
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        let is_first = !mem::replace(&mut self.has_begun, true);
         match part {
             Part::Header(header) => {
                 let digest = PlanDigest::new(&header);
@@ -463,7 +464,7 @@ impl Intake {
             let work = self.work(&mut step, dry_run, &field)?;
             return self.further_variant(&step, work, chart, &field);
         }
-        std::mem::take(&mut self.further).finish(self.steps.last_mut());
+        mem::take(&mut self.further).finish(self.steps.last_mut());
         let clusters_differ = header.clusters_differ;
         let position = self.steps.next_key();
         if step.id.is_empty() || self.positions.insert(step.id.clone(), position).is_some() {
@@ -594,8 +595,8 @@ impl Intake {
         if access.name.is_empty() {
             return invalid("cluster.name", "the name of the cluster is missing");
         }
-        if let Some(name) = self.access.insert(access.name.clone(), source).map(|_| access.name) {
-            return invalid("cluster.name", format!("access to `{name}` was sent twice"));
+        if self.access.insert(access.name.clone(), source).is_some() {
+            return invalid("cluster.name", format!("access to `{}` was sent twice", access.name));
         }
         Ok(())
     }
@@ -619,7 +620,7 @@ impl Intake {
                 return Err(Error::Digest { stated: stated.clone(), found });
             }
         }
-        std::mem::take(&mut self.further).finish(self.steps.last_mut());
+        mem::take(&mut self.further).finish(self.steps.last_mut());
         let versions = variants::versions(&header, &self.clusters)?;
         let kept = report::header(&header);
         self.share.take(kept.encoded_len())?;
@@ -663,7 +664,7 @@ impl Intake {
         if let Some(encoder) = &mut self.encoder {
             encoder.sources(&self.sources);
         }
-        let sources = source::by_cluster(std::mem::take(&mut self.sources), &self.clusters)?;
+        let sources = source::by_cluster(mem::take(&mut self.sources), &self.clusters)?;
         if sources.replace_a_release() || options.existing() == v1::Existing::TakeOver {
             options.take_over_managers.extend(helm::MANAGERS.map(String::from));
         }
@@ -686,18 +687,18 @@ impl Intake {
             versions,
             sources,
             names_charts: self.names_charts,
-            adapters: std::mem::take(&mut self.adapters.addresses),
+            adapters: mem::take(&mut self.adapters.addresses),
             options,
             data_permission,
             adopts_from_helm,
-            steps: std::mem::take(&mut self.steps),
+            steps: mem::take(&mut self.steps),
             prerequisites: Default::default(),
             traceparent: header.traceparent,
         };
         plan.link_references();
         plan.find_prerequisites();
         let expected = self.expected(&plan)?;
-        let start = std::mem::take(&mut self.start);
+        let start = mem::take(&mut self.start);
         let parts = self.encoder.take().map(stored::PartsEncoder::finish);
         Ok(Accepted {
             plan: Arc::new(plan),
@@ -716,8 +717,7 @@ impl Intake {
     /// Resolves the names of the expectations.
     fn expected(&mut self, plan: &Plan) -> Result<ExpectedTokens, Error> {
         let mut expected = ExpectedTokens::new();
-        for v1::Expectation { step_id, cluster, observed } in std::mem::take(&mut self.expectations)
-        {
+        for v1::Expectation { step_id, cluster, observed } in mem::take(&mut self.expectations) {
             let Some(&step) = self.positions.get(&step_id) else {
                 return invalid("expect.step_id", format!("`{step_id}` is not a step of the plan"));
             };
@@ -884,7 +884,7 @@ fn object(
     // Moved, not copied: it can be large.
     let configuration =
         declared.get_mut("configuration").and_then(serde_json::Value::as_object_mut);
-    let mut object = configuration.map(std::mem::take).unwrap_or_default();
+    let mut object = configuration.map(mem::take).unwrap_or_default();
     object.remove("namespace");
     object.insert("apiVersion".into(), api_version.into());
     object.insert("kind".into(), kind.into());

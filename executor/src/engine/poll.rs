@@ -87,7 +87,7 @@ async fn pass_on_cancels(engine: &Engine, open: Vec<OpenRun>) {
             && let Some(run) = engine.runs.find(&run_id)
             && !run.is_cancelled_by_a_caller()
         {
-            run.cancel(CancelledBy::Caller, reason).await;
+            run.cancel(CancelledBy::Caller, &reason).await;
         }
     }
 }

@@ -346,9 +346,8 @@ impl Run {
     }
 
     /// Asks the run to start no further units. Has no effect once it has ended.
-    pub(crate) async fn cancel(&self, by: v1::CancelledBy, reason: impl Into<String>) {
-        let reason: String = reason.into();
-        let reason = capped(&reason, MAX_REASON);
+    pub(crate) async fn cancel(&self, by: v1::CancelledBy, reason: &str) {
+        let reason = capped(reason, MAX_REASON);
         self.is_cancelled_by_a_caller.fetch_or(by == v1::CancelledBy::Caller, Ordering::Relaxed);
         self.control.send(Control::Cancel { by, reason }).await.ok();
     }

@@ -190,7 +190,7 @@ impl StartingRun {
         let direct = self.hold_to_expectations(context).await?;
         let (run, controls) = self.admit(&checked, trace_id, Some(stored))?;
         if let Some(reason) = cancel {
-            run.cancel(v1::CancelledBy::Caller, reason).await;
+            run.cancel(v1::CancelledBy::Caller, &reason).await;
         }
         let given_up: Vec<_> =
             checked.sites.iter().filter_map(|site| site.cluster.given_up()).collect();

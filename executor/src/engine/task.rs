@@ -426,7 +426,7 @@ async fn stop_on_lost_claim(run: &Run) -> Infallible {
 /// write.
 async fn stop_on_lost_lock(run: &Run, locks: &Locks) -> Infallible {
     loop {
-        run.cancel(CancelledBy::LockLost, locks.lost().await).await;
+        run.cancel(CancelledBy::LockLost, &locks.lost().await).await;
     }
 }
 

@@ -142,7 +142,7 @@ impl DeploymentService for Deployments {
         }
         let named = with_access(&[cluster], Vec::from_iter(access))?;
         let permits = self.engine.may_read_clusters(caller.as_deref(), named).await?;
-        let permit = permits.first().ok_or_else(|| internal().into_status())?;
+        let permit = permits.first().ok_or_else(internal)?;
 
         let _place = self.places.acquire().await;
         Ok(Response::new(self.engine.describe_cluster(caller.as_deref(), permit).await?))

@@ -273,8 +273,7 @@ impl Incoming {
     ) -> Result<Option<M>, Status> {
         let since = Instant::now();
         loop {
-            let check = [Some(end), deadline, Some(Instant::now() + CHECK_EVERY)];
-            let check = check.into_iter().flatten().min().unwrap_or(end);
+            let check = end.min(deadline.unwrap_or(end)).min(Instant::now() + CHECK_EVERY);
             if let Ok(message) = timeout_at(check, requests.try_next()).await {
                 return message;
             }

@@ -85,7 +85,7 @@ pub(super) fn no_planner() -> Status {
 /// Refuses a Deploy that will fail until an operator has changed something.
 pub(super) fn planner_unusable(why: &str) -> Status {
     let text = format!("{why}. This call has started nothing");
-    refusal(ErrorReason::PlannerUnusable, text).into_status()
+    plain(ErrorReason::PlannerUnusable, text)
 }
 
 /// Refuses a Deploy that may succeed later.

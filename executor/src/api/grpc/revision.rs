@@ -75,7 +75,7 @@ pub(super) async fn get(
         }
         Ok::<_, intake::Error>((source, manifests, intake))
     });
-    let opened = opening.await.map_err(|_| internal().into_status())?;
+    let opened = opening.await.map_err(|_| internal())?;
     let (source, manifests, intake) = opened?;
     let first = GetRevisionResponse { source: Some(source), manifest: String::new() };
     let objects =

@@ -72,7 +72,7 @@ async fn send_diffs(
             for event in events {
                 let response = v1::GetStageDiffResponse {
                     diff_id: diff.first_message.diff_id.clone(),
-                    event: Some(event.message().map_err(|_| status::internal().into_status())?),
+                    event: Some(event.message().map_err(|_| status::internal())?),
                     ..Default::default()
                 };
                 sender.send(Ok(response)).await.ok();

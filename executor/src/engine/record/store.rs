@@ -104,16 +104,13 @@ impl Drafts {
         let given = plan.sources.on(at);
         let secret_values = given.map_or(&[][..], |source| &source.secret_values);
         let chart = plan.sources.chart_on(at);
-        let steps = async {
-            match self.prepare(plan, decoded, at, writer.former).await? {
-                Prepared::Known(revision) => Ok(revision.clone()),
-                Prepared::New { digest, unordered_digest, content } => {
-                    writer.steps(digest, unordered_digest, content).await
-                }
+        // One after the other, so that no source stays behind without its revision.
+        let revision = match self.prepare(plan, decoded, at, writer.former).await? {
+            Prepared::Known(revision) => revision.clone(),
+            Prepared::New { digest, unordered_digest, content } => {
+                writer.steps(digest, unordered_digest, content).await?
             }
         };
-        // One after the other, so that no source stays behind without its revision.
-        let revision = steps.await?;
         let source = writer.source(chart, secret_values).await?.or(revision.source.clone());
         let own = Revision { number: chart.map_or(0, |chart| chart.revision), source, ..revision };
         let replaced = match given.and_then(|source| source.replaces.as_ref()) {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use switchyard_service::auth::Identity;
+use switchyard_service::{auth::Identity, telemetry};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
@@ -260,11 +260,8 @@ fn recorded(plan: &Plan) -> RecordedDeployment {
 /// of its stage.
 fn unsampled() -> tracing::Span {
     let span = tracing::info_span!("look");
-    if let Some(parent) = switchyard_service::telemetry::traceparent_of(&tracing::Span::current()) {
-        switchyard_service::telemetry::set_parent_from_plan(
-            &span,
-            &format!("{}00", &parent[..parent.len() - 2]),
-        );
+    if let Some(parent) = telemetry::traceparent_of(&tracing::Span::current()) {
+        telemetry::set_parent_from_plan(&span, &format!("{}00", &parent[..parent.len() - 2]));
     }
     span
 }
