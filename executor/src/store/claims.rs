@@ -71,8 +71,8 @@ impl Store {
         let rows = claims.iter().map(|claim| values.list(claim.values())).join(", ");
         let sql = format!(
             "UPDATE runs SET expires = {{now}} + $1 WHERE number IN (SELECT number FROM runs \
-             WHERE (number, id, epoch) IN (VALUES {rows}) AND owner IS NOT NULL AND finished IS NULL \
-             {{skip_updated}}) RETURNING id, epoch"
+             WHERE (number, id, epoch) IN (VALUES {rows}) AND owner IS NOT NULL AND finished IS \
+             NULL {{skip_updated}}) RETURNING id, epoch"
         );
         let renewed = self
             .database
