@@ -1,5 +1,6 @@
 //! Paths of members, and what they lead to in an object.
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::member::{self, Item};
@@ -26,8 +27,7 @@ pub(crate) fn name(path: &[String]) -> String {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let parts = path.iter().map(|member| match Item::read(member) {
         Some(Item::Key(key)) => {
-            let pairs: Vec<_> =
-                key.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect();
+            let mut pairs = key.iter().map(|(name, value)| format!("{name}={}", plain(value)));
             format!("[{}]", pairs.join(","))
         }
         Some(Item::Value(value)) => format!("[{}]", plain(&value)),

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use super::Instance;
@@ -107,7 +108,7 @@ impl Tracking {
 
     /// Returns the default namespaces, separated by commas.
     pub(crate) fn namespaces(&self) -> String {
-        self.default_namespaces.iter().map(String::as_str).collect::<Vec<_>>().join(",")
+        self.default_namespaces.iter().join(",")
     }
 }
 

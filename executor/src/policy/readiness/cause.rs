@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
+use itertools::Itertools as _;
 use serde_json::Value;
 use switchyard_service::status::capped;
 
@@ -44,7 +45,7 @@ impl CausePart {
         match output.as_ref().zip(secrets) {
             Some((output, secrets)) => {
                 let masked = secrets.mask_within(output, LONGEST_QUOTE);
-                format!("{fact}: {}", masked.split_whitespace().collect::<Vec<_>>().join(" "))
+                format!("{fact}: {}", masked.split_whitespace().join(" "))
             }
             None => fact.clone(),
         }
@@ -94,8 +95,8 @@ impl PodProblem {
     /// Returns the cause as a text, if there is one. Without the `secrets` of the pod, the text
     /// leaves out what containers have written.
     pub(crate) fn text(&self, secrets: Option<&Secrets>) -> Option<String> {
-        let parts = self.0.iter().map(|part| part.render(secrets));
-        (!self.0.is_empty()).then(|| parts.collect::<Vec<_>>().join("; "))
+        let mut parts = self.0.iter().map(|part| part.render(secrets));
+        (!self.0.is_empty()).then(|| parts.join("; "))
     }
 
     fn add(&mut self, fact: String, output: Option<&str>) {
@@ -152,10 +153,8 @@ impl PodProblem {
     /// Adds the latest warning of each sort, unless the cause says the same already.
     fn add_events(&mut self, container: Option<Container<'_>>, events: &[Value]) {
         let mut latest = BTreeMap::new();
-        let mut relevant: Vec<_> =
-            events.iter().filter(|event| is_relevant(event, container)).collect();
-        relevant.sort_by_key(|event| text(&event["lastTimestamp"]));
-        for event in relevant {
+        let relevant = events.iter().filter(|event| is_relevant(event, container));
+        for event in relevant.sorted_by_key(|event| text(&event["lastTimestamp"])) {
             // The failures of all probes have one reason, and differ in their first word.
             latest
                 .insert((text(&event["reason"]), text(&event["message"]).split(' ').next()), event);

@@ -3,6 +3,7 @@
 //!
 //! An object is ready if something in its status says so and nothing says otherwise.
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::{
@@ -404,5 +405,5 @@ fn outline(object: &Value) -> String {
         .iter()
         .map(|condition| format!("{}={}", text(&condition["type"]), text(&condition["status"])));
     let fields = object["status"].as_object().into_iter().flatten().map(|(name, _)| name.clone());
-    conditions.chain(fields).take(NAMED).collect::<Vec<_>>().join(", ")
+    conditions.chain(fields).take(NAMED).join(", ")
 }

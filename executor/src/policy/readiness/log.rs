@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use itertools::Itertools as _;
 use k8s_openapi::jiff::Timestamp;
 use switchyard_service::status::capped;
 
@@ -53,8 +54,7 @@ pub(super) fn stamped(line: &str) -> Option<(SystemTime, &str)> {
 
 /// Returns the lines of a log, masked and cut to a readable length.
 pub(crate) fn lines(log: &str, secrets: &Secrets) -> Vec<String> {
-    let parts: Vec<_> =
-        log.lines().map(|line| &line[..line.floor_char_boundary(MASKED_PART)]).collect();
+    let mut parts = log.lines().map(|line| &line[..line.floor_char_boundary(MASKED_PART)]);
     // All lines are masked at once, since a secret value may span several lines.
     secrets.mask_by_line(&parts.join("\n")).lines().map(|line| capped(line, LONGEST_LINE)).collect()
 }

@@ -3,6 +3,7 @@
 
 use std::time::SystemTime;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::{
@@ -60,13 +61,7 @@ pub(crate) fn selector(workload: &Value) -> Option<String> {
     // needed.
     let labels =
         labels.as_object().or(workload["spec"]["template"]["metadata"]["labels"].as_object())?;
-    Some(
-        labels
-            .iter()
-            .map(|(name, value)| format!("{name}={}", text(value)))
-            .collect::<Vec<_>>()
-            .join(","),
-    )
+    Some(labels.iter().map(|(name, value)| format!("{name}={}", text(value))).join(","))
 }
 
 pub(crate) fn is_pod(object: &Value) -> bool {

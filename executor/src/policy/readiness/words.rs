@@ -1,5 +1,7 @@
 //! The meaning of the words that controllers use as phases and as types of conditions.
 
+use itertools::Itertools as _;
+
 /// What a phase or a condition states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
@@ -57,7 +59,7 @@ impl Words {
             spaced.push(if letter.is_alphanumeric() { letter.to_ascii_lowercase() } else { ' ' });
         }
 
-        let mut spaced = spaced.split_whitespace().collect::<Vec<_>>().join(" ");
+        let mut spaced = spaced.split_whitespace().join(" ");
         for phrase in ["up to date", "out of sync", "in sync", "back off"] {
             spaced = spaced.replace(phrase, &phrase.replace(' ', ""));
         }

@@ -1,6 +1,7 @@
 //! A notice as JSON, and as text for a chat. Receivers depend on the fields, so they may only be
 //! added to.
 
+use itertools::Itertools as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, RolloutState};
 use switchyard_service::{
@@ -142,8 +143,8 @@ fn code(name: &str) -> String {
 
 /// Returns a code block that begins on a new line, or nothing if there are no lines.
 fn block(lines: &[String]) -> String {
-    let lines: Vec<_> = lines.iter().map(|line| inert(line)).collect();
-    if lines.is_empty() { String::new() } else { format!("\n```\n{}\n```", lines.join("\n")) }
+    let text = lines.iter().map(|line| inert(line)).join("\n");
+    if lines.is_empty() { String::new() } else { format!("\n```\n{text}\n```") }
 }
 
 /// Replaces what would end the code, and `<`, which begins a mention or a link in Slack even there.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_service::{message, message::UserMessage};
 
@@ -130,7 +131,7 @@ impl HookSummary {
     /// Returns the warnings for the summary.
     pub(super) fn into_warnings(mut self, is_rolled_back: bool) -> Vec<UserMessage> {
         if is_rolled_back && !self.ran.is_empty() {
-            let names = Vec::from_iter(self.ran).join(", ");
+            let names = self.ran.iter().join(", ");
             self.warnings.insert(
                 0,
                 message!("a rollback does not undo what hooks have done; these have run: {names}")

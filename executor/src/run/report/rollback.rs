@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1;
 use switchyard_service::{message, message::UserMessage};
 
@@ -270,11 +271,11 @@ impl Rollback {
         if let Some(need) = result.prerequisites.iter().find(is_new) {
             notes.push(format!("its chart on cluster {} was not rolled back", need.cluster));
         }
-        let because = [std::mem::take(&mut ended.because)]
+        let mut because = [std::mem::take(&mut ended.because)]
             .into_iter()
             .chain(notes)
             .filter(|text| !text.is_empty());
-        ended.because = because.collect::<Vec<_>>().join("; ");
+        ended.because = because.join("; ");
         let reverted = targets.iter().filter(|(_, result)| {
             result.outcome() == v1::Outcome::Succeeded && result.kept.is_none()
         });

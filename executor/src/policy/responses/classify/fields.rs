@@ -1,6 +1,8 @@
 //! Fields that do not fit the schema of their kind. Server-side apply reports them with status 500,
 //! and only in its message.
 
+use itertools::Itertools as _;
+
 use crate::policy::responses::failure::FailureCause;
 
 /// The API server's words for a field that the schema does not have.
@@ -57,7 +59,7 @@ fn without_go_syntax(message: &str) -> String {
 
 /// Returns the message for an object with these fields. `what` names the object.
 pub(super) fn sentence(what: &str, causes: &[FailureCause]) -> String {
-    let problems =
+    let mut problems =
         causes.iter().map(|FailureCause { field, message, .. }| match message.as_str() {
             UNKNOWN => format!("unknown field {field}"),
             _ => format!("{field}: {message}"),
@@ -68,7 +70,7 @@ pub(super) fn sentence(what: &str, causes: &[FailureCause]) -> String {
     } else {
         ""
     };
-    format!("{what} is invalid: {}{hint}", problems.collect::<Vec<_>>().join("; "))
+    format!("{what} is invalid: {}{hint}", problems.join("; "))
 }
 
 #[cfg(test)]
