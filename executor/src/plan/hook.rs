@@ -1,9 +1,10 @@
 //! The hooks of a plan: objects that are created at an event of a run, and that the run does not
 //! keep as planned.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use switchyard_proto::{
     hooks::{self, Phase},
     references,
@@ -97,11 +98,8 @@ impl Plan {
     /// record may hold secrets of the application, so it is never in a namespace that has none of
     /// the application's objects.
     pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
-        fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> BTreeMap<&'a str, usize> {
-            let mut counts = BTreeMap::new();
-            let namespaces = objects.filter_map(|object| object.head.metadata.namespace.as_deref());
-            namespaces.for_each(|namespace| *counts.entry(namespace).or_default() += 1);
-            counts
+        fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> HashMap<&'a str, usize> {
+            objects.filter_map(|object| object.head.metadata.namespace.as_deref()).counts()
         }
 
         let mut counts = count(self.objects_of(at));
@@ -112,6 +110,9 @@ impl Plan {
         if counts.contains_key(self.options.default_namespace.as_str()) {
             return None;
         }
-        counts.into_iter().max_by_key(|(_, count)| *count).map(|(namespace, _)| namespace)
+        counts
+            .into_iter()
+            .max_by_key(|&(namespace, count)| (count, namespace))
+            .map(|(namespace, _)| namespace)
     }
 }

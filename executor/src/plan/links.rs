@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use itertools::Itertools as _;
 use switchyard_proto::references;
 
 use super::{
@@ -149,8 +150,8 @@ impl Providers {
 }
 
 /// Returns the provider that all groups of clusters have; `None` if they differ.
-fn common_provider(providers: impl Iterator<Item = Option<StepIx>>) -> Option<StepIx> {
-    providers.reduce(|one, other| if one == other { one } else { None }).flatten()
+fn common_provider(mut providers: impl Iterator<Item = Option<StepIx>>) -> Option<StepIx> {
+    providers.all_equal_value().ok().flatten()
 }
 
 impl ProviderStep {

@@ -2,6 +2,7 @@
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
+use itertools::Itertools as _;
 use switchyard_proto::hooks::{self, SYNC_WAVE};
 
 use super::{
@@ -244,10 +245,8 @@ impl Step {
     /// Returns the waves of the step's variants, from the first to the last.
     pub(super) fn waves(&self) -> RangeInclusive<i32> {
         let waves = self.works().iter().map(|work| self.wave(work));
-        let bounds = waves
-            .map(|wave| wave..=wave)
-            .reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()));
-        bounds.unwrap_or(0..=0)
+        let (first, last) = waves.minmax().into_option().unwrap_or((0, 0));
+        first..=last
     }
 
     /// Returns the wave of a manifest, as Argo CD reads it.

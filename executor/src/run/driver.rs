@@ -27,7 +27,6 @@ use std::{
     panic::AssertUnwindSafe,
     pin::pin,
     sync::Arc,
-    task::Poll,
 };
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -239,17 +238,9 @@ async fn publish(journal: &Journal) -> Infallible {
             tokio::task::yield_now().await;
             journal.publish();
         }
-        pending_once().await;
+        // Does not wake the task, so the loop continues when the task is next polled.
+        futures::pending!();
     }
-}
-
-/// Is pending when polled for the first time, and ready afterwards. Does not wake the task.
-async fn pending_once() {
-    let mut polled = false;
-    std::future::poll_fn(|_| {
-        if std::mem::replace(&mut polled, true) { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
 }
 
 async fn sleep_until(timer: Option<&Reverse<Timer>>) {

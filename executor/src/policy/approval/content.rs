@@ -4,6 +4,7 @@
 //! roll back. So the plan's id is of no use. It would also let a reader test guesses of the secret
 //! values in the plan.
 
+use itertools::Itertools as _;
 use prost::Message as _;
 use switchyard_proto::options::covered_by_digest;
 
@@ -36,7 +37,7 @@ pub(crate) fn outline(plan: &Plan, units: &[(StepIx, ClusterIx)]) -> Sha256Hash 
     hasher.add([u8::from(plan.partial)]);
     hasher.add(options.encode_to_vec());
 
-    hasher.add(hash_of(sorted(&plan.clusters.raw)));
+    hasher.add(hash_of(plan.clusters.iter().sorted_unstable()));
     for &(step, at) in units {
         hasher.add(&plan.steps[step].id);
         hasher.add(&plan.clusters[at]);
@@ -53,9 +54,8 @@ pub(crate) fn manifests(
     authorities: impl Fn(ClusterIx) -> Vec<u8>,
 ) -> Sha256Hash {
     let mut hasher = ListHasher::new();
-    let mut clusters: Vec<_> = plan.clusters.keys().collect();
-    clusters.sort_unstable_by_key(|&at| &plan.clusters[at]);
-    clusters.into_iter().for_each(|at| hasher.add(authorities(at)));
+    let clusters = plan.clusters.keys().sorted_unstable_by_key(|&at| &plan.clusters[at]);
+    clusters.for_each(|at| hasher.add(authorities(at)));
 
     // A manifest is hashed once, however many clusters get it.
     for of_step in units.chunk_by(|one, other| one.0 == other.0) {
@@ -81,10 +81,4 @@ fn of_work(step: &Step, work: &Work) -> Sha256Hash {
         hasher.add(hash_of([&chart.url, &chart.version, &chart.namespace, &chart.values]));
     }
     hasher.finish()
-}
-
-fn sorted(texts: &[String]) -> Vec<&String> {
-    let mut sorted: Vec<_> = texts.iter().collect();
-    sorted.sort_unstable();
-    sorted
 }

@@ -7,6 +7,7 @@
 //! so that a library can validate the object. Not checked are formats, patterns with flags, rules
 //! (`x-kubernetes-validations`) and admission.
 
+use itertools::Itertools as _;
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
 
@@ -244,10 +245,7 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
                 let values = keys.iter().map(|key| item.get(key.as_str()?).map(Value::to_string));
                 values.collect::<Option<Vec<_>>>()
             };
-            let mut seen = std::collections::HashSet::new();
-            if items.iter().filter_map(key_of).any(|key| !seen.insert(key))
-                && found.len() < MAX_FINDINGS
-            {
+            if !items.iter().filter_map(key_of).all_unique() && found.len() < MAX_FINDINGS {
                 let message = "two items have the same key".into();
                 found.push(FailureCause {
                     field: field(path),

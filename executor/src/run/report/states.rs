@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use itertools::Itertools as _;
 use prost::Message;
 use switchyard_proto::v1;
 
@@ -179,8 +180,7 @@ impl ClusterStateCollector {
         };
         let mut clusters: Vec<_> = work_results.iter_enumerated().map(state).collect();
         if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
-            let mut counts = HashMap::<i32, usize>::new();
-            clusters.iter().for_each(|cluster| *counts.entry(cluster.state).or_default() += 1);
+            let counts = clusters.iter().counts_by(|cluster| cluster.state);
             clusters
                 .sort_by_key(|cluster| (!cluster.not_ready_after_rollback, counts[&cluster.state]));
             keep_within(&mut clusters, MAX_STATES);

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use itertools::Itertools as _;
 use prost::Message;
 use switchyard_proto::v1;
 use switchyard_service::status::capped;
@@ -135,9 +136,7 @@ pub(super) fn summary(
 
 /// Returns how often each name occurs.
 fn counted(names: impl Iterator<Item = &'static str>) -> HashMap<String, u32> {
-    let mut counts = HashMap::new();
-    names.for_each(|name| *counts.entry(name).or_insert(0) += 1);
-    counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect()
+    names.counts().into_iter().map(|(name, count)| (name.to_owned(), count as u32)).collect()
 }
 
 /// Returns where a step was fulfilled: the clusters on which it succeeded, or the adapter's

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use itertools::Itertools as _;
 use switchyard_proto::v1::{self, target_result::Target};
 use switchyard_service::{
     attributes as common,
@@ -148,7 +149,7 @@ macro_rules! span {
 pub(super) struct Spans {
     plan: Arc<Plan>,
     /// How many steps have each name, and each name and kind. Counted only in a run that is traced.
-    names: OnceLock<HashMap<(String, Option<String>), u32>>,
+    names: OnceLock<HashMap<(String, Option<String>), usize>>,
     /// Spans of the steps because of which others are withheld.
     roots: HashMap<StepIx, Place>,
     /// What has failed first, and the sentence that says so.
@@ -166,15 +167,9 @@ impl Spans {
         let keys = |v1::Component { name, kind, .. }: &v1::Component| {
             [(name.clone(), None), (name.clone(), Some(kind.clone()))]
         };
-        let names = self.names.get_or_init(|| {
-            let mut names = HashMap::new();
-            self.plan
-                .steps
-                .iter()
-                .flat_map(|step| keys(&step.component))
-                .for_each(|key| *names.entry(key).or_default() += 1);
-            names
-        });
+        let names = self
+            .names
+            .get_or_init(|| self.plan.steps.iter().flat_map(|step| keys(&step.component)).counts());
         let v1::Component { name, kind, .. } = &step.component;
         match (keys(&step.component).map(|key| names[&key]), step.first().object_or_hook()) {
             ([1, _], _) => name.clone(),
@@ -225,7 +220,7 @@ impl Spans {
         }
         let plan = self.plan.clone();
         let step = &plan.steps[ix];
-        let name = self.name(&plan.steps[ix]);
+        let name = self.name(step);
         // Dependents are withheld before the step has ended on its other targets.
         self.roots.extend(telemetry::place_of(span).map(|place| (ix, place)));
         self.note(&name, problem);

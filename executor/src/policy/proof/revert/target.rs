@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 
+use itertools::Itertools as _;
 use serde_json::{Map, Value, json};
 
 use crate::plan::relations::is_custom;
@@ -210,9 +211,7 @@ impl<'a> FieldStates<'a> {
                 .map(|list_item| (any.key_of(list_item), list_item))
                 .collect::<Vec<_>>()
         });
-        let has_repeats = |items: &Vec<(String, _)>| {
-            (1..items.len()).any(|ix| items[..ix].iter().any(|earlier| earlier.0 == items[ix].0))
-        };
+        let has_repeats = |items: &Vec<(String, _)>| !items.iter().map(|(key, _)| key).all_unique();
         if keyed.iter().any(has_repeats) {
             return if self.others_now.is_empty() { before } else { now }.into();
         }

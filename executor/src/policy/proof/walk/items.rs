@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use itertools::Itertools as _;
 use serde_json::{Map, Value};
 
 use super::{ComparedNode, Level};
@@ -140,7 +141,7 @@ fn of_keyed<'a>(
     let names: Vec<&String> =
         members.first().map(|member| member.key.keys().collect()).unwrap_or_default();
     let keys: Vec<ListKeyValues> =
-        members.iter().map(|member| whole(&member.key, &names)).collect::<Result<_, _>>()?;
+        members.iter().map(|member| whole(&member.key, &names)).try_collect()?;
     if members.iter().any(|member| member.key.len() != names.len()) {
         return Err(Unproven::Form);
     }
@@ -158,10 +159,7 @@ fn of_keyed<'a>(
             Some(at) => at,
             None if by_key.len() == MAX_COMBINATIONS => return Err(Unproven::Form),
             None => {
-                let mut found = HashMap::<ListKeyValues, Vec<usize>>::new();
-                for (ix, of_member) in keys.iter().enumerate() {
-                    found.entry(narrowed(of_member, &key)).or_default().push(ix);
-                }
+                let found = (0..keys.len()).into_group_map_by(|&ix| narrowed(&keys[ix], &key));
                 by_key.push((key.clone(), found));
                 by_key.len() - 1
             }
