@@ -9,6 +9,7 @@ use super::{
     state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, Snapshot, only},
     verdict::StageStop,
 };
+use crate::policy::names::first_names;
 
 /// Number of clusters that a message names.
 const NAMED: usize = 5;
@@ -515,14 +516,8 @@ impl Machine {
     }
 
     pub(super) fn names(&self, clusters: &[usize]) -> String {
-        let first: Vec<_> =
-            clusters.iter().take(NAMED).map(|ix| self.clusters[*ix].shown.name.as_str()).collect();
-        let named = first.join(", ");
-        match clusters.len() {
-            1 => format!("cluster {named}"),
-            ..=NAMED => format!("clusters {named}"),
-            count => format!("clusters {named} and {} more", count - NAMED),
-        }
+        let named = first_names(clusters.iter().map(|ix| &self.clusters[*ix].shown.name), NAMED);
+        if clusters.len() == 1 { format!("cluster {named}") } else { format!("clusters {named}") }
     }
 }
 

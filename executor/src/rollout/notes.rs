@@ -5,6 +5,7 @@ use switchyard_proto::v1::{self, Change, Readiness, Verdict, execute_response::E
 use switchyard_service::status::capped;
 
 use super::outcome::{ClusterChangeState, Pass, left_overs, results};
+use crate::policy::names::first_names;
 
 /// Number of notes of one sort that a cluster has, and the size of each in bytes. Every event of
 /// the cluster repeats them.
@@ -110,19 +111,8 @@ fn of_left_overs(events: &[Event]) -> Vec<String> {
         }
     }
     if !unpruned.is_empty() {
-        let more = if unpruned.len() > NAMED {
-            format!(" and {} more", unpruned.len() - NAMED)
-        } else {
-            String::new()
-        };
-        unpruned.truncate(NAMED);
-        notes.insert(
-            0,
-            format!(
-                "left over from an earlier version, and not pruned: {}{more}",
-                unpruned.join(", ")
-            ),
-        );
+        let names = first_names(unpruned.iter(), NAMED);
+        notes.insert(0, format!("left over from an earlier version, and not pruned: {names}"));
     }
     notes
 }

@@ -15,7 +15,7 @@ use switchyard_service::{
 use super::{DeletionJudge, KeepDecision, Live};
 use crate::{
     plan::{kind, relations::is_custom},
-    policy::responses::failure::Reason,
+    policy::{names::first_names, responses::failure::Reason},
 };
 
 /// Number of objects that a message names; the rest is counted.
@@ -138,11 +138,7 @@ pub(crate) fn permission_for_crd(name: &str) -> UserMessage {
 
 /// Names the first of these objects, and counts the rest.
 pub(crate) fn listed(objects: &[Live<'_>]) -> String {
-    let names: Vec<_> = objects.iter().take(NAMED).map(Live::label).collect();
-    match objects.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    first_names(objects.iter().map(Live::label), NAMED)
 }
 
 /// Returns the ordinals whose PVCs Kubernetes deletes if the StatefulSet `live` becomes `target`.

@@ -24,6 +24,7 @@ use crate::policy::{
         member::{self, Item},
         path, set,
     },
+    names::first_names,
     ownership::{is_of_a_design, meshery},
 };
 
@@ -225,15 +226,7 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
     let warning = |(manager, mut fields): (&str, Vec<&ForeignField>)| {
         // Labels and annotations matter least.
         fields.sort_by_key(|field| path::is_in(&field.path, "metadata"));
-        let mut names = fields
-            .iter()
-            .take(NAMED)
-            .map(|field| path::name(&field.path))
-            .collect::<Vec<_>>()
-            .join(", ");
-        if fields.len() > NAMED {
-            names.push_str(&format!(" and {} more", fields.len() - NAMED));
-        }
+        let names = first_names(fields.iter().map(|field| path::name(&field.path)), NAMED);
         let what = "fields that the input does not have";
         let or_force = if manager == CLIENT_SIDE {
             message!(" or add {}", FORCE_CONFLICTS)
