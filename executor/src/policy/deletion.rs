@@ -337,11 +337,9 @@ fn relation(
         return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
 
+    let shares = matches!(role, PlanRelation::Planned { shares: true, .. });
     match (owner, Tracking::on(metadata)) {
-        (Owner::Design(other), _)
-            if object.has_contents()
-                || matches!(role, PlanRelation::Planned { shares: true, .. }) =>
-        {
+        (Owner::Design(other), _) if object.has_contents() || shares => {
             Err(shared(other, Sharing::Owns))
         }
         (Owner::Design(other), _) => Err(not_ours(
@@ -358,12 +356,7 @@ fn relation(
             Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
         // Nor is it a failure to keep an object that the deployment has used without adopting it.
-        (Owner::Nobody, _)
-            if object.has_contents()
-                || matches!(role, PlanRelation::Planned { shares: true, .. }) =>
-        {
-            Err(only_used())
-        }
+        (Owner::Nobody, _) if object.has_contents() || shares => Err(only_used()),
         (Owner::Nobody, _) => Err(not_ours(
             role,
             KeepReason::NotOurs,
@@ -624,7 +617,7 @@ impl Live<'_> {
     }
 
     fn is_paused(&self) -> bool {
-        fields::pauses(self.metadata.annotations.get(fields::APPLY).map(String::as_str))
+        fields::pauses(self.annotation(fields::APPLY))
     }
 
     fn keep(&self, trigger: DeletionTrigger) -> Option<String> {

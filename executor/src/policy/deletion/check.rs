@@ -95,7 +95,7 @@ impl DeletionJudge<'_> {
         }
 
         if kind::is_crd(object.api_version, object.kind) {
-            self.state.lock()[self.at].going.insert(object.metadata.name.clone());
+            self.lock_cluster().going.insert(object.metadata.name.clone());
         }
         let mut deleted_data = data_going_with(object, &impact.dependents.objects);
         deleted_data.extend_from_slice(&impact.contents.deleted_data);
@@ -146,14 +146,14 @@ impl DeletionJudge<'_> {
 
     /// Records that an object stays, so that later decisions about it need no search.
     pub(crate) fn block(&self, object: Live<'_>, kept: KeepDecision) {
-        self.state.lock()[self.at].blocked.insert(object.metadata.uid.clone(), kept);
+        self.lock_cluster().blocked.insert(object.metadata.uid.clone(), kept);
     }
 
     /// A rollback deletes only what the run created, and needs no approval for that.
     fn is_approved(&self, object: Live<'_>) -> bool {
         let plan = &self.state.plan;
         let needs_approval = if self.step.is_some() { plan.undeploys() } else { plan.prunes() };
-        !needs_approval || self.state.lock()[self.at].approves(&object.metadata.uid)
+        !needs_approval || self.lock_cluster().approves(&object.metadata.uid)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Collects the facts about one object from the plan and the state of the run, and records what
 //! became of the object.
 
+use parking_lot::{MappedMutexGuard, MutexGuard};
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{
@@ -58,6 +59,11 @@ pub(crate) enum ContentClass {
 impl DeletionJudge<'_> {
     pub(crate) fn instance(&self) -> &Instance {
         &self.state.instance
+    }
+
+    /// Locks the deletion state, and returns the part for this cluster.
+    pub(super) fn lock_cluster(&self) -> MappedMutexGuard<'_, ClusterDeletionState> {
+        MutexGuard::map(self.state.lock(), |clusters| &mut clusters[self.at])
     }
 
     /// Reports whether the run removes the whole design.
@@ -271,7 +277,7 @@ impl DeletionJudge<'_> {
                 if !self.removes_all()
                     || had_its_turn
                     || object.is_terminating()
-                    || !self.state.lock()[self.at].approves(&object.metadata.uid) =>
+                    || !self.lock_cluster().approves(&object.metadata.uid) =>
             {
                 ContentClass::Remaining
             }
@@ -289,8 +295,7 @@ impl DeletionJudge<'_> {
                 KeepReason::InUse if deletes_foreign => ContentClass::NoLoss,
                 KeepReason::InUse => ContentClass::Foreign,
                 _ if failure.is_some()
-                    || step
-                        .is_some_and(|step| self.state.lock()[self.at].failed.contains(&step)) =>
+                    || step.is_some_and(|step| self.lock_cluster().failed.contains(&step)) =>
                 {
                     ContentClass::Remaining
                 }
@@ -300,12 +305,12 @@ impl DeletionJudge<'_> {
     }
 
     fn is_gone(&self, key: &DeletionKey) -> bool {
-        self.state.lock()[self.at].gone.contains(key)
+        self.lock_cluster().gone.contains(key)
     }
 
     /// Records that the object is gone.
     pub(crate) fn removed(&self, object: Live<'_>) {
-        self.state.lock()[self.at].gone.extend(object.keys());
+        self.lock_cluster().gone.extend(object.keys());
         self.state.note_gone(self.at, object.keys());
         self.state.confirm_losses(self.at, &object.metadata.uid);
     }
@@ -425,7 +430,7 @@ impl DeletionJudge<'_> {
 
     /// Returns what an object used when it was listed, or else what its manifest uses.
     fn uses(&self, object: Live<'_>) -> Vec<Name> {
-        let listed = self.state.lock()[self.at].uses.get(&object.metadata.uid).cloned();
+        let listed = self.lock_cluster().uses.get(&object.metadata.uid).cloned();
         listed.or_else(|| self.find_planned_uses()).unwrap_or_default()
     }
 

@@ -122,8 +122,7 @@ impl DeletionJudge<'_> {
             return self.need_of_users(name, usage, true);
         }
 
-        let recorded =
-            self.state.lock()[self.at].needs.get(&DeletionKey::Named(name.clone())).cloned();
+        let recorded = self.lock_cluster().needs.get(&DeletionKey::Named(name.clone())).cloned();
         recorded.or_else(|| self.need_of_users(name, usage, true))
     }
 
@@ -142,7 +141,7 @@ impl DeletionJudge<'_> {
 
     pub(super) fn was_created_by_run(&self, object: Live<'_>) -> bool {
         let step = self.state.step_of(self.at, object);
-        step.is_some_and(|step| self.state.lock()[self.at].created.contains(&step))
+        step.is_some_and(|step| self.lock_cluster().created.contains(&step))
     }
 
     /// Only operators build long chains of owners, so an owner that cannot be read keeps only
@@ -184,7 +183,7 @@ impl DeletionJudge<'_> {
                 continue;
             }
 
-            let blocked = self.state.lock()[self.at].blocked.get(uid).map(|kept| kept.failure);
+            let blocked = self.lock_cluster().blocked.get(uid).map(|kept| kept.failure);
             let is_kept_for_owned = blocked == Some(None);
             if is_kept_for_owned
                 || self.is_asked_to_keep(object)

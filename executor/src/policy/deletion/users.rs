@@ -1,7 +1,7 @@
 //! Decides whether an object is in use: whether a pod, a workload, an Ingress, a Gateway or a
 //! PersistentVolume refers to it and stays, whoever deployed that user.
 
-use std::ops::ControlFlow;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use switchyard_proto::v1::KeepReason;
 
@@ -99,35 +99,35 @@ impl DeletionJudge<'_> {
 
         let is_going = object.is_terminating() && (object.kind != "Pod" || !has_owners);
         if is_going || self.state.has_removed_uid(self.at, &metadata.uid) {
-            return ControlFlow::Break(None);
+            return Break(None);
         }
         if is_ours && self.protects_data(object) {
-            return ControlFlow::Break(Some(Staying::Data));
+            return Break(Some(Staying::Data));
         }
         let pods = DeletionKey::PodsOf(metadata.uid.clone());
-        if self.state.lock()[self.at].needs.contains_key(&pods) {
-            return ControlFlow::Break(Some(Staying::Kept));
+        if self.lock_cluster().needs.contains_key(&pods) {
+            return Break(Some(Staying::Kept));
         }
 
         let step = self.state.step_of(self.at, object);
         if step.is_some() && !plan.undeploys() {
-            return ControlFlow::Break(self.staying_by_name(object));
+            return Break(self.staying_by_name(object));
         }
 
         let removes = plan.undeploys() || (plan.prunes() && !self.state.is_rolling_back());
         match is_ours.then(|| DeletionJudge { step, ..*self }.decide(object)) {
             Some(DeletionDecision::Delete) if object.is_hook() && !plan.undeploys() => {
-                ControlFlow::Break(Some(Staying::Kept))
+                Break(Some(Staying::Kept))
             }
             Some(DeletionDecision::Delete) if removes && (step.is_some() || !plan.partial) => {
-                ControlFlow::Break(None)
+                Break(None)
             }
             Some(DeletionDecision::Keep(kept))
                 if matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy) =>
             {
                 of_others(has_owners)
             }
-            Some(_) => ControlFlow::Break(Some(Staying::Kept)),
+            Some(_) => Break(Some(Staying::Kept)),
             None => of_others(has_owners),
         }
     }
@@ -177,12 +177,12 @@ impl DeletionJudge<'_> {
 
         let by = format!(
             "the former pods of {}, which the credentials may not list; the next prune deletes it",
-            self.state.lock()[self.at].used_before.get(name)?
+            self.lock_cluster().used_before.get(name)?
         );
         Some(DependentObject { by: by.into(), stay: Stay::Kept })
     }
 }
 
 fn of_others(has_owners: bool) -> ControlFlow<Option<Staying>> {
-    if has_owners { ControlFlow::Continue(()) } else { ControlFlow::Break(Some(Staying::Foreign)) }
+    if has_owners { Continue(()) } else { Break(Some(Staying::Foreign)) }
 }
