@@ -178,6 +178,11 @@ impl ManifestHead {
         kind::group(&self.api_version)
     }
 
+    /// Returns the namespace in the manifest, or an empty string if there is none.
+    pub(crate) fn declared_namespace(&self) -> &str {
+        self.metadata.namespace.as_deref().unwrap_or_default()
+    }
+
     pub(crate) fn is_crd(&self) -> bool {
         kind::is_crd(&self.api_version, &self.kind)
     }
@@ -267,16 +272,25 @@ impl Extension {
 impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
-        match step.first() {
-            Work::Adapter(adapter) if self.mode() == RunMode::Execute => {
-                vec![Target::Adapter(adapter.address)]
-            }
-            _ => step.clusters().iter().copied().map(Target::Cluster).collect(),
+        match self.adapter_target(step) {
+            Some(adapter) => vec![adapter],
+            None => step.clusters().iter().copied().map(Target::Cluster).collect(),
         }
     }
 
     pub(crate) fn undeploys(&self) -> bool {
         self.operation == v1::Operation::Undeploy
+    }
+
+    /// Returns the adapter that carries out a step, if any. A dry run calls no adapter.
+    pub(crate) fn adapter_target(&self, step: &Step) -> Option<Target> {
+        let adapter = step.first().adapter()?;
+        (self.mode() == RunMode::Execute).then_some(Target::Adapter(adapter.address))
+    }
+
+    /// Returns the units of a step, one for each target.
+    pub(crate) fn units(&self, step: StepIx) -> impl Iterator<Item = (StepIx, Target)> {
+        self.targets(&self.steps[step]).into_iter().map(move |target| (step, target))
     }
 
     /// Reports whether the plan undeploys whatever the clusters have of its design.
@@ -351,7 +365,7 @@ impl Plan {
     /// Reports whether the step's chart is installed before the step.
     /// When undeploying, charts come after the last step that needs them.
     pub(crate) fn is_prepared(&self, step: &Step) -> bool {
-        self.operation != v1::Operation::Undeploy && step.chart.is_some()
+        !self.undeploys() && step.chart.is_some()
     }
 
     /// Reports whether the run stops once a component has failed. Undeploys cannot be rolled

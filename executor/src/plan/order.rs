@@ -7,7 +7,6 @@ use switchyard_proto::hooks::{self, SYNC_WAVE};
 
 use super::{
     Plan, Step, Work,
-    kind::group,
     relations::may_have_pods,
     removal::{DeletionPhase, OwnRights},
     target::{StepIx, Steps, Target},
@@ -236,10 +235,7 @@ impl Step {
         let served = head.metadata.name.split_once('.').map(|(_, group)| group);
         head.is_crd()
             || ((head.group(), head.kind.as_str()) == ("apiregistration.k8s.io", "APIService")
-                && later
-                    .first()
-                    .object()
-                    .is_some_and(|object| served == Some(group(&object.head.api_version))))
+                && later.first().object().is_some_and(|object| served == Some(object.head.group())))
     }
 
     /// Returns the waves of the step's variants, from the first to the last.
@@ -272,14 +268,13 @@ impl Step {
     pub(crate) fn is_manifest(&self) -> bool {
         self.first().object().is_some_and(|object| {
             let head = &object.head;
-            let metadata = &object.head.metadata;
-            let namespace = metadata.namespace.as_deref().unwrap_or_default();
+            let namespace = head.declared_namespace();
             self.id
                 == switchyard_proto::derived::manifest_id(
                     head.group(),
                     &head.kind,
                     namespace,
-                    &metadata.name,
+                    &head.metadata.name,
                 )
         })
     }

@@ -24,7 +24,7 @@ use switchyard_proto::{
 pub(crate) use self::checkpoint::{Checkpoint, Recorder};
 use super::{deployment::Deployment, hook_record};
 use crate::plan::{
-    Plan, RunMode, Work,
+    Plan,
     outcome::UnitOutcome,
     target::{ClusterIx, StepIx, Target},
 };
@@ -217,11 +217,10 @@ impl<'a> NameResolver<'a> {
     }
 
     fn target(&self, step: StepIx, cluster: Option<ClusterIx>) -> Result<Target, Error> {
-        match (self.plan.steps[step].first(), cluster) {
-            (Work::Adapter(adapter), _) if self.plan.mode() == RunMode::Execute => {
-                Ok(Target::Adapter(adapter.address))
-            }
-            (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => {
+        let step = &self.plan.steps[step];
+        match (self.plan.adapter_target(step), cluster) {
+            (Some(adapter), _) => Ok(adapter),
+            (None, Some(cluster)) if step.clusters().contains(&cluster) => {
                 Ok(Target::Cluster(cluster))
             }
             _ => Err(Error::NotInPlan("target")),
@@ -340,15 +339,8 @@ impl ResumeState {
         }
 
         let ended: HashSet<_> = self.units.iter().map(|unit| unit.at).collect();
-        for (ix, step) in
-            plan.steps.iter_enumerated().filter(|(ix, _)| !self.steps.contains_key(ix))
-        {
-            self.indeterminate.extend(
-                plan.targets(step)
-                    .into_iter()
-                    .map(|target| (ix, target))
-                    .filter(|at| !ended.contains(at)),
-            );
+        for step in plan.steps.keys().filter(|step| !self.steps.contains_key(step)) {
+            self.indeterminate.extend(plan.units(step).filter(|at| !ended.contains(at)));
         }
     }
 
@@ -381,10 +373,7 @@ impl ResumeState {
             !plan.dry_run
                 && plan.is_prepared(step)
                 && !self.steps.contains_key(ix)
-                && plan
-                    .targets(step)
-                    .iter()
-                    .any(|target| !self.charts.contains_key(&(*ix, *target)))
+                && plan.units(*ix).any(|unit| !self.charts.contains_key(&unit))
         });
         steps.map(|(ix, _)| ix)
     }

@@ -461,7 +461,7 @@ impl<F: Actions> Driver<F> {
                     self.account.stopped_by(failed);
                     // An undeploy keeps waiting for objects whose deletion was accepted. Ending
                     // these waits would make their outcomes indeterminate.
-                    if self.plan.operation != v1::Operation::Undeploy {
+                    if !self.plan.undeploys() {
                         self.stop.cancel();
                     }
                 }

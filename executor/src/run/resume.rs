@@ -99,7 +99,7 @@ fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut Resu
 
     for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !schedule.is_withheld(*ix)) {
         let has_begun = earlier.begun.contains_key(&ix);
-        for at in plan.targets(step).into_iter().map(|target| (ix, target)) {
+        for at in plan.units(ix) {
             let is_announced = earlier.formers.contains_key(&at) || earlier.calls.contains_key(&ix);
             if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
                 earlier.changed.insert(at);

@@ -23,12 +23,8 @@ impl ComponentAcknowledgement {
     /// Returns `None` if the work is not that of an adapter with an object.
     pub(crate) fn of(work: &Work, is_acknowledged: bool) -> Option<Self> {
         let object = work.adapter()?.object.as_ref()?;
-        let metadata = &object.head.metadata;
-        let key = key(
-            &object.head.kind,
-            metadata.namespace.as_deref().unwrap_or_default(),
-            &metadata.name,
-        );
+        let head = &object.head;
+        let key = key(&head.kind, head.declared_namespace(), &head.metadata.name);
 
         // The annotations have the version of the design, which changes although the component does
         // not.

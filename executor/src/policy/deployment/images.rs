@@ -65,7 +65,7 @@ impl WorkloadImages {
         let mut images = BTreeSet::new();
         collect(&manifest["spec"], &mut images);
 
-        let namespace = head.metadata.namespace.as_deref().unwrap_or_default();
+        let namespace = head.declared_namespace();
         let digest = Sha256::digest(format!("{}/{namespace}/{}", head.kind, head.metadata.name));
         let secrets = design.secrets();
         let images = images.into_iter().map(|image| presentable(image, &secrets));

@@ -34,7 +34,7 @@ pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<RecordedObject> {
     let objects = plan.objects_on(at).map(|object| RecordedObject {
         kind: object.head.kind.clone(),
         api_version: object.head.api_version.clone(),
-        namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
+        namespace: object.head.declared_namespace().to_owned(),
         name: object.head.metadata.name.clone(),
         expires: object.expires(),
     });

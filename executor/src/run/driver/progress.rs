@@ -127,9 +127,7 @@ fn waiting_for(
         UnitActivity::Written if plan.steps[step].is_hook() => {
             ("the hook to complete".into(), unknown)
         }
-        UnitActivity::Written if plan.operation == v1::Operation::Undeploy => {
-            ("the object to be deleted".into(), unknown)
-        }
+        UnitActivity::Written if plan.undeploys() => ("the object to be deleted".into(), unknown),
         UnitActivity::Written => match plan.steps[step].first() {
             Work::Direct(direct) if direct.head.is_crd() => {
                 ("the kind to be served".into(), unknown)

@@ -191,8 +191,5 @@ impl ClusterStateCollector {
 
 /// Returns the target through which a step acts on a cluster.
 fn target(plan: &Plan, step: &Step, at: ClusterIx) -> Target {
-    match step.first() {
-        crate::plan::Work::Adapter(adapter) if !plan.dry_run => Target::Adapter(adapter.address),
-        _ => Target::Cluster(at),
-    }
+    plan.adapter_target(step).unwrap_or(Target::Cluster(at))
 }

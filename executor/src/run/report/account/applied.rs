@@ -43,11 +43,7 @@ impl AppliedUnits {
                 continue;
             }
 
-            let clusters = match target {
-                Target::Cluster(at) => std::slice::from_ref(at),
-                Target::Adapter(_) => plan.steps[step].clusters(),
-            };
-            for &at in clusters {
+            for &at in plan.clusters_of(step, target) {
                 self.0.remove(&(step, at));
             }
         }

@@ -22,7 +22,7 @@ impl RunReport {
         result.object = planned.object_on(cluster).map(|object| v1::ObjectRef {
             api_version: object.head.api_version.clone(),
             kind: object.head.kind.clone(),
-            namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
+            namespace: object.head.declared_namespace().to_owned(),
             name: object.head.metadata.name.clone(),
             ..Default::default()
         });

@@ -180,11 +180,6 @@ impl RunReport {
 
     pub(super) fn is_indeterminate(&self, step: StepIx) -> bool {
         let indeterminate = &self.earlier.indeterminate;
-        !indeterminate.is_empty()
-            && self
-                .plan
-                .targets(&self.plan.steps[step])
-                .iter()
-                .any(|target| indeterminate.contains(&(step, *target)))
+        !indeterminate.is_empty() && self.plan.units(step).any(|unit| indeterminate.contains(&unit))
     }
 }
