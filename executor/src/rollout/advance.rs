@@ -107,7 +107,7 @@ impl Machine {
 
     /// Returns the state that callers see.
     fn state(&self) -> RolloutState {
-        let awaits_approval = self.stages[self.current()].state() == StageState::AwaitingApproval;
+        let awaits_approval = self.current_stage().state() == StageState::AwaitingApproval;
         match self.head.phase() {
             RolloutPhase::Ended => self.head.info.state(),
             _ if self.head.is_paused => RolloutState::Paused,
@@ -265,7 +265,7 @@ impl Machine {
     }
 
     fn is_stage_running(&self) -> bool {
-        let is_running = self.stages[self.current()].state() == StageState::Running;
+        let is_running = self.current_stage().state() == StageState::Running;
         is_running && self.head.phase() == RolloutPhase::Stages && !self.head.is_paused
     }
 
@@ -477,7 +477,7 @@ impl Machine {
     }
 
     fn end(&mut self, state: RolloutState, message: String) {
-        for ix in self.in_states(self.all_stages(), &[RolloutClusterState::Waiting]) {
+        for ix in self.clusters_in(&[RolloutClusterState::Waiting]) {
             self.cluster_mut(ix).enter(RolloutClusterState::Untouched);
         }
         self.head.info.set_state(state);

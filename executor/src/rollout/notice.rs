@@ -120,7 +120,7 @@ impl NoticeReader {
 
         let consent = last.consent.clone()?;
         let notice = if consent.is_approval {
-            self.notice(APPROVED, &self.machine.stages[self.machine.current()].digest, time)
+            self.notice(APPROVED, &self.machine.current_stage().digest, time)
         } else if has_told_of_wait {
             self.notice(RESUMED, "", time)
         } else {
@@ -154,7 +154,7 @@ impl NoticeReader {
         }
         let awaits_approval = state == RolloutState::AwaitingApproval;
         let digest = if awaits_approval {
-            stages[self.machine.current()].digest.clone()
+            self.machine.current_stage().digest.clone()
         } else {
             String::new()
         };

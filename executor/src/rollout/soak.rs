@@ -367,10 +367,7 @@ impl Soak {
         if self.counters.is_none()
             && let Some(unread) = objects.iter().find(|object| object.health == Health::Unknown)
         {
-            return Judgement::Indeterminate(
-                SoakWaitReason::NotKnown,
-                format!("{}: {}", unread.label, unread.cause),
-            );
+            return not_known(&unread.label, &unread.cause);
         }
 
         let mut counters = self.counters.take().unwrap_or_else(|| Counters::of(seen));

@@ -444,6 +444,10 @@ impl Machine {
         self.head.current as usize
     }
 
+    pub(super) fn current_stage(&self) -> &v1::RolloutStage {
+        &self.stages[self.current()]
+    }
+
     pub(crate) fn settings(&self, stage: usize) -> v1::PlannedStage {
         self.stages[stage].settings.clone().unwrap_or_default()
     }
@@ -465,7 +469,7 @@ impl Machine {
         }
         match purpose {
             Purpose::Deploy => {
-                !self.head.is_paused && self.stages[self.current()].state() == StageState::Running
+                !self.head.is_paused && self.current_stage().state() == StageState::Running
             }
             Purpose::Prune => !self.head.is_paused,
             Purpose::DryRun

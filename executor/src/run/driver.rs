@@ -67,7 +67,6 @@ use crate::{
         report::{AppliedUnits, Finished, RunReport, UnitEnd},
         resume::{self, Lanes},
         schedule::{AttemptOutcome, Command, Schedule, ScheduleEvent, StepOutcome},
-        verdict,
     },
     telemetry::{errors, metrics},
 };
@@ -164,19 +163,17 @@ pub(crate) async fn run<F: Actions>(
         // After a rollback the plan says nothing about what is left over, so there is no search.
         driver.account.pruned_earlier(false);
     } else {
-        if !has_steps && verdict::decide(driver.account.facts()) == v1::Verdict::Succeeded {
+        if !has_steps && driver.account.verdict() == v1::Verdict::Succeeded {
             driver.hooks(Moment::End).await;
         }
-        let search = driver
-            .actions
-            .clone()
-            .left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
+        let search =
+            driver.actions.clone().left_overs(driver.account.verdict(), driver.stop.clone());
         driver.search(search).await;
         driver.account.search_ended();
     }
 
     driver.end_hooks().await;
-    let verdict = verdict::decide(driver.account.facts());
+    let verdict = driver.account.verdict();
     let left_overs = &driver.account.left_overs;
     let warnings = before_summary(RunEnding {
         verdict,

@@ -91,7 +91,7 @@ pub(crate) fn judge(
     now: SystemTime,
 ) -> CheckResult {
     let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
-    let samples = response.and_then(|(status, body)| samples(status, &body, &quote));
+    let samples = samples(response, &quote);
     let result = match samples {
         Ok(samples) => compare(check, &samples, &quote),
         Err(QueryError::Unavailable(why)) => {
@@ -116,7 +116,7 @@ pub(crate) fn sample_age(
     render: &dyn Fn(&Unmasked) -> String,
 ) -> Result<Option<Duration>, QueryError> {
     let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
-    match response.and_then(|(status, body)| samples(status, &body, &quote)) {
+    match samples(response, &quote) {
         Ok(samples) => {
             let ages = samples.iter().filter(|sample| sample.labels.contains_key(AGE_LABEL));
             // The clock of whoever has taken a sample may be ahead, which gives a negative age.
@@ -134,15 +134,15 @@ fn result(state: CheckState, message: String) -> CheckResult {
 }
 
 fn samples(
-    status: StatusCode,
-    body: &[u8],
+    response: Response,
     quote: &dyn Fn(&Unmasked) -> String,
 ) -> Result<Vec<Sample>, QueryError> {
+    let (status, body) = response?;
     if body.len() > MAX_RESPONSE {
         return Err(QueryError::too_large());
     }
 
-    let body: Body = serde_json::from_slice(body).unwrap_or_default();
+    let body: Body = serde_json::from_slice(&body).unwrap_or_default();
     if !status.is_success() {
         return Err(error(status, &body, quote));
     }
@@ -420,7 +420,7 @@ mod tests {
     #[test]
     fn result_that_is_too_large_is_refused() {
         let body = vec![b' '; MAX_RESPONSE + 1];
-        let error = samples(StatusCode::OK, &body, &|_| String::new()).err();
+        let error = samples(Ok((StatusCode::OK, body.into())), &|_| String::new()).err();
         assert_eq!(error, Some(QueryError::too_large()));
     }
 

@@ -9,7 +9,7 @@ use super::{Driver, Stage, progress::REPORT_EVERY};
 use crate::{
     actions::{Actions, LostReadiness},
     plan::target::Target,
-    run::{report::Waiting, verdict},
+    run::report::Waiting,
 };
 
 impl<F: Actions> Driver<F> {
@@ -18,7 +18,7 @@ impl<F: Actions> Driver<F> {
     pub(super) async fn last_look(&mut self) {
         let waits = self.plan.deploys() && self.plan.options.wait_until_ready;
         let claims_readiness = match self.stage {
-            Stage::Forward => verdict::decide(self.account.facts()) == v1::Verdict::Succeeded,
+            Stage::Forward => self.account.verdict() == v1::Verdict::Succeeded,
             _ => !self.changed.is_empty(),
         };
         if !waits || !claims_readiness {

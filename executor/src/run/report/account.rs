@@ -666,6 +666,11 @@ impl RunReport {
         }
     }
 
+    /// Returns the verdict that the results so far would give.
+    pub(crate) fn verdict(&self) -> v1::Verdict {
+        verdict::decide(self.facts())
+    }
+
     /// Returns the steps that an adapter was called for on each cluster, and whether it has
     /// acknowledged them there.
     pub(crate) fn adapter_calls(&self) -> Clusters<Vec<(StepIx, bool)>> {
@@ -674,7 +679,7 @@ impl RunReport {
 
     /// Returns the state of each cluster, as far as the run has got.
     pub(crate) fn cluster_states(&self) -> Clusters<v1::DeploymentState> {
-        let (work_results, run) = self.work_results(verdict::decide(self.facts()));
+        let (work_results, run) = self.work_results(self.verdict());
         work_results
             .iter()
             .map(|work_result| {
@@ -730,7 +735,7 @@ impl RunReport {
         // The revert was carried out as the rollback of a cancelled run, but it is all that its
         // caller has asked for.
         if self.earlier.is_follow_up && self.earlier.reverts.is_some() {
-            verdict = crate::run::verdict::of_revert(state, self.rollback.not_ready.is_empty());
+            verdict = verdict::of_revert(state, self.rollback.not_ready.is_empty());
             stopped_by = None;
             self.causes.stop = None;
         }
