@@ -53,6 +53,16 @@ pub(crate) fn applied_by<'a>(object: &'a Value, manager: &str) -> Option<Managed
     entries(object).find(|entry| entry.is_applied_by(manager))
 }
 
+/// Returns the fields that a manager owns through server-side apply.
+pub(crate) fn applied_fields<'a>(object: &'a Value, manager: &str) -> Option<&'a Fields> {
+    applied_by(object, manager)?.fields()
+}
+
+/// Reports whether a value is `{}` or `[]`.
+pub(crate) fn is_empty_collection(value: &Value) -> bool {
+    value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty)
+}
+
 /// Returns the fields of a manager under the names that the object has for them. Who applies the
 /// `stringData` of a Secret owns that, and nobody owns the keys of `data` that the API server makes
 /// of it.
@@ -133,6 +143,13 @@ impl<'a> ManagedFieldsEntry<'a> {
     /// Returns the version of the kind to which the paths of the fields refer.
     pub(crate) fn api_version(self) -> Option<&'a str> {
         self.json["apiVersion"].as_str()
+    }
+
+    /// Returns an owned copy of the entry, without its fields.
+    pub(crate) fn to_header(self) -> ManagedFields {
+        let [manager, operation, subresource, time] =
+            [self.manager, self.operation, self.subresource, self.time].map(String::from);
+        ManagedFields { manager, operation, subresource, time }
     }
 
     pub(crate) fn has_known_format(self) -> bool {

@@ -140,7 +140,7 @@ impl AppliedVersion {
 
     pub(crate) fn compare(&self, live: &Value) -> Comparison {
         let policy = Policy::of(&self.manifest);
-        let ours = managed_fields::applied_by(live, &self.manager).and_then(|entry| entry.fields());
+        let ours = managed_fields::applied_fields(live, &self.manager);
         let is_create_only = policy.is_create_only
             || (fields::create_only_marker(live).is_some() && !fields::is_paused(live));
         let is_shared =

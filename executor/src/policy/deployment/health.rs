@@ -89,9 +89,7 @@ fn find_change(
 ) -> Option<(FieldOwner, Vec<String>)> {
     let mut paths = Vec::new();
     leaves(&set::sole(entry.fields()?, ours), &mut Vec::new(), &mut paths);
-    let [manager, operation, subresource, time] =
-        [entry.manager, entry.operation, entry.subresource, entry.time].map(String::from);
-    (!paths.is_empty()).then_some((FieldOwner { manager, operation, subresource, time }, paths))
+    (!paths.is_empty()).then_some((entry.to_header(), paths))
 }
 
 /// Collects the paths of the leaves of `fields`, outside the status. The recursion is bounded:

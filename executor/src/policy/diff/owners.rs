@@ -22,9 +22,7 @@ pub(crate) fn owner(object: &Value, path: &str) -> Option<FieldOwner> {
         entries(object).filter_map(|entry| Some((depth(entry.fields()?, object, &path)?, entry)));
     // RFC 3339 times in UTC sort like text.
     let (_, entry) = owners.max_by_key(|(depth, entry)| (*depth, entry.time))?;
-    let [manager, operation, subresource, time] =
-        [entry.manager, entry.operation, entry.subresource, entry.time].map(String::from);
-    Some(FieldOwner { manager, operation, subresource, time })
+    Some(entry.to_header())
 }
 
 /// Returns how many segments of the path a manager's tree follows until it owns the field; `None`

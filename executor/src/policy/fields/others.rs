@@ -20,7 +20,7 @@ use super::filled;
 use crate::policy::{
     managed_fields::{
         BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
-        as_stored, entries,
+        applied_fields, as_stored, entries,
         member::{self, Item},
         path, set,
     },
@@ -131,7 +131,7 @@ impl<'a> TakeoverManagers<'a> {
         manager: &str,
         ignored: &[Vec<String>],
     ) -> (Vec<ForeignField>, Vec<ForeignField>) {
-        let ours = applied_by(object, manager).and_then(ManagedFieldsEntry::fields);
+        let ours = applied_fields(object, manager);
         let mut go = Vec::new();
         let mut stay = Vec::new();
         for entry in

@@ -6,7 +6,10 @@
 
 use serde_json::Value;
 
-use crate::policy::responses::{classify, failure::FailureCause};
+use crate::policy::{
+    managed_fields::is_empty_collection,
+    responses::{classify, failure::FailureCause},
+};
 
 /// Removes the nulls that a refusal names, and returns their fields.
 pub(crate) fn drop_nulls<'c>(manifest: &mut Value, causes: &'c [FailureCause]) -> Vec<&'c str> {
@@ -28,16 +31,12 @@ pub(crate) fn drop_unknown<'c>(manifest: &mut Value, causes: &'c [FailureCause])
 
 /// Returns JSON pointers to the empty maps and lists that a refusal names.
 pub(crate) fn empty(manifest: &Value, causes: &[FailureCause]) -> Vec<String> {
-    let is_empty = |value: &Value| {
-        value.as_object().is_some_and(|map| map.is_empty())
-            || value.as_array().is_some_and(Vec::is_empty)
-    };
     // The items of a list may have other positions in the live object.
     let pointers = causes
         .iter()
         .filter(|cause| !cause.field.contains('['))
         .filter_map(|cause| locate(manifest, &cause.field));
-    pointers.filter(|pointer| manifest.pointer(pointer).is_some_and(is_empty)).collect()
+    pointers.filter(|pointer| manifest.pointer(pointer).is_some_and(is_empty_collection)).collect()
 }
 
 fn remove(manifest: &mut Value, cause: &FailureCause, is_meant: fn(&Value) -> bool) -> bool {

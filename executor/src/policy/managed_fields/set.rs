@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Fields,
+    Fields, is_empty_collection,
     member::{self, ITSELF, Item},
 };
 
@@ -114,9 +114,7 @@ pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option
         }
         _ => return None,
     };
-    let is_empty =
-        part.as_object().is_some_and(Map::is_empty) || part.as_array().is_some_and(Vec::is_empty);
-    (!is_empty || member::has_itself(fields)).then_some(part)
+    (!is_empty_collection(&part) || member::has_itself(fields)).then_some(part)
 }
 
 /// The members of a list whose items are owned one by one.

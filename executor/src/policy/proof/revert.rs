@@ -21,8 +21,8 @@ pub(crate) use self::{
     others::with_changes_of_others, string_data::overwritten_keys, target::target,
 };
 use crate::policy::managed_fields::{
-    BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
-    member, path,
+    BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
+    applied_fields, entries, member, path,
     set::{below, common, part, sole, unite},
 };
 
@@ -44,15 +44,13 @@ pub(crate) fn manifest_with(
     manager: &str,
     taken_over: &[String],
 ) -> Value {
-    let then = fields_of(before, manager);
+    let then = applied_fields(before, manager);
     let mut ours = then.cloned().unwrap_or_default();
-    let known: Vec<_> = then
-        .into_iter()
-        .chain(others(now, manager).filter_map(ManagedFieldsEntry::fields))
-        .collect();
+    let others_now: Vec<_> = others(now, manager).filter_map(ManagedFieldsEntry::fields).collect();
+    let known: Vec<_> = then.into_iter().chain(others_now.iter().copied()).collect();
     unite(
         &mut ours,
-        &fields_of(now, manager).map(|fields| sole(fields, &known)).unwrap_or_default(),
+        &applied_fields(now, manager).map(|fields| sole(fields, &known)).unwrap_or_default(),
     );
     // If the run took over the fields of a manager, its whole entry is gone.
     let taken_over = taken_over.iter().map(String::as_str).chain([CLIENT_SIDE]);
@@ -60,7 +58,6 @@ pub(crate) fn manifest_with(
         of(before, name).for_each(|taken| unite(&mut ours, &sole(taken, &known)));
     }
 
-    let others_now: Vec<_> = others(now, manager).filter_map(ManagedFieldsEntry::fields).collect();
     leave_out_emptied(&mut ours, &others_now, now);
 
     let others: Vec<_> = others(before, manager).filter_map(ManagedFieldsEntry::fields).collect();
@@ -111,9 +108,12 @@ pub(crate) fn owners(before: &Value, written: &Value, now: &Value, manager: &str
         !(is_repair(&entry) || had_none && entry.manager == BEFORE_FIRST_APPLY)
     });
     // Fields without a value have an owner too, but are not in the manifest.
-    let mut ours = fields_of(now, manager).cloned().unwrap_or_default();
+    let mut ours = applied_fields(now, manager).cloned().unwrap_or_default();
     let repaired = entries(now).find(is_repair).and_then(ManagedFieldsEntry::fields);
-    fields_of(written, manager).into_iter().chain(repaired).for_each(|more| unite(&mut ours, more));
+    applied_fields(written, manager)
+        .into_iter()
+        .chain(repaired)
+        .for_each(|more| unite(&mut ours, more));
     for entry in others(before, manager) {
         let theirs = entry.fields()?;
         let mut taken = common(theirs, &ours);
@@ -159,10 +159,6 @@ fn brought_back(fields: &Fields, before: &Value, written: Option<&Value>, now: &
         }
     }
     returned
-}
-
-fn fields_of<'a>(object: &'a Value, manager: &str) -> Option<&'a Fields> {
-    applied_by(object, manager)?.fields()
 }
 
 /// Returns all entries but that of the manager's apply.

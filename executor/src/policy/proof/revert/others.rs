@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::{
     plan::quantity::Quantity,
     policy::managed_fields::{
-        self, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
+        self, Entries, Fields, applied_fields, entries, is_empty_collection,
         member::{self, Item},
         path,
     },
@@ -28,7 +28,7 @@ pub(crate) fn with_changes_of_others(
     found: &Value,
     manager: &str,
 ) -> Value {
-    let Some(ours) = applied_by(before, manager).and_then(ManagedFieldsEntry::fields) else {
+    let Some(ours) = applied_fields(before, manager) else {
         return before.clone();
     };
     let mut changed = Vec::new();
@@ -144,9 +144,7 @@ fn holds(planned: &Value, stored: &Value) -> bool {
 }
 
 fn is_empty(value: &Value) -> bool {
-    value.is_null()
-        || value.as_object().is_some_and(Fields::is_empty)
-        || value.as_array().is_some_and(Vec::is_empty)
+    value.is_null() || is_empty_collection(value)
 }
 
 #[cfg(test)]
