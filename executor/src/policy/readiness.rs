@@ -178,7 +178,7 @@ impl<'a> ReadinessJudge<'a> {
         if self.is_configuration() || (is_assumed_ready(object) && !self.must_complete) {
             return ReadinessState::Ready;
         }
-        if object["metadata"]["deletionTimestamp"].is_string() && !has_ended(object) {
+        if status::is_deleted(object) && !has_ended(object) {
             return ReadinessState::Progressing("it is being deleted".into());
         }
         if status::is_behind(&object["status"], generation) {

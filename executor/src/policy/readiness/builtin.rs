@@ -32,7 +32,7 @@ pub(super) fn judge(object: &Value, generation: i64) -> ReadinessState {
     }
 }
 
-fn is_job(object: &Value) -> bool {
+pub(super) fn is_job(object: &Value) -> bool {
     object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
 }
 

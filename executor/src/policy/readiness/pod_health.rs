@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{
     containers::{Container, ContainerState},
-    status::{is_true, text},
+    status::{is_deleted, is_true, text},
 };
 
 /// The state of a pod that is meant to keep running.
@@ -39,8 +39,7 @@ impl PodHealth {
             status["containerStatuses"].as_array().filter(|statuses| !statuses.is_empty());
         let are_containers_ready =
             statuses.is_some_and(|all| all.iter().all(|container| container["ready"] == true));
-        let is_leaving =
-            pod["metadata"]["deletionTimestamp"].is_string() || is_true(pod, "DisruptionTarget");
+        let is_leaving = is_deleted(pod) || is_true(pod, "DisruptionTarget");
 
         Some(if is_leaving {
             Self::Disrupted

@@ -7,8 +7,9 @@ use itertools::Itertools as _;
 use serde_json::Value;
 
 use super::{
+    builtin::{has_ended, is_job},
     containers::{Container, ContainerState},
-    status::{self, condition, is_true, list, text, time},
+    status::{self, condition, is_deleted, is_true, list, text, time},
 };
 
 /// The pods of one workload. A Pod is its own workload.
@@ -79,8 +80,7 @@ pub(crate) fn node_of(pod: &Value) -> Option<&str> {
 /// Reports whether an object is a Pod, or a Job that has not ended. The output of a Job that has
 /// ended is that of an earlier run.
 pub(crate) fn has_output_to_come(object: &Value) -> bool {
-    let is_job = object["apiVersion"] == "batch/v1" && object["kind"] == "Job";
-    is_pod(object) || (is_job && !is_true(object, "Complete") && !is_true(object, "Failed"))
+    is_pod(object) || (is_job(object) && !has_ended(object))
 }
 
 /// Reports whether only its ReplicaSets tell which pods of a workload are of its present version.
@@ -179,10 +179,6 @@ impl Culprit<'_> {
 
 fn created(pod: &Value) -> &str {
     text(&pod["metadata"]["creationTimestamp"])
-}
-
-fn is_deleted(pod: &Value) -> bool {
-    pod["metadata"]["deletionTimestamp"].is_string()
 }
 
 fn owners(object: &Value) -> &[Value] {

@@ -22,6 +22,10 @@ pub(super) fn generation(object: &Value) -> i64 {
     object["metadata"]["generation"].as_i64().unwrap_or_default()
 }
 
+pub(super) fn is_deleted(object: &Value) -> bool {
+    object["metadata"]["deletionTimestamp"].is_string()
+}
+
 /// Returns the generation that a status or a condition is about. Some controllers write it as a
 /// string.
 pub(super) fn observed(part: &Value) -> Option<i64> {
