@@ -2,22 +2,22 @@
 
 use std::collections::HashMap;
 
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, PlanSource};
 
 use super::target::ClusterIx;
 
 /// The sources of a plan. They name no clusters.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
-    all: Vec<v1::PlanSource>,
+    all: Vec<PlanSource>,
     positions: HashMap<ClusterIx, usize>,
 }
 
 impl Sources {
     /// Adds the source of these clusters, and reports whether none of them had a source before.
-    pub(crate) fn add(&mut self, source: v1::PlanSource, clusters: &[ClusterIx]) -> bool {
+    pub(crate) fn add(&mut self, source: PlanSource, clusters: &[ClusterIx]) -> bool {
         let position = self.all.len();
-        self.all.push(v1::PlanSource { clusters: Vec::new(), ..source });
+        self.all.push(PlanSource { clusters: Vec::new(), ..source });
         clusters.iter().all(|&at| self.positions.insert(at, position).is_none())
     }
 
@@ -26,7 +26,7 @@ impl Sources {
         self.positions.get(&at).copied()
     }
 
-    pub(crate) fn on(&self, at: ClusterIx) -> Option<&v1::PlanSource> {
+    pub(crate) fn on(&self, at: ClusterIx) -> Option<&PlanSource> {
         self.position(at).map(|position| &self.all[position])
     }
 
@@ -71,7 +71,7 @@ impl Sources {
         self.all.iter().any(|source| source.replaces.is_some())
     }
 
-    pub(crate) fn all(&self) -> &[v1::PlanSource] {
+    pub(crate) fn all(&self) -> &[PlanSource] {
         &self.all
     }
 }

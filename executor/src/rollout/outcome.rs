@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{
-    self, CancelledBy, Change, DeploymentState, Readiness, Verdict, execute_response::Event,
+    self, CancelledBy, Change, DeploymentState, Readiness, RunSummary, TargetResult, Verdict,
+    execute_response::Event,
 };
 use switchyard_service::status::capped;
 
@@ -208,7 +209,7 @@ pub(crate) fn add_warning(warnings: &mut String, warning: &str) {
 }
 
 /// Reports whether a run was stopped for a reason that says nothing about its cluster.
-fn is_interrupted(summary: &v1::RunSummary) -> bool {
+fn is_interrupted(summary: &RunSummary) -> bool {
     match summary.cancelled_by() {
         CancelledBy::Shutdown | CancelledBy::ExecutorLost => true,
         CancelledBy::Caller => summary.cancel_reason == STOPPED,
@@ -222,8 +223,8 @@ fn is_interrupted(summary: &v1::RunSummary) -> bool {
 
 /// Reports whether a run has failed only because of its surroundings: an outage, an expired login,
 /// a missing permission.
-fn says_nothing_of_version(summary: &v1::RunSummary, events: &[Event]) -> bool {
-    let is_of_surroundings = |result: &v1::TargetResult| match &result.error {
+fn says_nothing_of_version(summary: &RunSummary, events: &[Event]) -> bool {
+    let is_of_surroundings = |result: &TargetResult| match &result.error {
         Some(error) => Failure::recorded(error).reason.is_of_surroundings(),
         None => result.readiness() == Readiness::Unknown,
     };
@@ -238,7 +239,7 @@ fn says_nothing_of_version(summary: &v1::RunSummary, events: &[Event]) -> bool {
 /// Reports whether a run has found every object as planned, and has run no hook and no chart. A dry
 /// run reports the same in advance.
 fn changes_nothing(events: &[Event]) -> bool {
-    let is_idle = |result: &v1::TargetResult| {
+    let is_idle = |result: &TargetResult| {
         result.change() == Change::Unchanged
             && result.hook.as_ref().is_none_or(|hook| hook.event.is_empty())
     };
@@ -251,12 +252,12 @@ fn changes_nothing(events: &[Event]) -> bool {
     results(events, Pass::Forward).all(is_idle) && !events.iter().any(installs_chart)
 }
 
-fn is_not_ready_again(summary: &v1::RunSummary) -> bool {
+fn is_not_ready_again(summary: &RunSummary) -> bool {
     summary.clusters.iter().any(|cluster| cluster.not_ready_after_rollback)
 }
 
 /// Returns the results of one pass, and with either pass those of recorded hooks.
-pub(super) fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &v1::TargetResult> {
+pub(super) fn results(events: &[Event], pass: Pass) -> impl Iterator<Item = &TargetResult> {
     events.iter().flat_map(move |event| match event {
         Event::TargetResult(result) | Event::NoLongerReady(result) if pass == Pass::Forward => {
             std::slice::from_ref(result)
@@ -276,7 +277,7 @@ pub(super) fn left_overs(events: &[Event]) -> impl Iterator<Item = &v1::LeftOver
 
 /// Reports whether a dry run has found a reason not to deploy. An object that the dry run cannot
 /// judge, such as one whose webhook the plan itself installs, is no such reason.
-fn refuses(summary: &v1::RunSummary, events: &[Event]) -> bool {
+fn refuses(summary: &RunSummary, events: &[Event]) -> bool {
     let has = |outcome| results(events, Pass::Forward).any(|result| result.outcome() == outcome);
     let has_failure =
         has(v1::Outcome::Failed) || left_overs(events).any(|left_over| left_over.error.is_some());
@@ -289,7 +290,7 @@ fn refuses(summary: &v1::RunSummary, events: &[Event]) -> bool {
     }
 }
 
-fn why_failed(summary: &v1::RunSummary, events: &[Event]) -> String {
+fn why_failed(summary: &RunSummary, events: &[Event]) -> String {
     if let Some(cause) = first_cause(events, Pass::Forward) {
         return cause;
     }
@@ -307,7 +308,7 @@ fn first_cause(events: &[Event], pass: Pass) -> Option<String> {
 }
 
 /// Reports whether something has gone wrong with the object of a result.
-fn is_cause(result: &v1::TargetResult, pass: Pass) -> bool {
+fn is_cause(result: &TargetResult, pass: Pass) -> bool {
     if result.error.is_none() {
         return result.object.is_some()
             && !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready);
@@ -319,7 +320,7 @@ fn is_cause(result: &v1::TargetResult, pass: Pass) -> bool {
     }
 }
 
-fn cause_in(result: &v1::TargetResult) -> String {
+fn cause_in(result: &TargetResult) -> String {
     if let Some(error) = &result.error {
         let log = error.causes.iter().find(|cause| cause.reason == CONTAINER_LOG);
         return with_last_words(&error.message, log.map(|log| log.message.as_str()));
@@ -356,7 +357,7 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let mut shown = BTreeSet::new();
     let mut observed = BTreeSet::new();
     for result in results(events, Pass::Forward) {
-        let v1::TargetResult { step_id, change, recreated, diff, diff_left_out, .. } = result;
+        let TargetResult { step_id, change, recreated, diff, diff_left_out, .. } = result;
         let fields: Vec<_> = diff
             .iter()
             .map(|field| [&field.path, &field.before, &field.after, &field.unified_diff])
@@ -388,7 +389,7 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let contents: BTreeSet<_> = new_objects.map(|new| [&new.step_id, &new.content]).collect();
     let diff_id = if contents.is_empty() { diff_id } else { digest_of(json!([diff_id, contents])) };
     let objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
-    let changes: BTreeSet<_> = objects.map(v1::TargetResult::change).collect();
+    let changes: BTreeSet<_> = objects.map(TargetResult::change).collect();
     let has_version = refusal.is_none() && changes == BTreeSet::from([Change::Unchanged]);
     let is_unchanged = has_version && removals == 0 && changes_nothing(events);
     Preview { digest, diff_id, removals, has_version, is_unchanged, refusal, ..Preview::default() }
@@ -410,10 +411,8 @@ mod tests {
     #[test]
     fn cluster_has_the_version_only_if_the_dry_run_has_seen_its_objects_unchanged() {
         let has_version = |changes: &[Change]| {
-            let result = |change: &Change| v1::TargetResult {
-                change: (*change).into(),
-                ..Default::default()
-            };
+            let result =
+                |change: &Change| TargetResult { change: (*change).into(), ..Default::default() };
             let events: Vec<_> =
                 changes.iter().map(|change| Event::TargetResult(result(change))).collect();
             preview(&events, None).has_version

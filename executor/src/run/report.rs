@@ -14,7 +14,7 @@ mod unit;
 use std::time::Duration;
 
 use prost::Message;
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, Outcome, Standing};
 
 pub(crate) use self::{
     account::{AppliedUnits, Finished, RunIds, RunReport, Waiting, without_rows},
@@ -136,13 +136,13 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
     };
     match result {
         Ok(NeedDone { change, note }) => {
-            message.outcome = v1::Outcome::Succeeded.into();
+            message.outcome = Outcome::Succeeded.into();
             message.change = (*change).into();
             message.note = note.text.clone();
             message.named_options = note.options.clone();
         }
         Err(NeedFailed { outcome, failure: why }) => {
-            message.outcome = v1::Outcome::from(*outcome).into();
+            message.outcome = Outcome::from(*outcome).into();
             message.error = Some(failure(why));
         }
     }
@@ -173,12 +173,7 @@ fn named(plan: &Plan, target: Target) -> v1::target_result::Target {
 }
 
 /// Returns the result of a step on a target, without details.
-fn target_result(
-    plan: &Plan,
-    step: StepIx,
-    target: Target,
-    outcome: v1::Outcome,
-) -> v1::TargetResult {
+fn target_result(plan: &Plan, step: StepIx, target: Target, outcome: Outcome) -> v1::TargetResult {
     let step_id = plan.steps[step].id.clone();
     let target = Some(named(plan, target));
     v1::TargetResult { step_id, target, outcome: outcome.into(), ..Default::default() }
@@ -201,7 +196,7 @@ impl From<Change> for v1::Change {
     }
 }
 
-impl From<UnitOutcome> for v1::Outcome {
+impl From<UnitOutcome> for Outcome {
     fn from(outcome: UnitOutcome) -> Self {
         match outcome {
             // What counts is that it was applied. Readiness is reported beside the outcome.
@@ -213,7 +208,7 @@ impl From<UnitOutcome> for v1::Outcome {
     }
 }
 
-impl From<StepOutcome> for v1::Outcome {
+impl From<StepOutcome> for Outcome {
     fn from(ending: StepOutcome) -> Self {
         match ending {
             StepOutcome::Succeeded | StepOutcome::NotReady => Self::Succeeded,
@@ -226,27 +221,27 @@ impl From<StepOutcome> for v1::Outcome {
 }
 
 /// Returns the name of an outcome in `RunSummary.counts`.
-fn outcome_name(outcome: v1::Outcome) -> &'static str {
+fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
-        v1::Outcome::Unspecified => "unspecified",
-        v1::Outcome::Succeeded => "succeeded",
-        v1::Outcome::Failed => "failed",
-        v1::Outcome::Withheld => "withheld",
-        v1::Outcome::Indeterminate => "indeterminate",
-        v1::Outcome::Cancelled => "cancelled",
-        v1::Outcome::RolledBack => "rolled_back",
+        Outcome::Unspecified => "unspecified",
+        Outcome::Succeeded => "succeeded",
+        Outcome::Failed => "failed",
+        Outcome::Withheld => "withheld",
+        Outcome::Indeterminate => "indeterminate",
+        Outcome::Cancelled => "cancelled",
+        Outcome::RolledBack => "rolled_back",
     }
 }
 
 /// Returns the name of a standing in `RunSummary.standings`.
-fn standing_name(standing: v1::Standing) -> &'static str {
+fn standing_name(standing: Standing) -> &'static str {
     match standing {
-        v1::Standing::Unspecified => "unspecified",
-        v1::Standing::AsAsked => "as_asked",
-        v1::Standing::Differs => "differs",
-        v1::Standing::Absent => "absent",
-        v1::Standing::OfAnotherDesign => "of_another_design",
-        v1::Standing::BeingDeleted => "being_deleted",
-        v1::Standing::Unknown => "unknown",
+        Standing::Unspecified => "unspecified",
+        Standing::AsAsked => "as_asked",
+        Standing::Differs => "differs",
+        Standing::Absent => "absent",
+        Standing::OfAnotherDesign => "of_another_design",
+        Standing::BeingDeleted => "being_deleted",
+        Standing::Unknown => "unknown",
     }
 }

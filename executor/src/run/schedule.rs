@@ -32,6 +32,7 @@ mod phases;
 use std::{
     cmp::Reverse,
     collections::BinaryHeap,
+    mem,
     time::{Duration, Instant},
 };
 
@@ -637,7 +638,7 @@ impl Schedule {
 
         self.release(unit, commands);
         if withholds && open == 0 && self.steps[ix].ending == Some(StepOutcome::Succeeded) {
-            for dependent in std::mem::take(&mut self.steps[ix].dependents) {
+            for dependent in mem::take(&mut self.steps[ix].dependents) {
                 self.unblock(dependent, commands);
             }
         }
@@ -675,7 +676,7 @@ impl Schedule {
             self.unsettled -= 1;
             commands.push(Command::Settle { step: ix, ending, would_be_withheld });
 
-            for dependent in std::mem::take(&mut step.dependents) {
+            for dependent in mem::take(&mut step.dependents) {
                 let step = &mut self.steps[dependent];
                 step.unsettled -= 1;
                 if step.unsettled == 0 && step.open == 0 && step.ending.is_none() {
@@ -698,7 +699,7 @@ impl Schedule {
     /// Releases the units and steps that wait only for the write of a unit.
     fn pass_write(&mut self, unit: u32, commands: &mut Vec<Command>) {
         let state = &mut self.units[unit as usize];
-        if std::mem::replace(&mut state.is_past_write, true) {
+        if mem::replace(&mut state.is_past_write, true) {
             return;
         }
 
@@ -712,7 +713,7 @@ impl Schedule {
 
         self.steps[ix].unwritten -= 1;
         if self.steps[ix].unwritten == 0 {
-            for user in std::mem::take(&mut self.steps[ix].users) {
+            for user in mem::take(&mut self.steps[ix].users) {
                 self.unblock(user, commands);
             }
         }
@@ -723,7 +724,7 @@ impl Schedule {
         self.pass_write(unit, commands);
 
         let ScheduledUnit { step, target, state, .. } = self.units[unit as usize];
-        for (follower, edge) in std::mem::take(&mut self.units[unit as usize].followers) {
+        for (follower, edge) in mem::take(&mut self.units[unit as usize].followers) {
             if edge == Edge::Success && state != UnitState::Ended(Some(UnitOutcome::Succeeded)) {
                 self.units[follower as usize].kept_by.get_or_insert(step);
             }
@@ -749,11 +750,11 @@ impl Schedule {
             let root =
                 if let Some(StepOutcome::Withheld(Hold { root, .. })) = ending { root } else { by };
 
-            let mut held = std::mem::take(&mut self.steps[by].dependents);
+            let mut held = mem::take(&mut self.steps[by].dependents);
             // An object that is merely not ready has been written. A user that has begun did so
             // under an earlier owner of the run.
             if by != failed || worst >= UnitOutcome::Indeterminate {
-                let users = std::mem::take(&mut self.steps[by].users);
+                let users = mem::take(&mut self.steps[by].users);
                 let (begun, waiting): (Vec<_>, Vec<_>) =
                     users.into_iter().partition(|user| self.has_begun(*user));
                 self.steps[by].users = begun;
@@ -811,8 +812,8 @@ impl Schedule {
             .units
             .iter_mut()
             .filter(|unit| unit.is_inherited && matches!(unit.target, Target::Cluster(_)));
-        let inherited = writes.fold(false, |_, unit| std::mem::take(&mut unit.is_inherited));
-        if !std::mem::replace(&mut self.cancelled, true) || inherited {
+        let inherited = writes.fold(false, |_, unit| mem::take(&mut unit.is_inherited));
+        if !mem::replace(&mut self.cancelled, true) || inherited {
             self.cancel_the_rest(commands);
         }
     }

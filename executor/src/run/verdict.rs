@@ -1,6 +1,6 @@
 //! The verdict on a run: the one place that decides it. Pure.
 
-use switchyard_proto::v1::{self, CancelledBy, Verdict};
+use switchyard_proto::v1::{CancelledBy, DeploymentState, Outcome, Verdict};
 
 /// What the verdict depends on. The default is a run without steps.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,16 +50,16 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    pub(crate) fn of(outcomes: impl Iterator<Item = v1::Outcome>) -> Self {
+    pub(crate) fn of(outcomes: impl Iterator<Item = Outcome>) -> Self {
         let mut counts = Self::default();
         for outcome in outcomes {
             let count = match outcome {
-                v1::Outcome::Succeeded => &mut counts.succeeded,
-                v1::Outcome::Failed => &mut counts.failed,
-                v1::Outcome::Withheld => &mut counts.withheld,
-                v1::Outcome::Unspecified | v1::Outcome::Indeterminate => &mut counts.indeterminate,
-                v1::Outcome::Cancelled => &mut counts.cancelled,
-                v1::Outcome::RolledBack => &mut counts.rolled_back,
+                Outcome::Succeeded => &mut counts.succeeded,
+                Outcome::Failed => &mut counts.failed,
+                Outcome::Withheld => &mut counts.withheld,
+                Outcome::Unspecified | Outcome::Indeterminate => &mut counts.indeterminate,
+                Outcome::Cancelled => &mut counts.cancelled,
+                Outcome::RolledBack => &mut counts.rolled_back,
             };
             *count += 1;
         }
@@ -68,12 +68,10 @@ impl Counts {
 }
 
 /// Returns the verdict on a run that only reverts another one, and has left this `state`.
-pub(crate) fn of_revert(state: v1::DeploymentState, is_ready: bool) -> Verdict {
+pub(crate) fn of_revert(state: DeploymentState, is_ready: bool) -> Verdict {
     match state {
-        v1::DeploymentState::RolledBack | v1::DeploymentState::Untouched if is_ready => {
-            Verdict::Succeeded
-        }
-        v1::DeploymentState::RolledBack | v1::DeploymentState::PartlyChanged => Verdict::Partial,
+        DeploymentState::RolledBack | DeploymentState::Untouched if is_ready => Verdict::Succeeded,
+        DeploymentState::RolledBack | DeploymentState::PartlyChanged => Verdict::Partial,
         _ => Verdict::Failed,
     }
 }
@@ -114,8 +112,8 @@ pub(crate) fn decide(facts: VerdictFacts) -> Verdict {
 
 #[cfg(test)]
 mod tests {
+    use super::Outcome::{Cancelled, Failed, Indeterminate, RolledBack, Succeeded, Withheld};
     use proptest::{bool::weighted, prelude::*, sample::select, test_runner::RngSeed};
-    use v1::Outcome::{self, Cancelled, Failed, Indeterminate, RolledBack, Succeeded, Withheld};
 
     use super::*;
 

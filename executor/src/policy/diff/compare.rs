@@ -13,9 +13,13 @@ use serde_json::{Map, Value};
 use crate::{
     mask::Secrets,
     plan::quantity::Quantity,
-    policy::diff::{
-        changes::{self, FieldChange, FieldDiff},
-        lists::by_key,
+    policy::{
+        diff::{
+            changes::{self, FieldChange, FieldDiff},
+            lists::by_key,
+        },
+        managed_fields,
+        proof::{APPLIED, DEPENDS_ON, TRACKING},
     },
 };
 
@@ -31,7 +35,7 @@ const NOT_COMPARED: [&str; 10] = [
     "name",
     "namespace",
     "generateName",
-    crate::policy::managed_fields::KEY,
+    managed_fields::KEY,
     "resourceVersion",
     "generation",
     "uid",
@@ -43,9 +47,9 @@ const NOT_COMPARED: [&str; 10] = [
 /// Annotations that others maintain, or that record where an object came from rather than what it
 /// is.
 const BOOKKEEPING: [&str; 7] = [
-    crate::policy::proof::TRACKING,
-    crate::policy::proof::APPLIED,
-    crate::policy::proof::DEPENDS_ON,
+    TRACKING,
+    APPLIED,
+    DEPENDS_ON,
     "kubectl.kubernetes.io/last-applied-configuration",
     "deployment.kubernetes.io/revision",
     "design.meshery.io/version",

@@ -12,7 +12,7 @@ use std::{
 };
 
 use prost::Message;
-use switchyard_proto::v1::{self, execute_response::Event, step_progress};
+use switchyard_proto::v1::{self, CancelledBy, Outcome, execute_response::Event, step_progress};
 use switchyard_service::{message, message::UserMessage};
 use tokio::time::Instant;
 use tracing::Span;
@@ -72,7 +72,7 @@ pub(crate) struct Finished {
     pub(crate) state: v1::DeploymentState,
     /// Number of steps by outcome.
     pub(crate) counts: Counts,
-    pub(crate) cancelled_by: v1::CancelledBy,
+    pub(crate) cancelled_by: CancelledBy,
     pub(crate) elapsed: Duration,
 }
 
@@ -249,7 +249,7 @@ impl RunReport {
     }
 
     /// Records that the run was cancelled. Only the first cancellation counts.
-    pub(crate) fn stopped(&mut self, by: v1::CancelledBy, reason: String) {
+    pub(crate) fn stopped(&mut self, by: CancelledBy, reason: String) {
         self.recorder.note(|| {
             let after = self.journal.appended();
             let by_first_owner = !self.earlier.is_resumed;
@@ -263,9 +263,9 @@ impl RunReport {
         self.cancel(by, reason);
     }
 
-    fn cancel(&mut self, by: v1::CancelledBy, reason: String) {
+    fn cancel(&mut self, by: CancelledBy, reason: String) {
         // A caller who has cancelled the run does not want it repeated.
-        self.stop(RunCancellation { by, reason, is_retryable: by != v1::CancelledBy::Caller });
+        self.stop(RunCancellation { by, reason, is_retryable: by != CancelledBy::Caller });
     }
 
     /// Records that the run stops because a step did not succeed.
@@ -274,7 +274,7 @@ impl RunReport {
         let component = repeated(&self.plan.steps[failed].component.name);
         // Released commands print this text as `cancelReason`, also for manifests.
         let reason = format!("component {component} {}", self.causes.did_not(failed));
-        self.stop(RunCancellation { by: v1::CancelledBy::Failure, reason, is_retryable });
+        self.stop(RunCancellation { by: CancelledBy::Failure, reason, is_retryable });
     }
 
     fn stop(&mut self, stop: RunCancellation) {
@@ -309,7 +309,7 @@ impl RunReport {
             None => {
                 let (outcome, why) = match self.indeterminate_failure(step, target) {
                     Some(indeterminate_failure) => {
-                        (v1::Outcome::Indeterminate, Some(indeterminate_failure))
+                        (Outcome::Indeterminate, Some(indeterminate_failure))
                     }
                     None => (outcome.into(), self.causes.not_attempted()),
                 };
@@ -410,7 +410,7 @@ impl RunReport {
         let own = &results[0].1;
         self.hooks.note(&self.plan.steps[step].component.name, own);
         let is_indeterminate =
-            outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
+            outcome == UnitOutcome::Cancelled && own.outcome() == Outcome::Indeterminate;
         self.has_indeterminate_unit |= is_indeterminate;
         if outcome == UnitOutcome::NotReady {
             self.causes.not_ready(step, target, &results);
@@ -439,7 +439,7 @@ impl RunReport {
         if ending == StepOutcome::Cancelled {
             self.end_indeterminate_units(ix);
             let mut targets = self.open.get(&ix).into_iter().flat_map(|open| &open.targets);
-            if targets.any(|(_, result)| result.outcome() == v1::Outcome::Indeterminate) {
+            if targets.any(|(_, result)| result.outcome() == Outcome::Indeterminate) {
                 ending = StepOutcome::Indeterminate;
             }
         }
@@ -447,7 +447,7 @@ impl RunReport {
         let earlier = self.earlier.clone();
         let recorded = earlier.steps.get(&ix);
         let step = &plan.steps[ix];
-        let outcome = v1::Outcome::from(ending);
+        let outcome = Outcome::from(ending);
         let mut result = v1::StepResult {
             step_id: step.id.clone(),
             component: Some(step.component.clone()),
@@ -493,7 +493,7 @@ impl RunReport {
                     .into_iter()
                     .map(|need| self.prerequisite(ix, need, outcome))
                     .collect();
-                if outcome != v1::Outcome::Succeeded {
+                if outcome != Outcome::Succeeded {
                     because.extend(result.prerequisites.iter().filter_map(missing));
                 }
                 // A wait that only reports has no failure, but the trace says what it has found.
@@ -540,7 +540,7 @@ impl RunReport {
         &mut self,
         step: StepIx,
         mut need: PrerequisiteOutcome,
-        of_step: v1::Outcome,
+        of_step: Outcome,
     ) -> v1::PrerequisiteResult {
         if let Err(failed) = &mut need.result {
             self.causes.set_retryable(&mut failed.failure);
@@ -548,7 +548,7 @@ impl RunReport {
         let result = prerequisite(&self.plan, step, &need);
         // The failure of a chart does not affect the verdict, so it counts only beside that of its
         // component.
-        if result.error.is_none() || of_step != v1::Outcome::Succeeded {
+        if result.error.is_none() || of_step != Outcome::Succeeded {
             self.states.add(
                 need.cluster,
                 WorkResult::of(result.outcome(), result.change(), result.error.as_ref()),
@@ -571,7 +571,7 @@ impl RunReport {
             if self.plan.rolls_back() { self.first_no_longer_ready.or(failed) } else { None };
         let failed = failed.and_then(|step| self.own_failure(step));
         let is_short = |(step, row): &(StepIx, &StepSummary)| {
-            row.outcome != v1::Outcome::Succeeded || self.plan.lacks_readiness(*step, row.readiness)
+            row.outcome != Outcome::Succeeded || self.plan.lacks_readiness(*step, row.readiness)
         };
         let stop =
             self.causes.stop.as_ref().filter(|stop| {
@@ -584,7 +584,7 @@ impl RunReport {
     /// Records that the run is rolled back because of a step.
     pub(crate) fn rolls_back(&mut self, failed: StepIx) {
         let component = repeated(&self.plan.steps[failed].component.name);
-        let cancel = self.causes.stop.as_ref().filter(|stop| stop.by != v1::CancelledBy::Failure);
+        let cancel = self.causes.stop.as_ref().filter(|stop| stop.by != CancelledBy::Failure);
         self.rollback.because = match cancel.filter(|_| self.own_failure(failed).is_none()) {
             _ if let Some(why) = &self.earlier.reverts => why.clone(),
             Some(stop) => format!("the run was stopped: {}", stop.reason),

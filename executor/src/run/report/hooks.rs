@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools as _;
-use switchyard_proto::v1::{self, execute_response::Event};
+use switchyard_proto::v1::{self, Outcome, execute_response::Event};
 use switchyard_service::{message, message::UserMessage};
 
 use super::{failure, named, unit::UnitEnd};
@@ -31,7 +31,7 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct HookSummary {
     /// Outcome and [`WorkResult`] of each recorded hook that has ended.
-    ended: Vec<(ClusterIx, v1::Outcome, WorkResult)>,
+    ended: Vec<(ClusterIx, Outcome, WorkResult)>,
     /// The recorded hook that runs on each cluster.
     running: BTreeMap<ClusterIx, v1::TargetResult>,
     /// Names of the steps that have run as hooks.
@@ -60,12 +60,10 @@ impl HookSummary {
             return journal.append(Event::RecordedHook(result));
         };
         result.set_outcome(match &attempt.result {
-            Ok(_) => v1::Outcome::Succeeded,
-            Err(Verdict::Unknown(_) | Verdict::Again { lost: true, .. }) => {
-                v1::Outcome::Indeterminate
-            }
-            Err(verdict) if verdict.failure().reason == Reason::Cancelled => v1::Outcome::Cancelled,
-            Err(_) => v1::Outcome::Failed,
+            Ok(_) => Outcome::Succeeded,
+            Err(Verdict::Unknown(_) | Verdict::Again { lost: true, .. }) => Outcome::Indeterminate,
+            Err(verdict) if verdict.failure().reason == Reason::Cancelled => Outcome::Cancelled,
+            Err(_) => Outcome::Failed,
         });
         let last = Some(attempt.result.map_err(|verdict| verdict.failure().clone()));
         let sent = attempt.sent;
@@ -82,7 +80,7 @@ impl HookSummary {
     /// Ends the recorded hooks that are no longer waited for.
     pub(crate) fn abandon_running(&mut self, plan: &Plan, journal: &Journal) {
         for (at, mut result) in std::mem::take(&mut self.running) {
-            result.set_outcome(v1::Outcome::Indeterminate);
+            result.set_outcome(Outcome::Indeterminate);
             let text = "the executor shut down before the hook had completed";
             result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
             self.count(plan, at, &result);
@@ -95,7 +93,7 @@ impl HookSummary {
         // unless they succeed.
         let work_result = WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
         match (plan.deploys(), result.outcome()) {
-            (true, v1::Outcome::Succeeded) => {}
+            (true, Outcome::Succeeded) => {}
             (true, outcome) => self.ended.push((
                 at,
                 outcome,
@@ -117,10 +115,10 @@ impl HookSummary {
     }
 
     pub(crate) fn have_succeeded(&self) -> bool {
-        self.outcomes().all(|outcome| outcome == v1::Outcome::Succeeded)
+        self.outcomes().all(|outcome| outcome == Outcome::Succeeded)
     }
 
-    pub(super) fn outcomes(&self) -> impl Iterator<Item = v1::Outcome> {
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = Outcome> {
         self.ended.iter().map(|(_, outcome, _)| *outcome)
     }
 

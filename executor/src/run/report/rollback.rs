@@ -7,7 +7,7 @@ use std::{
 };
 
 use itertools::Itertools as _;
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, Outcome};
 use switchyard_service::{message, message::UserMessage};
 
 use super::{
@@ -97,7 +97,7 @@ impl Rollback {
             if earlier.rolling_back.is_some() {
                 let text = format!("it is unknown whether it was rolled back: {reason}");
                 result.error = Some(failure(&Failure::new(Reason::AnswerLost, text)));
-                result.outcome = v1::Outcome::Indeterminate.into();
+                result.outcome = Outcome::Indeterminate.into();
                 result.elapsed = None;
             }
             self.targets.entry(step).or_default().insert(target, result);
@@ -159,7 +159,7 @@ impl Rollback {
             }
             Some(Err(why)) => {
                 if why.reason == Reason::Cancelled && sent == 0 {
-                    result.outcome = v1::Outcome::Cancelled.into();
+                    result.outcome = Outcome::Cancelled.into();
                 }
                 result.error = Some(failure(&why));
             }
@@ -214,7 +214,7 @@ impl Rollback {
         v1::TargetResult {
             error,
             elapsed,
-            ..target_result(&self.plan, step, target, v1::Outcome::Cancelled)
+            ..target_result(&self.plan, step, target, Outcome::Cancelled)
         }
     }
 
@@ -238,19 +238,19 @@ impl Rollback {
         let targets = self.targets.remove(&ix).unwrap_or_default();
         let is_recorded = self.earlier.reverted.contains_key(&ix);
         let mut result = self.first.remove(&ix)?;
-        let stays = targets.values().find(|target| target.outcome() != v1::Outcome::Succeeded);
+        let stays = targets.values().find(|target| target.outcome() != Outcome::Succeeded);
         let mut notes = Vec::new();
         if let Some(stays) = stays {
             let text = stays.error.as_ref().map(|error| error.message.as_str()).unwrap_or_default();
             notes.push(match stays.outcome() {
-                v1::Outcome::Cancelled => text.to_owned(),
+                Outcome::Cancelled => text.to_owned(),
                 _ if stays.elapsed.is_none() => text.to_owned(),
                 _ => format!("could not be rolled back: {text}"),
             });
         } else if let Some(kept) = targets.values().find_map(|target| target.kept.as_ref()) {
             notes.push(format!("kept by the rollback: {}", kept.message));
-        } else if !targets.is_empty() && ended.outcome == v1::Outcome::Succeeded {
-            ended.outcome = v1::Outcome::RolledBack;
+        } else if !targets.is_empty() && ended.outcome == Outcome::Succeeded {
+            ended.outcome = Outcome::RolledBack;
             notes.push(format!("rolled back, because {}", self.because));
             if !is_recorded {
                 telemetry::count(&plan.steps[ix], ended.outcome);
@@ -276,9 +276,9 @@ impl Rollback {
             .chain(notes)
             .filter(|text| !text.is_empty());
         ended.because = because.join("; ");
-        let reverted = targets.iter().filter(|(_, result)| {
-            result.outcome() == v1::Outcome::Succeeded && result.kept.is_none()
-        });
+        let reverted = targets
+            .iter()
+            .filter(|(_, result)| result.outcome() == Outcome::Succeeded && result.kept.is_none());
         for cluster in reverted.filter_map(|(target, _)| target.cluster()) {
             ended.fulfilled_by.retain(|name| *name != plan.clusters[cluster]);
         }

@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use itertools::Itertools as _;
 use prost::Message;
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, Outcome, Readiness};
 use switchyard_service::status::capped;
 
 use super::{is_not_ready, outcome_name, standing_name};
@@ -35,12 +35,12 @@ const MAX_GAPS: usize = 9;
 
 /// Result of a step, kept for the summary.
 pub(super) struct StepSummary {
-    pub(super) outcome: v1::Outcome,
+    pub(super) outcome: Outcome,
     pub(super) because: String,
     /// Clusters where it was fulfilled, or the adapter's address.
     pub(super) fulfilled_by: Vec<String>,
     /// The worst readiness of its targets.
-    pub(super) readiness: v1::Readiness,
+    pub(super) readiness: Readiness,
     /// Results for the charts that it needs.
     prerequisites: Vec<v1::PrerequisiteResult>,
     /// Targets on which it did not succeed.
@@ -143,13 +143,13 @@ fn counted(names: impl Iterator<Item = &'static str>) -> HashMap<String, u32> {
 /// address, whichever clusters the adapter wrote to.
 fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String> {
     match step.first() {
-        Work::Adapter(adapter) if result.outcome() == v1::Outcome::Succeeded => {
+        Work::Adapter(adapter) if result.outcome() == Outcome::Succeeded => {
             vec![plan.adapters[adapter.address].clone()]
         }
         Work::Adapter(_) => Vec::new(),
         Work::Direct(_) | Work::Hook(_) => {
             let succeeded =
-                result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Succeeded);
+                result.targets.iter().filter(|target| target.outcome() == Outcome::Succeeded);
             let clusters = succeeded.filter_map(|target| match &target.target {
                 Some(v1::target_result::Target::Cluster(cluster)) => Some(cluster.clone()),
                 _ => None,
@@ -162,7 +162,7 @@ fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String
 /// Returns the targets on which a step was tried and did not succeed.
 fn targets_failed(result: &v1::StepResult) -> Vec<String> {
     let failed = |target: &&v1::TargetResult| {
-        matches!(target.outcome(), v1::Outcome::Failed | v1::Outcome::Indeterminate)
+        matches!(target.outcome(), Outcome::Failed | Outcome::Indeterminate)
     };
     let name = |target: &v1::TargetResult| match &target.target {
         Some(
@@ -175,13 +175,13 @@ fn targets_failed(result: &v1::StepResult) -> Vec<String> {
 }
 
 /// Returns the worst readiness of a step's targets; unspecified if readiness was not requested.
-fn readiness(result: &v1::StepResult) -> v1::Readiness {
-    let rank = |readiness: &v1::Readiness| match readiness {
-        v1::Readiness::Unspecified => 0,
-        v1::Readiness::Ready => 1,
-        v1::Readiness::Unknown => 2,
-        v1::Readiness::Progressing => 3,
-        v1::Readiness::Stalled => 4,
+fn readiness(result: &v1::StepResult) -> Readiness {
+    let rank = |readiness: &Readiness| match readiness {
+        Readiness::Unspecified => 0,
+        Readiness::Ready => 1,
+        Readiness::Unknown => 2,
+        Readiness::Progressing => 3,
+        Readiness::Stalled => 4,
     };
     result.targets.iter().map(v1::TargetResult::readiness).max_by_key(rank).unwrap_or_default()
 }
@@ -215,7 +215,7 @@ fn briefly_needed(needs: &[v1::PrerequisiteResult]) -> Vec<v1::PrerequisiteResul
     let mut needs = needs.to_vec();
     needs.iter_mut().for_each(|need| shorten(&mut need.error, MAX_BECAUSE));
     if needs.iter().map(Message::encoded_len).sum::<usize>() > MAX_NEEDED {
-        needs.sort_by_key(|need| need.outcome() == v1::Outcome::Succeeded);
+        needs.sort_by_key(|need| need.outcome() == Outcome::Succeeded);
         keep_within(&mut needs, MAX_NEEDED);
     }
     needs

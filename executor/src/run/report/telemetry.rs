@@ -7,7 +7,7 @@ use std::{
 };
 
 use itertools::Itertools as _;
-use switchyard_proto::v1::{self, target_result::Target};
+use switchyard_proto::v1::{self, Outcome, target_result::Target};
 use switchyard_service::{
     attributes as common,
     status::capped,
@@ -43,10 +43,10 @@ impl Problem {
     pub(super) fn of(plan: &Plan, result: &v1::TargetResult, must_be_ready: bool) -> Option<Self> {
         let of = |error: &v1::Failure| (error.reason.clone(), error.message.clone());
         let (reason, message) = match result.outcome() {
-            v1::Outcome::Failed if plan.compares => of(result.would_fail.as_ref()?),
-            v1::Outcome::Indeterminate if plan.dry_run && !plan.compares => return None,
-            v1::Outcome::Failed | v1::Outcome::Indeterminate => of(result.error.as_ref()?),
-            v1::Outcome::Succeeded if must_be_ready && is_not_ready(result.readiness()) => (
+            Outcome::Failed if plan.compares => of(result.would_fail.as_ref()?),
+            Outcome::Indeterminate if plan.dry_run && !plan.compares => return None,
+            Outcome::Failed | Outcome::Indeterminate => of(result.error.as_ref()?),
+            Outcome::Succeeded if must_be_ready && is_not_ready(result.readiness()) => (
                 Reason::NotReady.as_str().into(),
                 result.warnings.last().cloned().unwrap_or_default(),
             ),
@@ -117,7 +117,7 @@ impl Problem {
 }
 
 /// Counts a step that has this outcome now.
-pub(super) fn count(step: &Step, outcome: v1::Outcome) {
+pub(super) fn count(step: &Step, outcome: Outcome) {
     metrics::step_ended(
         outcome_name(outcome),
         if step.route() == v1::Route::Adapter { "adapter" } else { "direct" },
@@ -244,7 +244,7 @@ impl Spans {
         &mut self,
         ix: StepIx,
         span: &Span,
-        outcome: v1::Outcome,
+        outcome: Outcome,
         because: &str,
         problem: Option<&Problem>,
     ) {
@@ -259,7 +259,7 @@ impl Spans {
                     .record(attributes::BECAUSE, attributes::non_empty(&capped(because, LONGEST)))
             }
         }
-        if outcome != v1::Outcome::Succeeded {
+        if outcome != Outcome::Succeeded {
             self.roots.extend(telemetry::place_of(span).map(|place| (ix, place)));
         }
     }
@@ -270,7 +270,7 @@ impl Spans {
     pub(super) fn not_attempted(
         &mut self,
         ix: StepIx,
-        outcome: v1::Outcome,
+        outcome: Outcome,
         because: &str,
         root: Option<StepIx>,
     ) {
@@ -288,7 +288,7 @@ impl Spans {
         let LeftOverResult::Failed(outcome, failure) = fate else { return };
         let problem = Problem::on_cluster(&self.plan.clusters[*cluster], failure);
         let name = format!("prune {} ({})", object.name, object.kind);
-        if *outcome != v1::Outcome::Cancelled {
+        if *outcome != Outcome::Cancelled {
             problem.mark(
                 &span!(
                     "prune",

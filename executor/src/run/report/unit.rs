@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use switchyard_proto::v1;
+use switchyard_proto::v1::{self, TargetResult};
 use switchyard_service::{message, message::UserMessage};
 use tracing::Span;
 
@@ -60,7 +60,7 @@ impl UnitEnd {
         std::iter::once((target.cluster(), own)).chain(checked).collect()
     }
 
-    pub(super) fn fill(self, own: &mut v1::TargetResult) {
+    pub(super) fn fill(self, own: &mut TargetResult) {
         let Self { sent, elapsed, warnings, last, observed, kept, changed, hook, .. } = self;
         own.hook = hook.map(|hook| *hook).or(own.hook.take());
         own.attempts = sent;
@@ -82,8 +82,8 @@ impl UnitEnd {
 }
 
 /// Returns the result for a cluster that was read after an adapter had done the work.
-fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> v1::TargetResult {
-    let mut result = v1::TargetResult {
+fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> TargetResult {
+    let mut result = TargetResult {
         change: seen.change.unwrap_or_default().into(),
         error: seen.failure.as_ref().map(failure),
         object: seen.object.map(object),
@@ -100,7 +100,7 @@ fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> v1::Target
     result
 }
 
-fn set_done(result: &mut v1::TargetResult, done: UnitSuccess) {
+fn set_done(result: &mut TargetResult, done: UnitSuccess) {
     result.change = done.change.into();
     result.object = done.object.map(object).or(result.object.take());
     result.diff_left_out = done.diff_left_out;
@@ -112,7 +112,7 @@ fn set_done(result: &mut v1::TargetResult, done: UnitSuccess) {
     set_readiness(result, done.readiness);
 }
 
-fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
+fn set_observed(result: &mut TargetResult, observed: Observed) {
     let Observed {
         token,
         standing,
@@ -140,7 +140,7 @@ fn set_observed(result: &mut v1::TargetResult, observed: Observed) {
 }
 
 /// Sets the readiness. Why an object is not ready becomes the last warning.
-pub(super) fn set_readiness(result: &mut v1::TargetResult, ready: Option<Ready>) {
+pub(super) fn set_readiness(result: &mut TargetResult, ready: Option<Ready>) {
     if let Some(Ready { readiness, note, log, .. }) = ready {
         result.container_log = log.as_deref().map(cause);
         result.readiness = readiness.into();
