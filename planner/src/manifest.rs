@@ -57,7 +57,7 @@ pub(crate) fn object<'a>(
     let head = [
         ("apiVersion", string_node(api_version.into_text())),
         ("kind", string_node(kind.into_text())),
-        ("metadata", Node::new(At::START, Value::Map(metadata))),
+        ("metadata", Node::map(At::START, metadata)),
     ];
     let head = head.map(|(key, node)| Entry { key: Cow::Borrowed(key), node });
     entries_to_json(head.iter().chain(configuration.iter()), budget)
@@ -95,7 +95,7 @@ pub(crate) fn declaration<'a>(
         None => _ = metadata.remove("namespace"),
     }
     marks.put(metadata, id.clone());
-    let configuration = Node::new(At::START, Value::Map(configuration));
+    let configuration = Node::map(At::START, configuration);
 
     let mut map = match position {
         Position::Current(_) | Position::Manifest => rest,
@@ -108,7 +108,7 @@ pub(crate) fn declaration<'a>(
             of_model.set("name", string_node(model.into_text()));
             of_model.map_mut("model").set("version", string_node(model_version));
             if !rest.is_empty() {
-                map.set("traits", Node::new(At::START, Value::Map(rest)));
+                map.set("traits", Node::map(At::START, rest));
             }
             map
         }

@@ -100,7 +100,7 @@ impl StructReader<'_> {
             let node = self.node(value, depth, &|| path().key(&key))?;
             entries.push(Entry { key: key.into(), node });
         }
-        Ok(Node::new(at, Value::Map(Map(entries))))
+        Ok(Node::map(at, Map(entries)))
     }
 
     fn at(&mut self) -> At {

@@ -34,8 +34,7 @@ pub(super) fn read<'t>(
     let id = top("id");
     let name = top("name");
     let version = top("version");
-    let ignored =
-        map.get("services").and_then(Node::as_map).filter(|services| !services.is_empty());
+    let ignored = map.get_map("services").filter(|services| !services.is_empty());
     let ignored =
         ignored.map(|services| Ignored { field: "services", count: services.iter().count() });
     let list = match components {
@@ -118,9 +117,9 @@ pub(super) fn component<'t>(
 
 /// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found.
 fn forget_registrant(map: &mut Map<'_>, model: &str) {
-    if let Some(model) = map.get_mut(model).and_then(Node::as_map_mut) {
+    if let Some(model) = map.get_map_mut(model) {
         for key in ["registrant", "connection"] {
-            if let Some(registrant) = model.get_mut(key).and_then(Node::as_map_mut) {
+            if let Some(registrant) = model.get_map_mut(key) {
                 registrant.remove("metadata");
             }
         }

@@ -218,8 +218,7 @@ impl<'t> ComponentReader<'_, 't> {
             return self.text_of(Some(node), other);
         }
         // Problems refer to the one whose map is there.
-        let is_there =
-            |keys: Keys| map.find(&keys[..1]).is_some_and(|node| node.as_map().is_some());
+        let is_there = |keys: Keys| map.get_map(keys[0]).is_some();
         let keys = if !is_there(one) && is_there(other) { other } else { one };
         Field { location: keys.into(), text: FieldText::Missing }
     }
@@ -264,7 +263,7 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Reports a value that is neither a map nor `null`.
     pub(super) fn check_map(&mut self, map: &Map<'t>, keys: Keys) {
-        let node = map.find(keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
+        let node = map.find(keys).filter(|node| node.is_other_than_map());
         if let Some(node) = node.filter(|_| !self.is_lenient) {
             self.wrong_type(node, keys, "a map");
         }

@@ -22,7 +22,7 @@ pub(super) const COMPOSE: &str = "this is a Docker Compose file; convert it to K
 pub(crate) fn is_design(node: &Node<'_>) -> bool {
     let stated = node.str_at(&["schemaVersion"]);
     let mut keys = [["components"].as_slice(), &["services"]].into_iter().chain(WRAPPERS);
-    keys.any(|keys| node.get(keys).is_some())
+    keys.any(|keys| node.has(keys))
         || stated.is_some_and(|version| version.starts_with("designs.meshery.io/"))
         || search_results(node).is_some()
 }
@@ -36,7 +36,7 @@ pub(crate) fn search_results<'n, 't>(node: &'n Node<'t>) -> Option<&'n [Node<'t>
 /// a `type`.
 pub(super) fn is_compose(node: &Node<'_>) -> bool {
     let Some(services) = node.get(&["services"]).and_then(Node::as_map) else { return false };
-    let any_has = |key| services.iter().any(|service| service.node.get(&[key]).is_some());
+    let any_has = |key| services.iter().any(|service| service.node.has(&[key]));
     !any_has("type") && (any_has("image") || any_has("build"))
 }
 
@@ -52,7 +52,7 @@ fn is_kubeconfig(node: &Node<'_>) -> bool {
 }
 
 pub(crate) fn is_project(node: &Node<'_>) -> bool {
-    let has = |key| node.get(&[key]).is_some();
+    let has = |key| node.has(&[key]);
     has("deployments") && has("environments") && !has("kind") && !is_design(node)
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn is_project(node: &Node<'_>) -> bool {
 pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<UserMessage> {
     let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
     let stem = name.split('.').next().unwrap_or(name);
-    let has = |key| node.get(&[key]).is_some();
+    let has = |key| node.has(&[key]);
     let is_object = has("apiVersion") && has("kind");
     let is_chart = matches!(node.str_at(&["apiVersion"]), Some("v1" | "v2"))
         && (has("name") && has("version") && !has("kind"));
@@ -100,10 +100,9 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<UserMessage> 
 
 /// Reports whether a document is meant as a Kubernetes manifest, even if it is incomplete.
 pub(crate) fn is_manifest(node: &Node<'_>) -> bool {
-    let has = |keys: &[&str]| node.get(keys).is_some();
-    match (has(&["apiVersion"]), has(&["kind"])) {
+    match (node.has(&["apiVersion"]), node.has(&["kind"])) {
         (false, false) => false,
-        (true, true) if has(&["metadata", "name"]) => true,
+        (true, true) if node.has(&["metadata", "name"]) => true,
         _ => !is_design(node) || is_kustomization(node),
     }
 }

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use super::Component;
-use crate::document::Value;
 
 /// Identity of an object. It does not include the API version, nor the namespace of kinds known to
 /// be cluster-scoped.
@@ -54,8 +53,6 @@ pub(crate) fn group(api_version: &str) -> &str {
 
 /// Returns the namespace in a component's configuration, if there is one.
 pub(crate) fn namespace<'t>(component: &Component<'t>) -> Option<Cow<'t, str>> {
-    match &component.configuration.find(&["metadata", "namespace"])?.value {
-        Value::String(namespace) if !namespace.is_empty() => Some(namespace.clone()),
-        _ => None,
-    }
+    let node = component.configuration.find(&["metadata", "namespace"])?;
+    node.to_text().filter(|namespace| !namespace.is_empty())
 }

@@ -165,7 +165,7 @@ fn metadata<'t>(
                     node.value = Value::String(text);
                 }
             }
-            parts.push((key, Node::new(at, Value::Map(labels))));
+            parts.push((key, Node::map(at, labels)));
         }
     }
     if parts.is_empty() {

@@ -210,24 +210,19 @@ impl<'t> ManifestReader<'_, 't> {
 
     fn object(&mut self, at: At, mut map: Map<'t>) -> Option<Component<'t>> {
         let field = |keys: Keys, node: Option<&Node<'t>>| {
-            let text = match node.map(|node| &node.value) {
-                Some(Value::String(text)) => text.clone(),
-                _ => Cow::Borrowed(""),
-            };
+            let text = node.and_then(Node::to_text).unwrap_or_default();
             Field::new(Location { keys, at: node.map(|node| node.at) }, text)
         };
         let kind = map.remove("kind");
         let api_version = map.remove("apiVersion");
         for (key, node) in [("kind", &kind), ("apiVersion", &api_version)] {
-            if let Some(node) =
-                node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none())
-            {
+            if let Some(node) = node.as_ref().filter(|node| node.is_other_than_string()) {
                 self.problems.push(wrong_type(node, key, "a string"));
                 return None;
             }
         }
         let name = map.find(&["metadata", "name"]);
-        let name = match name.filter(|name| !name.is_null() && name.as_str().is_none()) {
+        let name = match name.filter(|name| name.is_other_than_string()) {
             // Its type is reported with the other fields of `metadata`.
             Some(node) => {
                 Field::reported(Location { keys: &["metadata", "name"], at: Some(node.at) })
@@ -285,7 +280,7 @@ impl<'t> ManifestReader<'_, 't> {
         const FORMS: &str = "write GROUP/namespaces/NAMESPACE/KIND/NAME, or GROUP/KIND/NAME for a \
                              cluster-scoped object, with commas between several; the core group \
                              is empty, as in /namespaces/shop/Secret/db";
-        if !node.is_null() && node.as_str().is_none() {
+        if node.is_other_than_string() {
             let message = format!(
                 "`{DEPENDS_ON}` is {} and must be a string; {FORMS}",
                 node.value.type_name()
@@ -345,8 +340,7 @@ fn item_kind(map: &Map<'_>) -> Option<String> {
     let item = kind.strip_suffix("List")?;
     let group = identity::group(map.str_at(&["apiVersion"]).unwrap_or_default());
     let is_named = map.find(&["metadata", "name"]).is_some();
-    (map.get("items").is_some() && (!is_named || kinds::is_list(group, kind)))
-        .then(|| item.to_owned())
+    (map.has("items") && (!is_named || kinds::is_list(group, kind))).then(|| item.to_owned())
 }
 
 /// Returns an annotation of an object, if it is a string.
@@ -363,7 +357,7 @@ pub(crate) fn role(object: &Component<'_>) -> Role {
 /// Adds a label or an annotation, unless the object has its own. Malformed metadata is left for its
 /// own problem.
 fn add_metadata(object: &mut Component<'_>, map: &'static str, key: &'static str, value: &str) {
-    let Some(metadata) = object.configuration.get("metadata").and_then(Node::as_map) else {
+    let Some(metadata) = object.configuration.get_map("metadata") else {
         return;
     };
     let lacks_key = |entries: &Node<'_>| {

@@ -14,8 +14,8 @@ pub(crate) fn is_same_object(one: &Map<'_>, other: &Map<'_>) -> bool {
         _ => true,
     };
     let none = Map::default();
-    let ours = one.get("metadata").and_then(Node::as_map);
-    let theirs = other.get("metadata").and_then(Node::as_map);
+    let ours = one.get_map("metadata");
+    let theirs = other.get_map("metadata");
     same_entries(one, other, |entry| entry.key != "metadata")
         && same_entries(ours.unwrap_or(&none), theirs.unwrap_or(&none), of_metadata)
 }

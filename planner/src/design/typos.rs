@@ -300,9 +300,8 @@ impl Rules {
                     key == *name || (name.len() > 8 && folded_resembles(&folded, name))
                 };
                 let known = self.belongs.iter().find(|(names, _)| names.iter().any(is_meant));
-                let holds_content = || {
-                    self.within.is_empty() && CONTENT.iter().any(|key| node.get(&[*key]).is_some())
-                };
+                let holds_content =
+                    || self.within.is_empty() && CONTENT.iter().any(|key| node.has(&[*key]));
                 match (known, format) {
                     (Some((_, place)), _) if CONTENT.contains(&key) => {
                         [*place, [key].as_slice()].concat()
@@ -358,7 +357,7 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
             return None;
         }
         let folded = fold(key);
-        let is_component = |item: &Node<'_>| item.get(&["component", "kind"]).is_some();
+        let is_component = |item: &Node<'_>| item.has(&["component", "kind"]);
         let are_components = node.as_list().is_some_and(|list| list.iter().any(is_component));
         let (right, impact) = match &node.value {
             Value::List(_)

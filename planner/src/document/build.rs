@@ -180,7 +180,7 @@ impl<'t, 'l> Builder<'t, 'l> {
             for (first, second) in doubled {
                 slots[first] = slots[second].take();
             }
-            return Node::new(frame.at, Value::Map(Map(slots.into_iter().flatten().collect())));
+            return Node::map(frame.at, Map(slots.into_iter().flatten().collect()));
         }
         // In reverse, so that the remaining indexes stay valid. The first of equal keys is kept,
         // unless it is empty: then readers would report a missing value too.
@@ -191,7 +191,7 @@ impl<'t, 'l> Builder<'t, 'l> {
                 *kept = other;
             }
         }
-        Node::new(frame.at, Value::Map(Map(entries)))
+        Node::map(frame.at, Map(entries))
     }
 
     /// Reports duplicate keys of the innermost map. Returns the indexes of the first entry and of

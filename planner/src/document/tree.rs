@@ -93,6 +93,11 @@ impl<'t> Node<'t> {
         Self::new(at, Value::String(text.into()))
     }
 
+    /// Creates a map node.
+    pub(crate) fn map(at: At, map: Map<'t>) -> Self {
+        Self::new(at, Value::Map(map))
+    }
+
     /// Returns the map, if it is one.
     pub fn as_map(&self) -> Option<&Map<'t>> {
         match &self.value {
@@ -125,6 +130,14 @@ impl<'t> Node<'t> {
         }
     }
 
+    /// Returns a string's text without borrowing the node. Copies only text that the node owns.
+    pub(crate) fn to_text(&self) -> Option<Cow<'t, str>> {
+        match &self.value {
+            Value::String(text) => Some(text.clone()),
+            _ => None,
+        }
+    }
+
     /// Returns the text of a string or a number.
     pub(crate) fn as_scalar(&self) -> Option<&str> {
         match &self.value {
@@ -136,6 +149,21 @@ impl<'t> Node<'t> {
     /// Reports whether it is `null`.
     pub fn is_null(&self) -> bool {
         matches!(self.value, Value::Null)
+    }
+
+    /// Whether the value is the boolean `true`.
+    pub(crate) fn is_true(&self) -> bool {
+        self.value == Value::Bool(true)
+    }
+
+    /// Whether the value is neither a string nor null. Null counts as an absent value.
+    pub(crate) fn is_other_than_string(&self) -> bool {
+        !matches!(self.value, Value::String(_) | Value::Null)
+    }
+
+    /// Whether the value is neither a map nor null. Null counts as an absent value.
+    pub(crate) fn is_other_than_map(&self) -> bool {
+        !matches!(self.value, Value::Map(_) | Value::Null)
     }
 
     /// Reports whether two values are equal, regardless of their positions.
@@ -158,6 +186,11 @@ impl<'t> Node<'t> {
     /// Returns the string under nested `keys`.
     pub(crate) fn str_at(&self, keys: &[&str]) -> Option<&str> {
         self.get(keys)?.as_str()
+    }
+
+    /// Whether a value exists at the path `keys`, even if it is null.
+    pub(crate) fn has(&self, keys: &[&str]) -> bool {
+        self.get(keys).is_some()
     }
 }
 
@@ -184,6 +217,21 @@ impl<'t> Map<'t> {
     /// Returns the value of `key`.
     pub fn get(&self, key: &str) -> Option<&Node<'t>> {
         self.0.iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+    }
+
+    /// Whether the map contains `key`, even if its value is null.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Returns the value of `key` if it is a map.
+    pub(crate) fn get_map(&self, key: &str) -> Option<&Self> {
+        self.get(key)?.as_map()
+    }
+
+    /// Returns the value of `key` if it is a map. Unlike [`Self::map_mut`], this never creates one.
+    pub(crate) fn get_map_mut(&mut self, key: &str) -> Option<&mut Self> {
+        self.get_mut(key)?.as_map_mut()
     }
 
     /// Returns the value under nested `keys`.
@@ -222,10 +270,7 @@ impl<'t> Map<'t> {
         let index = match self.0.iter().position(|entry| entry.key == key) {
             Some(index) => index,
             None => {
-                self.0.push(Entry {
-                    key: key.into(),
-                    node: Node::new(At::START, Value::Map(Map::default())),
-                });
+                self.0.push(Entry { key: key.into(), node: Node::map(At::START, Map::default()) });
                 self.0.len() - 1
             }
         };

@@ -396,7 +396,7 @@ impl<'t> YamlReader<'t, '_> {
                 }
             }
         }
-        Ok(Node::new(node.at, Value::Map(Map(map.into_iter().map(|(_, entry)| entry).collect()))))
+        Ok(Node::map(node.at, Map(map.into_iter().map(|(_, entry)| entry).collect())))
     }
 
     fn wrong(&self, at: At, what: &str) -> Box<Problem> {

@@ -178,8 +178,8 @@ impl Patch {
 /// `data`.
 fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str; 2]) {
     for (of_patch, of_object) in [(one, other), (other, one)] {
-        let Some(patched) = patch.get(of_patch).and_then(Node::as_map) else { continue };
-        let Some(values) = object.get_mut(of_object).and_then(Node::as_map_mut) else {
+        let Some(patched) = patch.get_map(of_patch) else { continue };
+        let Some(values) = object.get_map_mut(of_object) else {
             continue;
         };
         let keys: HashSet<_> = patched.keys().collect();

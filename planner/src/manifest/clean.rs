@@ -96,7 +96,7 @@ pub(crate) fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) 
     if configuration.remove("status").is_some() {
         cleaned.server_fields.push("status".into());
     }
-    if let Some(metadata) = configuration.get_mut("metadata").and_then(Node::as_map_mut) {
+    if let Some(metadata) = configuration.get_map_mut("metadata") {
         cleaned.generate_name =
             metadata.remove("generateName").is_some_and(|node| node.as_str() != Some(""));
         metadata_fields(metadata, &mut cleaned);
@@ -150,7 +150,7 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
     {
         exported::remove(object, &["metadata", within], ownership_key);
     }
-    if let Some(metadata) = object.get_mut("metadata").and_then(Node::as_map_mut) {
+    if let Some(metadata) = object.get_map_mut("metadata") {
         metadata_fields(metadata, &mut cleaned);
     }
     cleaned.server_fields =
@@ -176,7 +176,7 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
         }
     }
 
-    if let Some(annotations) = metadata.get_mut("annotations").and_then(Node::as_map_mut) {
+    if let Some(annotations) = metadata.get_map_mut("annotations") {
         for key in OF_APPLIERS {
             if annotations.remove(key).is_some() {
                 cleaned
@@ -187,12 +187,12 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
     }
 
     for field in ["labels", "annotations"] {
-        let Some(map) = metadata.get(field).and_then(Node::as_map) else { continue };
+        let Some(map) = metadata.get_map(field) else { continue };
         for entry in map.iter() {
             let path = || Path::root().keys(&["metadata", field, &entry.key]);
             let is_ownership_key =
                 matches!(entry.key.as_ref(), DESIGN_ID | DESIGN_VERSION | COMPONENT_ID);
-            if !is_ownership_key && !matches!(entry.node.value, Value::String(_) | Value::Null) {
+            if !is_ownership_key && entry.node.is_other_than_string() {
                 let type_name = entry.node.value.type_name();
                 cleaned.suspect(Effect::Refused, entry.node.at, path, || {
                     format!(
@@ -231,12 +231,12 @@ fn way_out(kind: &str) -> &'static str {
 /// because the API server owns the `data` it made from it.
 fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
     for field in ["data", "stringData", "binaryData"] {
-        let Some(map) = configuration.get(field).and_then(Node::as_map) else {
+        let Some(map) = configuration.get_map(field) else {
             continue;
         };
         for entry in map.iter() {
             let path = || Path::root().keys(&[field, &entry.key]);
-            if !matches!(entry.node.value, Value::String(_) | Value::Null) {
+            if entry.node.is_other_than_string() {
                 let type_name = entry.node.value.type_name();
                 cleaned.suspect(Effect::Refused, entry.node.at, path, || {
                     let key = quoted(&entry.key);
@@ -261,8 +261,7 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
         return;
     }
     let has_only_strings = configuration
-        .get("stringData")
-        .and_then(Node::as_map)
+        .get_map("stringData")
         .is_some_and(|map| map.iter().all(|entry| entry.node.as_str().is_some()));
     let can_add_to_data =
         configuration.get("data").is_none_or(|data| data.is_null() || data.as_map().is_some());

@@ -2,7 +2,7 @@
 //! `kubectl get -o yaml`. Such values are refused in another cluster, or conflict with their
 //! controller later.
 
-use crate::document::{Map, Node, Value};
+use crate::document::{Map, Node};
 
 /// Annotations that controllers maintain.
 const OF_CONTROLLERS: [&str; 8] = [
@@ -52,11 +52,11 @@ pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<
 }
 
 fn has_manual_selector(job: &Map<'_>) -> bool {
-    job.find(&["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true))
+    job.find(&["spec", "manualSelector"]).is_some_and(Node::is_true)
 }
 
 /// Removes a key from the map under `within`, and reports whether it was there.
 pub(super) fn remove(map: &mut Map<'_>, within: &[&str], key: &str) -> bool {
     let Some((first, rest)) = within.split_first() else { return map.remove(key).is_some() };
-    map.get_mut(first).and_then(Node::as_map_mut).is_some_and(|inner| remove(inner, rest, key))
+    map.get_map_mut(first).is_some_and(|inner| remove(inner, rest, key))
 }

@@ -25,7 +25,7 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
     let Some(pod) = pod_spec(api_version, kind) else { return Vec::new() };
 
     let mut findings = Findings(Vec::new());
-    let Some(spec) = pod.iter().try_fold(object, |map, key| map.get_mut(key)?.as_map_mut()) else {
+    let Some(spec) = pod.iter().try_fold(object, |map, key| map.get_map_mut(key)) else {
         return findings.0;
     };
 
@@ -79,9 +79,8 @@ impl Findings {
 
         for field in ["limits", "requests"] {
             let amounts = container
-                .get_mut("resources")
-                .and_then(Node::as_map_mut)
-                .and_then(|resources| resources.get_mut(field)?.as_map_mut());
+                .get_map_mut("resources")
+                .and_then(|resources| resources.get_map_mut(field));
             for entry in amounts
                 .into_iter()
                 .flat_map(|quantities| quantities.0.extract_if(.., |entry| entry.node.is_null()))

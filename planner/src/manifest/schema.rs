@@ -313,7 +313,7 @@ impl Walk {
         for key in names(schema, "required")
             .filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
         {
-            if map.get(key).is_none() && schema.get(&["properties", key, "default"]).is_none() {
+            if !map.has(key) && !schema.has(&["properties", key, "default"]) {
                 self.add(&|| here().key(key), at, |path| {
                     format!("`{path}` is missing, and the CRD requires it")
                 });
@@ -354,7 +354,7 @@ fn text<'n>(node: &'n Node<'_>, key: &str) -> Option<&'n str> {
 }
 
 fn is_set(node: &Node<'_>, key: &str) -> bool {
-    node.get(&[key]).is_some_and(|flag| flag.value == Value::Bool(true))
+    node.get(&[key]).is_some_and(Node::is_true)
 }
 
 fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {

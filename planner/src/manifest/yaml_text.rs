@@ -58,7 +58,7 @@ fn read_map(text: &str, at: At, budget: &Budget) -> Result<Option<Node<'static>>
 
     match &stream.documents[..] {
         _ if !stream.problems.is_empty() => Ok(None),
-        [] => Ok(Some(Node::new(at, Value::Map(Map::default())))),
+        [] => Ok(Some(Node::map(at, Map::default()))),
         [document] if document.as_map().is_some() => {
             budget.spend(document.bytes())?;
             Ok(Some(document.owned(&|_| at)))

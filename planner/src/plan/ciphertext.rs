@@ -32,7 +32,7 @@ fn message() -> String {
 fn in_object(component: &Component<'_>) -> Option<TextPlace> {
     let object = &component.configuration;
     let annotation = object.str_at(&["metadata", "annotations", ALLOW_CIPHERTEXT]);
-    let has_sops_section = object.get("sops").is_some();
+    let has_sops_section = object.has("sops");
     if ciphertext::is_intended(&component.kind, has_sops_section, annotation) {
         return None;
     }

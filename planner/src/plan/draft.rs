@@ -19,7 +19,7 @@ use crate::design::{
     Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
     same::is_same_object, wrong_type,
 };
-use crate::document::{At, Map, Node, Path, Value};
+use crate::document::{At, Map, Node, Path};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
 use crate::fleet::patch::PatchObject;
@@ -561,10 +561,7 @@ impl<'t> Component<'t> {
     /// Returns the name in its configuration, and the rule for the names of its kind.
     fn naming(&self) -> (Cow<'t, str>, Rule) {
         let configured = self.configuration.find(&["metadata", "name"]);
-        let configured = match configured.map(|node| &node.value) {
-            Some(Value::String(name)) => name.clone(),
-            _ => Cow::Borrowed(""),
-        };
+        let configured = configured.and_then(Node::to_text).unwrap_or_default();
 
         let rule = Rule::of(manifest::group(&self.api_version), &self.kind, |keys| {
             let text = self.configuration.get("spec")?.str_at(keys);
@@ -695,8 +692,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let component = &*self.component;
         let layout = component.layout();
         let metadata = || component.path(layout.configuration).key("metadata");
-        let is_no_map = |node: &&Node<'_>| !node.is_null() && node.as_map().is_none();
-        let is_no_string = |node: &&Node<'_>| !node.is_null() && node.as_str().is_none();
+        let is_no_map = |node: &&Node<'_>| node.is_other_than_map();
+        let is_no_string = |node: &&Node<'_>| node.is_other_than_string();
         let mut report = |node: &Node<'_>, path: Path, wanted: &str| {
             self.problems.push(wrong_type(node, path, wanted).of(component.subject()));
         };
@@ -881,7 +878,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let group = manifest::group(api_version);
         let is_built_in =
             !api_version.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
-        if configuration.get("spec").is_none() && !is_built_in {
+        if !configuration.has("spec") && !is_built_in {
             return;
         }
 

@@ -183,7 +183,7 @@ impl<'t> ParsedInput<'t> {
         let (InputContent::Design(Some(node)), Some(_)) = (&self.content, self.text) else {
             return None;
         };
-        if node.get(&["components"]).is_some() || node.get(&["services"]).is_some() {
+        if node.has(&["components"]) || node.has(&["services"]) {
             return None;
         }
 

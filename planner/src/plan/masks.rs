@@ -41,7 +41,7 @@ fn in_object(component: &Component<'_>) -> Option<TextPlace> {
 }
 
 fn in_encoded_data(secret: &Map<'_>) -> Option<TextPlace> {
-    let entry = secret.get("data")?.as_map()?.iter().find(|entry| {
+    let entry = secret.get_map("data")?.iter().find(|entry| {
         let decoded = entry.node.as_str().and_then(|text| STANDARD.decode(text).ok());
         decoded.is_some_and(|bytes| mask::stands_for_a_value(&String::from_utf8_lossy(&bytes)))
     })?;

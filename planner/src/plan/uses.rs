@@ -10,7 +10,7 @@ use switchyard_proto::references::{self, Kind, Subject, Tree};
 
 use super::draft::Draft;
 use super::order::Edges;
-use crate::document::{Node, Value};
+use crate::document::Node;
 use crate::graph::{self, Candidate};
 use crate::manifest;
 
@@ -138,6 +138,6 @@ impl Tree for Node<'_> {
     }
 
     fn is_true(&self) -> bool {
-        self.value == Value::Bool(true)
+        Node::is_true(self)
     }
 }

@@ -329,10 +329,10 @@ fn read_error(path: &Path, source: io::Error) -> Error {
 fn is_form(map: &Map<'_>) -> bool {
     let form = ["registrants", "models", "default_registrant", "defaultRegistrant"]
         .iter()
-        .any(|key| map.get(key).is_some());
+        .any(|key| map.has(key));
     let paged = ["page", "pageSize", "page_size", "totalCount", "total_count"]
         .iter()
-        .any(|key| map.get(key).is_some());
+        .any(|key| map.has(key));
     let entries =
         ["registrants", "models"].iter().filter_map(|key| map.get(key)?.as_list()).flatten();
     form && !paged && !entries.filter_map(Node::as_map).any(is_mesherys)
@@ -352,7 +352,7 @@ fn read_text<'n>(entry: &'n Map<'_>, key: &str) -> &'n str {
 }
 
 fn has_map(entry: &Map<'_>, key: &str) -> bool {
-    entry.get(key).is_some_and(|node| node.as_map().is_some())
+    entry.get_map(key).is_some()
 }
 
 /// Reports whether a document lists any entries.

@@ -81,7 +81,7 @@ impl Gathering {
     }
 
     fn take_map(&mut self, map: &Map<'_>) -> bool {
-        if map.get("entityType").is_some() && map.get("entity").is_some() {
+        if map.has("entityType") && map.has("entity") {
             self.take_registration(map).ok();
             return true;
         }
@@ -104,7 +104,7 @@ impl Gathering {
         }
 
         if let Some(model) = model_of(map)
-            && (map.get("component").is_some() || map.get("kind").is_some())
+            && (map.has("component") || map.has("kind"))
         {
             self.take_model(model, &[map], None);
             return true;
@@ -121,9 +121,7 @@ impl Gathering {
         }
 
         let is_connection = text(map, &["schemaVersion"]).starts_with("connections.meshery.io/")
-            || (map.get("kind").is_some()
-                && map.get("metadata").is_some()
-                && map.get("status").is_some());
+            || (map.has("kind") && map.has("metadata") && map.has("status"));
         if is_connection {
             let registrant = registrant(map);
             self.understood += usize::from(registrant.is_some() || is_off(map));
@@ -171,11 +169,11 @@ impl Gathering {
 
         let version = match text(map, &["model", "version"]) {
             // In the format of old adapters, the model's own `version` is that of the software.
-            version if version.is_empty() && map.get("model").is_none() => text(map, &["version"]),
+            version if version.is_empty() && !map.has("model") => text(map, &["version"]),
             version => version,
         };
 
-        let embedded = ["registrant", "connection"].iter().find_map(|key| map.get(key)?.as_map());
+        let embedded = ["registrant", "connection"].iter().find_map(|key| map.get_map(key));
         let registrant = sender.or_else(|| embedded.and_then(registrant));
         let mut registrant_ids =
             ["connection_id", "connectionId", "registrantId"].into_iter().map(|key| id(map, key));
@@ -197,9 +195,7 @@ impl Gathering {
                 .ok()
                 .filter(|source| *source != EntrySource::Configured),
             file: self.file.clone(),
-            is_annotation: map
-                .find(&["metadata", "isAnnotation"])
-                .is_some_and(|flag| flag.value == Value::Bool(true)),
+            is_annotation: map.find(&["metadata", "isAnnotation"]).is_some_and(Node::is_true),
         });
     }
 }
@@ -211,7 +207,7 @@ fn read_chart_url(map: &Map<'_>) -> Option<String> {
 
 /// Returns the adapter that sends a registration.
 pub(crate) fn sender(map: &Map<'_>) -> Option<Registrant> {
-    ["connection", "host"].iter().find_map(|key| registrant(map.get(key)?.as_map()?))
+    ["connection", "host"].iter().find_map(|key| registrant(map.get_map(key)?))
 }
 
 /// Reads the component of a registration. Returns `None` if it is disabled or lacks a name.
@@ -224,10 +220,8 @@ pub(crate) fn registered(
 }
 
 fn model_of<'n, 't>(component: &'n Map<'t>) -> Option<&'n Map<'t>> {
-    let all =
-        ["model", "modelReference"].into_iter().filter_map(|key| component.get(key)?.as_map());
-    all.filter(|model| model.get("name").is_some())
-        .min_by_key(|model| text(model, &["name"]).is_empty())
+    let all = ["model", "modelReference"].into_iter().filter_map(|key| component.get_map(key));
+    all.filter(|model| model.has("name")).min_by_key(|model| text(model, &["name"]).is_empty())
 }
 
 /// Returns the kind of a component, in today's format or that of old adapters.
@@ -243,12 +237,11 @@ fn kind(map: &Map<'_>) -> Option<ModelKind> {
 
 fn is_model(map: &Map<'_>) -> bool {
     let stated = text(map, &["schemaVersion"]).starts_with("models.meshery.io/");
-    let shaped = ["registrant", "connection_id", "registrantId", "hostID"]
-        .iter()
-        .any(|key| map.get(key).is_some())
-        && map.get("component").is_none()
-        && map.get("kind").is_none();
-    map.get("name").is_some() && (stated || shaped)
+    let shaped =
+        ["registrant", "connection_id", "registrantId", "hostID"].iter().any(|key| map.has(key))
+            && !map.has("component")
+            && !map.has("kind");
+    map.has("name") && (stated || shaped)
 }
 
 /// Reports whether a registrant or a component is disabled.
@@ -265,7 +258,7 @@ fn registrant(map: &Map<'_>) -> Option<Registrant> {
         return None;
     }
 
-    let metadata = map.get("metadata").and_then(Node::as_map);
+    let metadata = map.get_map("metadata");
     let places = [metadata, Some(map)];
     let port = places.iter().flatten().find_map(|map| map.get("port").or_else(|| map.get("Port")));
     let port = match Port::of(port) {

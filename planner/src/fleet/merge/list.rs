@@ -108,7 +108,7 @@ impl Merging {
         let name = place.name;
         let matched = Matched::at(place, list);
         let (directives, items): (Vec<_>, Vec<_>) =
-            patch.iter().partition(|item| item.get(&[DIRECTIVE]).is_some());
+            patch.iter().partition(|item| item.has(&[DIRECTIVE]));
         let mut index = Index::new(matched, list);
         let mut is_replaced = matched == Matched::Never || patch.is_empty();
         for directive in directives {
@@ -294,7 +294,7 @@ fn container_warning(
             !image.is_empty() && Reference::parse(text(other, "image")).name == image
         };
         let by_image = || others.iter().find(has_same_image).map(|other| text(other, "name"));
-        let has_own_command = ["command", "args"].into_iter().any(|key| new.get(&[key]).is_some());
+        let has_own_command = ["command", "args"].into_iter().any(|key| new.has(&[key]));
         let why = match Slips::new(names.clone()).find(name).or_else(by_image) {
             Some(meant) if image.is_empty() => format!("did you mean {}?", quoted(meant)),
             Some(meant) if !has_own_command => {

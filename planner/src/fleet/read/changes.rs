@@ -91,14 +91,14 @@ impl FleetReader<'_> {
     }
 
     pub(super) fn patch(&mut self, whole: &FleetField<'_>) -> Option<OverrideChange> {
-        if whole.0.get(&["op"]).is_some() {
+        if whole.0.has(&["op"]) {
             return self.refuse(
                 whole,
                 "a JSON patch is not supported; write the fields to set in `merge`, beside a \
                  `target`",
             );
         }
-        let is_manifest = whole.0.get(&["kind"]).is_some();
+        let is_manifest = whole.0.has(&["kind"]);
         let known = self.problems.len();
         let [target, labels, merge] = if is_manifest {
             [None, None, Some(whole.clone())]

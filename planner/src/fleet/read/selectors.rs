@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{FleetField, FleetReader, MAX_TEXT};
+use crate::document::At;
 use crate::document::form::{self, NEEDS_QUOTES};
-use crate::document::{At, Node};
 use crate::fleet::ClusterEntry;
 use crate::fleet::selector::Selector;
 use crate::problem::quoted;
@@ -79,8 +79,7 @@ impl FleetReader<'_> {
             return self.refuse(field, NEEDS_QUOTES);
         }
         if let Some(map) = field.0.as_map() {
-            let labels =
-                map.get("matchLabels").and_then(Node::as_map).unwrap_or(map).iter().take(5);
+            let labels = map.get_map("matchLabels").unwrap_or(map).iter().take(5);
             let parts: Vec<_> = labels
                 .filter_map(|label| Some(format!("{}={}", label.key, label.node.as_str()?)))
                 .collect();
