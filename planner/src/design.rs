@@ -252,6 +252,11 @@ impl Component<'_> {
         self.position == Position::Manifest
     }
 
+    /// Returns the API group, which is empty for the core group.
+    pub(crate) fn group(&self) -> &str {
+        identity::group(&self.api_version)
+    }
+
     /// Returns the component as problems refer to it.
     pub(crate) fn subject(&self) -> Subject {
         Subject::new(&self.id, &self.name)

@@ -250,7 +250,7 @@ impl<'t> ManifestReader<'_, 't> {
     fn identify(&self, objects: &mut [Component<'t>]) {
         let scopes = identity::Scopes::of(objects.iter());
         for object in objects {
-            let group = identity::group(&object.api_version);
+            let group = object.group();
             let kind = &*object.kind;
             let given = identity::namespace(object);
             let namespace = match kinds::is_cluster_scoped(group, kind)

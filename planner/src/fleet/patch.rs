@@ -73,10 +73,7 @@ impl PatchTarget {
         let label = |key: &str| object.component.configuration.str_at(&["metadata", "labels", key]);
         self.is_of_kind(object)
             && self.name.as_ref().is_none_or(|name| name == object.name)
-            && self
-                .group
-                .as_ref()
-                .is_none_or(|group| group == manifest::group(&object.component.api_version))
+            && self.group.as_ref().is_none_or(|group| group == object.component.group())
             && self
                 .namespace
                 .as_ref()
@@ -111,10 +108,7 @@ impl PatchTarget {
 
 impl PatchObject<'_, '_> {
     fn is_namespaced(&self) -> bool {
-        !manifest::is_cluster_scoped(
-            manifest::group(&self.component.api_version),
-            &self.component.kind,
-        )
+        !manifest::is_cluster_scoped(self.component.group(), &self.component.kind)
     }
 
     /// Returns it as a target names it.

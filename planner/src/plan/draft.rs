@@ -254,10 +254,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
     /// Removes the namespace from objects whose kind the design itself defines as cluster-scoped.
     fn scopes(&mut self) {
         let scopes = manifest::Scopes::of(self.semantic.iter().map(|draft| &draft.component));
-        for Draft { component: Component { kind, api_version, .. }, namespace, .. } in
-            &mut self.semantic
-        {
-            if scopes.is_cluster_scoped(manifest::group(api_version), kind) {
+        for Draft { component, namespace, .. } in &mut self.semantic {
+            if scopes.is_cluster_scoped(component.group(), &component.kind) {
                 *namespace = None;
             }
         }
@@ -563,7 +561,7 @@ impl<'t> Component<'t> {
         let configured = self.configuration.find(&["metadata", "name"]);
         let configured = configured.and_then(Node::to_text).unwrap_or_default();
 
-        let rule = Rule::of(manifest::group(&self.api_version), &self.kind, |keys| {
+        let rule = Rule::of(self.group(), &self.kind, |keys| {
             let text = self.configuration.get("spec")?.str_at(keys);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
         });
@@ -770,8 +768,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     }
 
     fn refuse_list(&mut self) {
-        let Component { kind, api_version, .. } = &*self.component;
-        if manifest::is_list(manifest::group(api_version), kind) {
+        let kind = &self.component.kind;
+        if manifest::is_list(self.component.group(), kind) {
             let advice = if self.component.is_manifest() {
                 "put the objects under `items`"
             } else {
@@ -944,8 +942,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     }
 
     fn namespace(&mut self, default: &'t str, direct: bool) -> Option<Cow<'t, str>> {
-        let Component { api_version, kind, .. } = &*self.component;
-        if manifest::is_cluster_scoped(manifest::group(api_version), kind) {
+        if manifest::is_cluster_scoped(self.component.group(), &self.component.kind) {
             return None;
         }
 

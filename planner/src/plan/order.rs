@@ -8,7 +8,6 @@ use crate::budget::{Budget, Spent};
 use crate::design::Component;
 use crate::document::At;
 use crate::graph::{self, Candidate, Cycle, Graph, Names, Resolution, Slips};
-use crate::manifest;
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The edges between the components of a design.
@@ -277,8 +276,8 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     let mut namespaces: HashMap<&str, u32> = HashMap::new();
     let mut apis: HashMap<String, u32> = HashMap::new();
     for (draft, number) in semantic.iter().zip(0..) {
-        let Component { kind, api_version, configuration, .. } = &draft.component;
-        match (manifest::group(api_version), &**kind) {
+        let Component { kind, configuration, .. } = &draft.component;
+        match (draft.component.group(), &**kind) {
             _ if draft.is_hook() => {}
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
                 if let Some(group) = configuration.str_at(&["spec", "group"])
@@ -310,9 +309,8 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for (draft, after) in semantic.iter().zip(0..) {
         let Component { kind, api_version, .. } = &draft.component;
-        let of_kind = kinds
-            .get(&(manifest::group(api_version), &**kind))
-            .or_else(|| apis.get(&**api_version));
+        let of_kind =
+            kinds.get(&(draft.component.group(), &**kind)).or_else(|| apis.get(&**api_version));
         let of_namespace =
             draft.namespace.as_deref().and_then(|namespace| namespaces.get(namespace));
         for &before in of_kind.into_iter().chain(of_namespace) {

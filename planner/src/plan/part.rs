@@ -9,7 +9,6 @@ use super::{Operation, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::document::At;
 use crate::graph::{Names, Resolution, Slips};
-use crate::manifest;
 use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
 
 /// The part of a design to plan. Components are given by id or name; an id takes precedence.
@@ -201,7 +200,7 @@ impl<'a> Table<'a> {
         found.retain(|&number| {
             let component = &self.semantic[number as usize].component;
             component.kind.eq_ignore_ascii_case(kind)
-                && (group.is_empty() || manifest::group(&component.api_version) == group)
+                && (group.is_empty() || component.group() == group)
                 && (namespace.is_empty() || component.id.ends_with(&format!("/{path}")))
         });
         found

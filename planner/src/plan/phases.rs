@@ -14,7 +14,6 @@ use super::draft::Draft;
 use super::order::Edges;
 use crate::design::manifests::annotation;
 use crate::graph::{self, Graph};
-use crate::manifest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ApplyPhase {
@@ -52,7 +51,7 @@ fn wave_of(draft: &Draft<'_, '_>) -> Option<i64> {
 }
 
 fn phase_of(Draft { component, .. }: &Draft<'_, '_>) -> ApplyPhase {
-    match (manifest::group(&component.api_version), &*component.kind) {
+    match (component.group(), &*component.kind) {
         ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => {
             ApplyPhase::First
         }

@@ -12,7 +12,6 @@ use super::draft::Draft;
 use super::order::Edges;
 use crate::document::Node;
 use crate::graph::{self, Candidate};
-use crate::manifest;
 
 /// Up to this number of components on one of two sides, each pair gets an edge.
 const FEW: usize = 4;
@@ -49,7 +48,7 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     let mut storage = WorkloadGroup::default();
 
     for (draft, number) in semantic.iter().zip(0..) {
-        let group = manifest::group(&draft.component.api_version);
+        let group = draft.component.group();
         let kind = &*draft.component.kind;
         let object = &draft.component.configuration;
         let namespace = draft.namespace.as_deref().unwrap_or_default();
