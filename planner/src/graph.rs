@@ -6,6 +6,7 @@
 mod implicit;
 mod names;
 
+use itertools::Itertools as _;
 use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::{DiGraph, NodeIndex};
 
@@ -185,9 +186,7 @@ impl Graph {
 
 /// Returns all components in an order that respects every edge: by wave, then as in the document.
 pub(crate) fn order(waves: &[u32]) -> Vec<u32> {
-    let mut order: Vec<u32> = (0..waves.len() as u32).collect();
-    order.sort_by_key(|&component| waves[component as usize]);
-    order
+    (0..waves.len() as u32).sorted_by_key(|&component| waves[component as usize]).collect()
 }
 
 fn cycle(path: &[(u32, usize)], from: u32, to: u32) -> Cycle {

@@ -24,6 +24,7 @@ pub use entries::Model;
 pub(crate) use entries::{EntrySource, ModelKind, ModelWarning, Wanted};
 use entries::{FileName, ModelEntries};
 pub use form::Form;
+use itertools::Itertools as _;
 pub(crate) use values::ModelValues;
 
 use crate::graph;
@@ -266,7 +267,7 @@ impl Registry {
             None => {
                 let names =
                     self.named().chain([&builtin]).map(|registrant| quoted(&registrant.name));
-                let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
+                let names = names.sorted().dedup().join(", ");
                 return Err(refuse_default(format!(
                     "unknown registrant {}; use one of {names}",
                     quoted(name)
@@ -481,15 +482,8 @@ impl<'r> NearMisses<'r> {
             return *meant;
         }
         let search = self.search.get_or_insert_with(|| {
-            let mut names: Vec<&str> = self
-                .registries
-                .each()
-                .flat_map(|registry| registry.models.keys())
-                .map(String::as_str)
-                .collect();
-            names.sort_unstable();
-            names.dedup();
-            graph::Slips::new(names)
+            let names = self.registries.each().flat_map(|registry| registry.models.keys());
+            graph::Slips::new(names.map(String::as_str).sorted_unstable().dedup().collect())
         });
 
         let meant = search.find(wrong);

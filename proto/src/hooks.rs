@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use itertools::Itertools as _;
 use serde_json::Value;
 
 use crate::{
@@ -263,8 +264,8 @@ pub fn wave<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Option<i32> {
 /// `pre-install,pre-upgrade:Job.batch/shop/migrate`.
 pub fn step_id(events: &[Event], object_id: &str) -> String {
     const LONGEST: usize = 253;
-    let events: Vec<_> = events.iter().map(|event| event.name()).collect();
-    let id = format!("{}:{object_id}", events.join(","));
+    let events = events.iter().map(|event| event.name()).join(",");
+    let id = format!("{events}:{object_id}");
     if id.len() <= LONGEST {
         return id;
     }

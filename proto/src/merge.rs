@@ -13,6 +13,7 @@ use std::{
     fmt,
 };
 
+use itertools::Itertools as _;
 use prost::Message as _;
 
 use self::{header::Headers, order::Order};
@@ -220,9 +221,9 @@ impl Merge {
         let mut step_count = 0;
         let mut clusters_differ = false;
         for (position, wave) in sorted.waves {
-            let mut variants: Vec<_> =
-                std::mem::take(&mut steps[position].variants).into_iter().collect();
-            variants.sort_unstable_by_key(|(_, variant)| variant.number);
+            let variants = std::mem::take(&mut steps[position].variants)
+                .into_iter()
+                .sorted_unstable_by_key(|(_, variant)| variant.number);
             let has_variants = variants.len() > 1;
             for (mut message, mut variant) in variants {
                 clusters_differ |= variant.clusters.len() < clusters.len();

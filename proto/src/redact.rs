@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use itertools::Itertools as _;
+
 use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
@@ -31,12 +33,12 @@ pub fn presentable(url: &str) -> String {
     let url = without_userinfo(url);
     let Some((place, query)) = url.split_once('?') else { return url };
     let (query, fragment) = query.split_once('#').unwrap_or((query, ""));
-    let names = query.split('&').map(|pair| match pair.split_once('=') {
+    let mut names = query.split('&').map(|pair| match pair.split_once('=') {
         Some((name, _)) => format!("{name}=[redacted]"),
         None => "[redacted]".to_owned(),
     });
     let separator = if fragment.is_empty() { "" } else { "#" };
-    format!("{place}?{}{separator}{fragment}", names.collect::<Vec<_>>().join("&"))
+    format!("{place}?{}{separator}{fragment}", names.join("&"))
 }
 
 /// Returns a text, such as the message of another program, with each URL in it [`presentable`].

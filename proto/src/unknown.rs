@@ -1,5 +1,6 @@
 //! Detects fields that were added to the API after this program was built.
 
+use itertools::Itertools as _;
 use prost::{DecodeError, bytes::Buf};
 use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
 use std::sync::LazyLock;
@@ -37,9 +38,9 @@ pub fn unknown_fields(message: &str, bytes: impl Buf) -> Result<Vec<String>, Dec
 fn gather(message: &DynamicMessage, path: &str, found: &mut Vec<String>) {
     let place = if path.is_empty() { String::new() } else { format!("{path}: ") };
     let name = message.descriptor().full_name().to_owned();
-    let mut numbers: Vec<u32> = message.unknown_fields().map(|field| field.number()).collect();
-    numbers.dedup();
-    found.extend(numbers.into_iter().map(|number| format!("{place}field {number} of {name}")));
+    let numbers = message.unknown_fields().map(|field| field.number()).dedup();
+
+    found.extend(numbers.map(|number| format!("{place}field {number} of {name}")));
     for (field, value) in message.fields() {
         let path = if path.is_empty() {
             field.name().to_owned()

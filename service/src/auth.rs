@@ -14,16 +14,11 @@ mod layer;
 mod permission;
 mod token;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, path::Path, sync::Arc, time::Duration};
 
 use clap::builder::NonEmptyStringValueParser;
 use futures::future::try_join_all;
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -123,10 +118,7 @@ pub enum Error {
 }
 
 fn listed(permissions: &[Permission]) -> String {
-    capped(
-        &permissions.iter().map(Permission::to_string).collect::<Vec<_>>().join(", "),
-        TEXT_BYTES,
-    )
+    capped(&permissions.iter().join(", "), TEXT_BYTES)
 }
 
 impl Error {
@@ -223,9 +215,7 @@ impl Auth {
         caller: &Identity,
         wanted: &[Permission],
     ) -> Result<Vec<Permission>, Error> {
-        let mut seen = BTreeSet::new();
-        let wanted: Vec<_> =
-            wanted.iter().filter(|permission| seen.insert(*permission)).cloned().collect();
+        let wanted: Vec<_> = wanted.iter().unique().cloned().collect();
 
         let mut missing = Vec::new();
         for batch in wanted.chunks(REVIEWS_PER_CALL) {

@@ -13,6 +13,7 @@ use std::{
 
 use clap::{Parser, error::ErrorKind};
 use futures::FutureExt;
+use itertools::Itertools as _;
 use tokio::net::TcpListener;
 
 pub use crate::config::Program;
@@ -214,8 +215,8 @@ fn fail(program: &Program, error: &Error) -> ExitCode {
 fn first_paragraph(error: &clap::Error) -> String {
     let text = error.to_string();
     let first = text.split("\n\n").next().unwrap_or_default();
-    let lines: Vec<_> = first.lines().map(str::trim).collect();
-    lines.join(" ").trim_start_matches("error: ").to_owned()
+    let line = first.lines().map(str::trim).join(" ");
+    line.trim_start_matches("error: ").to_owned()
 }
 
 /// Writes panic messages through the log thread, so that a full pipe cannot block the panicking

@@ -8,6 +8,7 @@ mod fit;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use itertools::Itertools as _;
 use tonic::Status;
 use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViolation, StatusExt};
 
@@ -35,7 +36,7 @@ pub fn reason_and_message(status: &Status) -> (String, String) {
 
 fn with_preconditions(text: &str, preconditions: &[PreconditionViolation]) -> String {
     let descriptions = preconditions.iter().map(|violation| violation.description.as_str());
-    capped(&std::iter::once(text).chain(descriptions).collect::<Vec<_>>().join("; "), TEXT_BYTES)
+    capped(&std::iter::once(text).chain(descriptions).join("; "), TEXT_BYTES)
 }
 
 /// The domain of every `ErrorInfo` that Switchyard creates.

@@ -4,6 +4,8 @@
 //! layers. Registry clients write the OCI image layout, in which `index.json` leads to them by
 //! digest.
 
+use itertools::Itertools as _;
+
 use super::{Error, Files, MAX_DEPTH, base_name};
 use crate::document::{self, Limits, Node, Text};
 use crate::problem::quoted;
@@ -21,11 +23,11 @@ pub(super) struct Layer<'a> {
 
 /// Returns the layers from the lowest to the highest, or `None` if the files are not an image.
 pub(super) fn layers<'a>(files: &Files<'a>) -> Result<Option<Vec<Layer<'a>>>, Error> {
-    let mut layouts = files.keys().filter(|name| base_name(name) == "oci-layout");
-    match (layouts.next(), layouts.next()) {
-        (Some(marker), None) => oci(files, marker.trim_end_matches("oci-layout")).map(Some),
-        (Some(_), Some(_)) => Err(SEVERAL),
-        (None, _) => docker(files),
+    let layouts = files.keys().filter(|name| base_name(name) == "oci-layout");
+    match layouts.at_most_one() {
+        Ok(Some(marker)) => oci(files, marker.trim_end_matches("oci-layout")).map(Some),
+        Err(_) => Err(SEVERAL),
+        Ok(None) => docker(files),
     }
 }
 

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
+use itertools::Itertools as _;
+
 use super::Component;
 
 /// Identity of an object. It does not include the API version, nor the namespace of kinds known to
@@ -34,11 +36,7 @@ impl Scopes {
             let kind = spec.str_at(&["names", "kind"])?;
             (spec.str_at(&["scope"])? == "Cluster").then(|| (group.to_owned(), kind.to_owned()))
         };
-        let mut kinds: HashMap<String, HashSet<String>> = HashMap::new();
-        for (group, kind) in components.filter_map(defined) {
-            kinds.entry(group).or_default().insert(kind);
-        }
-        Self(kinds)
+        Self(components.filter_map(defined).into_grouping_map().collect())
     }
 
     pub(crate) fn is_cluster_scoped(&self, group: &str, kind: &str) -> bool {

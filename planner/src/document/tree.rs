@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use itertools::Itertools as _;
+
 use crate::text::At;
 
 /// A value with its position.
@@ -293,16 +295,12 @@ impl<'t> Map<'t> {
     /// Does the same as [`Self::same_as`], but ignores some keys.
     pub(crate) fn same_except(&self, other: &Map<'_>, keys: &[&str]) -> bool {
         let counts = |entry: &&Entry<'_>| !keys.contains(&entry.key.as_ref());
-        let mut ours = self.0.iter().filter(counts);
-        let mut theirs = other.0.iter().filter(counts);
-        loop {
-            match (ours.next(), theirs.next()) {
-                (None, None) => return true,
-                (Some(one), Some(other))
-                    if one.key == other.key && one.node.same_as(&other.node) => {}
-                _ => return false,
-            }
-        }
+        let ours = self.0.iter().filter(counts);
+        let theirs = other.0.iter().filter(counts);
+        ours.zip_longest(theirs).all(|pair| {
+            pair.both()
+                .is_some_and(|(one, other)| one.key == other.key && one.node.same_as(&other.node))
+        })
     }
 
     /// Returns the entries in order.

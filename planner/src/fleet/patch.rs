@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use itertools::Itertools as _;
 use switchyard_proto::hooks;
 
 use super::merge::{self, DIRECTIVE, MergeSlip, PatchError, RETAIN_KEYS};
@@ -88,16 +89,8 @@ impl PatchTarget {
     /// Returns it as a message names it.
     pub(super) fn describe(&self) -> String {
         let group = self.group.as_ref().filter(|group| !group.is_empty());
-        let kind = self.kind.iter().chain(group).cloned().collect::<Vec<_>>().join(".");
-        let path = quoted(
-            &[kind]
-                .iter()
-                .chain(&self.namespace)
-                .chain(&self.name)
-                .cloned()
-                .collect::<Vec<_>>()
-                .join("/"),
-        );
+        let kind = self.kind.iter().chain(group).join(".");
+        let path = quoted(&[kind].iter().chain(&self.namespace).chain(&self.name).join("/"));
         match (&self.kind, &self.labels) {
             (_, None) => path,
             (None, Some(labels)) => format!("the labels {}", quoted(labels)),

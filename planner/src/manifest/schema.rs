@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use itertools::Itertools as _;
 use switchyard_service::{removed_apis, spelling::nearest};
 
 use super::values;
@@ -120,12 +121,11 @@ impl<'d, 't> Schemas<'d, 't> {
         let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
         if let Some(versions) = self.0.get(&(group, kind)) {
             let served = versions.iter().filter(|crd_version| is_set(crd_version, "served"));
-            let names: Vec<_> = served
+            let mut names = served
                 .clone()
                 .filter_map(|crd_version| text(crd_version, "name"))
                 .map(quoted)
-                .take(10)
-                .collect();
+                .take(10);
             let crd_version =
                 served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
             let crd_version = crd_version.ok_or_else(|| {
@@ -258,8 +258,8 @@ impl Walk {
                     && names(schema, "enum").all(|variant| variant != given) =>
             {
                 self.add(here, node.at, |path| {
-                    let allowed: Vec<_> = names(schema, "enum").take(20).map(quoted).collect();
-                    format!("`{path}` must be one of {}", allowed.join(", "))
+                    let allowed = names(schema, "enum").take(20).map(quoted).join(", ");
+                    format!("`{path}` must be one of {allowed}")
                 });
             }
             _ => {}

@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
+use itertools::Itertools as _;
 use switchyard_service::message::UserMessage;
 
 use super::findings::{Rules, Severity};
@@ -670,16 +671,14 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let Renamed { first, count } = std::mem::take(&mut self.component.renamed);
         let Some((path, _)) = first.first() else { return };
 
-        let named: Vec<_> = first
+        let named = first
             .iter()
             .map(|(path, key)| format!("{} → `{}`", quoted(key), shortened(&path.to_string())))
-            .collect();
+            .join(", ");
         let more = count - first.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let message = format!(
-            "removed spaces from keys, because no Kubernetes field has any: {}{more}",
-            named.join(", ")
-        );
+        let message =
+            format!("removed spaces from keys, because no Kubernetes field has any: {named}{more}");
         self.warnings
             .add(|| self.component.warning_at(path.clone(), WarningCode::ValueSuspicious, message));
     }

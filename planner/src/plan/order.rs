@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use itertools::Itertools as _;
+
 use super::draft::{Draft, Drafts};
 use super::{Warning, WarningCode, Warnings};
 use crate::budget::{Budget, Spent};
@@ -189,7 +191,7 @@ fn unknown(name: &str, near: &mut Slips<'_>) -> String {
 
 fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String {
     const MOST: usize = 5;
-    let ids = several.iter().take(MOST).map(|&number| &*semantic[number as usize].component.id);
+    let mut ids = several.iter().take(MOST).map(|&number| &*semantic[number as usize].component.id);
     let more = several.len().saturating_sub(MOST);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     format!(
@@ -197,7 +199,7 @@ fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String 
          of its own",
         quoted(name),
         several.len(),
-        ids.collect::<Vec<_>>().join(", ")
+        ids.join(", ")
     )
 }
 

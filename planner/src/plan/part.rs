@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
+
 use super::draft::{Draft, Drafts};
 use super::order::{Edges, names};
 use super::{Operation, WarningCode, Warnings};
@@ -229,9 +231,9 @@ impl<'a> Table<'a> {
     fn some_ids(&self, numbers: &[u32]) -> String {
         const MOST: usize = 5;
         let id = |&number: &u32| shortened(&self.semantic[number as usize].component.id);
-        let ids: Vec<_> = numbers.iter().take(MOST).map(id).collect();
+        let ids = numbers.iter().take(MOST).map(id).join(", ");
         let more = if numbers.len() > MOST { ", …" } else { "" };
-        format!("{}{more}", ids.join(", "))
+        format!("{ids}{more}")
     }
 }
 

@@ -8,6 +8,7 @@
 //! Objects with Argo CD's `sync-wave` are ordered by their waves first, and each wave has the three
 //! phases.
 
+use itertools::Itertools as _;
 use switchyard_proto::hooks;
 
 use super::draft::Draft;
@@ -88,13 +89,12 @@ fn with_phases(mut places: Vec<WavePhase>, edges: &Edges) -> Graph {
     // can be the link.
     let waves: Vec<_> =
         order.chunk_by(|&one, &other| places[one as usize].0 == places[other as usize].0).collect();
-    waves.windows(2).for_each(|pair| connect(&mut added, pair[0], pair[1], pair[1][0]));
+    for (earlier, later) in waves.iter().tuple_windows() {
+        connect(&mut added, earlier, later, later[0]);
+    }
     for wave in waves {
-        let phases: Vec<_> =
-            wave.chunk_by(|&one, &other| places[one as usize] == places[other as usize]).collect();
-        for pair in phases.windows(2) {
-            let earlier = pair[0];
-            let later = pair[1];
+        let phases = wave.chunk_by(|&one, &other| places[one as usize] == places[other as usize]);
+        for (earlier, later) in phases.tuple_windows() {
             let link = if places[earlier[0] as usize].1 == ApplyPhase::First {
                 earlier[earlier.len() - 1]
             } else {

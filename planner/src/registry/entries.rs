@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use super::version::{Class, Order};
@@ -136,8 +137,7 @@ impl ModelEntries {
     /// Sorts the entries. Among those of one version, the earlier entry in `all` takes precedence.
     pub(super) fn new(mut all: Vec<Model>, registrants: &[Registrant]) -> Self {
         all.sort_by(|one, other| (one.order, &one.version).cmp(&(other.order, &other.version)));
-        let divided =
-            all.windows(2).any(|pair| pair[0].address(registrants) != pair[1].address(registrants));
+        let divided = !all.iter().map(|model| model.address(registrants)).all_equal();
         let by_kind = all.iter().any(|other_model| {
             !other_model.kinds.is_empty() && other_model.has_adapter(registrants)
         });

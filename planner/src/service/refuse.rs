@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use switchyard_service::{
     message,
     message::UserMessage,
@@ -13,7 +14,7 @@ use crate::budget::{Budget, Spent};
 use crate::convert::{Largest, Mistake, Unfit, sentence};
 use crate::files::Origins;
 use crate::plan::{self, BadAddress};
-use crate::problem::{Problem, ProblemCode, quoted, shortened};
+use crate::problem::{Problem, quoted, shortened};
 use crate::registry;
 
 /// Refuses a request that cannot be planned.
@@ -135,10 +136,7 @@ fn design(
     addresses: &[BadAddress],
     origins: &Origins,
 ) -> Refusal {
-    let mut counts: BTreeMap<ProblemCode, usize> = BTreeMap::new();
-    for problem in problems {
-        *counts.entry(problem.code).or_default() += 1;
-    }
+    let counts = BTreeMap::from_iter(problems.iter().map(|problem| problem.code).counts());
     let count = problems.len() + left_out;
     tracing::info!(
         problems = count,
@@ -148,14 +146,14 @@ fn design(
     let text = match problems {
         [only] => message!("the input has a problem: {}", origins.describe(only)),
         _ => {
-            let kinds: Vec<_> =
-                counts.iter().map(|(code, count)| format!("{count} {}", code.as_str())).collect();
+            let kinds =
+                counts.iter().map(|(code, count)| format!("{count} {}", code.as_str())).join(", ");
             let more = if left_out > 0 {
                 format!(", and {left_out} more that are not listed")
             } else {
                 String::new()
             };
-            format!("the input has {count} problems: {}{more}", kinds.join(", ")).into()
+            format!("the input has {count} problems: {kinds}{more}").into()
         }
     };
     let refusal = refused(ErrorReason::DesignInvalid, text).metadata("problems", count.to_string());
@@ -208,7 +206,7 @@ fn described(problem: &Problem, others: &[&Problem], origins: &Origins) -> UserM
         ("", _) | (_, None) => other.field.clone(),
         (file, Some(place)) => format!("{}:{}", shortened(file), place.line),
     };
-    let named = others.iter().take(NAMED).map(name).collect::<Vec<_>>().join(", ");
+    let named = others.iter().take(NAMED).map(name).join(", ");
     let more = if others.len() > NAMED { ", …" } else { "" };
     problem.map(|text| format!("{text}; the same holds for {} more: {named}{more}", others.len()))
 }

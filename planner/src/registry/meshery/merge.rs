@@ -2,7 +2,9 @@
 //! order of their precedence.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use itertools::Itertools as _;
 
 use super::{Conflict, ExportedModel, Gathering};
 use crate::registry::{Chart, EntrySource, Model, ModelEntries, Registrant, Registry};
@@ -104,13 +106,8 @@ fn entry(group: &EntryDocuments) -> Model {
         first.is_annotation,
     );
 
-    entry.kinds = documents
-        .clone()
-        .flat_map(|model| &model.kinds)
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .cloned()
-        .collect();
+    entry.kinds =
+        documents.clone().flat_map(|model| &model.kinds).sorted().dedup().cloned().collect();
     entry.updated = documents.map(|model| model.updated.as_str()).max().unwrap_or_default().into();
     entry.source = first.source();
     entry.file = first.file.clone();
