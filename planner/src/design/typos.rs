@@ -6,8 +6,8 @@
 
 use switchyard_proto::hooks::{ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
 
-use super::Keys;
 use super::manifests::DEPENDS_ON;
+use super::{Keys, current};
 use crate::document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space};
 use crate::problem::quoted;
 
@@ -71,14 +71,14 @@ const CURRENT: &[Rules] = &[
         belongs: &[
             (&["config", "conf", "settings"], &["configuration"]),
             (CONTENT, &["configuration"]),
-            (FOR_DEPENDS_ON, &["metadata", "dependsOn"]),
+            (FOR_DEPENDS_ON, current::LAYOUT.depends_on),
             (&["isAnnotation"], &["metadata", "isAnnotation"]),
             (&["name"], &["displayName"]),
             (&["kind"], &["component", "kind"]),
             (&["apiVersion"], &["component", "version"]),
-            (&["namespace"], &["configuration", "metadata", "namespace"]),
-            (&["labels"], &["configuration", "metadata", "labels"]),
-            (&["annotations"], &["configuration", "metadata", "annotations"]),
+            (&["namespace"], current::LAYOUT.namespace),
+            (&["labels"], current::LAYOUT.labels),
+            (&["annotations"], current::LAYOUT.annotations),
         ],
     },
     Rules {
@@ -96,13 +96,13 @@ const CURRENT: &[Rules] = &[
             "whiteboardData",
         ],
         belongs: &[
-            (FOR_DEPENDS_ON, &["metadata", "dependsOn"]),
+            (FOR_DEPENDS_ON, current::LAYOUT.depends_on),
             (&["configuration"], &["configuration"]),
             (CONTENT, &["configuration"]),
             (&["name"], &["displayName"]),
-            (&["namespace"], &["configuration", "metadata", "namespace"]),
-            (&["labels"], &["configuration", "metadata", "labels"]),
-            (&["annotations"], &["configuration", "metadata", "annotations"]),
+            (&["namespace"], current::LAYOUT.namespace),
+            (&["labels"], current::LAYOUT.labels),
+            (&["annotations"], current::LAYOUT.annotations),
         ],
     },
     Rules {
@@ -113,8 +113,8 @@ const CURRENT: &[Rules] = &[
             (&["apiVersion"], &["component", "version"]),
             (&["configuration"], &["configuration"]),
             (CONTENT, &["configuration"]),
-            (&["dependsOn"], &["metadata", "dependsOn"]),
-            (&["namespace"], &["configuration", "metadata", "namespace"]),
+            (&["dependsOn"], current::LAYOUT.depends_on),
+            (&["namespace"], current::LAYOUT.namespace),
         ],
     },
     Rules {
@@ -139,7 +139,7 @@ const CURRENT: &[Rules] = &[
         ],
         belongs: &[
             (&["configuration"], &["configuration"]),
-            (&["dependsOn"], &["metadata", "dependsOn"]),
+            (&["dependsOn"], current::LAYOUT.depends_on),
         ],
     },
     Rules {
@@ -147,15 +147,15 @@ const CURRENT: &[Rules] = &[
         read: &["metadata"],
         usual: CONTENT,
         belongs: &[
-            (&["dependsOn"], &["metadata", "dependsOn"]),
-            (&["namespace"], &["configuration", "metadata", "namespace"]),
+            (&["dependsOn"], current::LAYOUT.depends_on),
+            (&["namespace"], current::LAYOUT.namespace),
         ],
     },
     Rules {
         within: &["configuration", "metadata"],
         read: OBJECT_METADATA,
         usual: &[],
-        belongs: &[(&["dependsOn"], &["metadata", "dependsOn"])],
+        belongs: &[(&["dependsOn"], current::LAYOUT.depends_on)],
     },
 ];
 

@@ -87,6 +87,15 @@ impl Cleaned {
             _ => self.suspicious.push(Suspicion { path: path(), at, message: message(), effect }),
         }
     }
+
+    /// Reports a space in the key of a label, an annotation or a data entry.
+    fn check_key(&mut self, Entry { key, node }: &Entry<'_>, path: impl FnOnce() -> Path) {
+        if key.contains(' ') {
+            self.suspect(Effect::Refused, node.at, path, || {
+                format!("the key {} contains a space, which Kubernetes rejects", quoted(key))
+            });
+        }
+    }
 }
 
 /// Removes fields that the API server sets, and fields that repeat what the component states
@@ -201,16 +210,9 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
                     )
                 });
             }
-            if entry.key.contains(' ') {
-                cleaned
-                    .suspect(Effect::Refused, entry.node.at, path, || describe_space(&entry.key));
-            }
+            cleaned.check_key(entry, path);
         }
     }
-}
-
-fn describe_space(key: &str) -> String {
-    format!("the key {} contains a space, which Kubernetes rejects", quoted(key))
 }
 
 /// Reports whether the entries of a field are bytes, which JSON contains as base64.
@@ -250,10 +252,7 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
                     format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind))
                 });
             }
-            if entry.key.contains(' ') {
-                cleaned
-                    .suspect(Effect::Refused, entry.node.at, path, || describe_space(&entry.key));
-            }
+            cleaned.check_key(entry, path);
         }
     }
 

@@ -267,13 +267,9 @@ fn number_of_a_port(node: &Node<'_>, least: i64) -> Option<&'static str> {
 
 /// Reports whether a text is a valid port name (RFC 6335 section 5.1, in lower case).
 fn is_port_name(name: &str) -> bool {
-    (1..=15).contains(&name.len())
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+    name.len() <= 15
+        && super::is_label(name)
         && name.bytes().any(|byte| byte.is_ascii_lowercase())
-        && !name.starts_with('-')
-        && !name.ends_with('-')
         && !name.contains("--")
 }
 

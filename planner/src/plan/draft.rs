@@ -278,7 +278,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
             if draft.is_hook() {
                 continue;
             }
-            let mut entry = match seen.entry(identity) {
+            let entry = match seen.entry(identity) {
                 Entry::Vacant(entry) => {
                     entry.insert(draft);
                     continue;
@@ -286,7 +286,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 Entry::Occupied(entry) => entry,
             };
 
-            let first = *entry.get_mut();
+            let first = *entry.get();
             if draft.is_copy_of(first, installs_charts) {
                 copies.insert(index);
                 self.copies.push((draft.component.id.to_string(), first.component.id.to_string()));

@@ -154,7 +154,7 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
         let in_folder = file != path;
         entries.gathering.file = paths.name_of(&file);
         let bytes = switchyard_service::file::bytes(&file, LIMITS.bytes)
-            .map_err(|source| Error::Read { path: file.clone(), source })?;
+            .map_err(|source| read_error(&file, source))?;
 
         let taken = match archive::unpack(&bytes, LIMITS.bytes) {
             Ok(None) => entries.take(&file, &bytes)?,
@@ -173,7 +173,7 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
                 );
                 false
             }
-            Err(error) => return Err(Error::Syntax { path: file, message: error.to_string() }),
+            Err(error) => return Err(syntax_error(&file, &error)),
         };
         if !taken {
             skipped.push(file);
@@ -281,7 +281,7 @@ pub(super) fn stamp_all(paths: &Paths) -> Result<Stamp, Error> {
             data.mtime_nsec() + data.mtime() * 1_000_000_000,
             data.ctime_nsec(),
         )),
-        Err(source) => Err(Error::Read { path: file, source }),
+        Err(source) => Err(read_error(&file, source)),
     });
     stamps.collect::<Result<_, _>>().map(Stamp)
 }
