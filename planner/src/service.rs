@@ -11,14 +11,13 @@ mod plans;
 mod refuse;
 mod weigh;
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest, PlanResponse};
 use switchyard_service::{budget, status, telemetry};
-use tokio_stream::Stream;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 use tracing::Span;
 
@@ -188,7 +187,7 @@ impl Drop for StopOnDrop {
 }
 
 /// The parts of a plan in order.
-pub(crate) type PlanStream = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>;
+pub(crate) type PlanStream = BoxStream<PlanResponse>;
 
 fn part(problem: v1::Problem) -> PlanResponse {
     PlanResponse { part: Some(v1::plan_response::Part::Problem(problem)), ..Default::default() }

@@ -74,7 +74,12 @@ where
 
 /// Returns a response with one line of text.
 pub fn plain(status: StatusCode, line: &str) -> Response {
-    let mut response = Response::new(format!("{line}\n").into());
+    plain_text(status, format!("{line}\n").into())
+}
+
+/// Returns a response with this status, and marks its body as plain text.
+pub(crate) fn plain_text<B>(status: StatusCode, body: B) -> http::Response<B> {
+    let mut response = http::Response::new(body);
     *response.status_mut() = status;
     response
         .headers_mut()

@@ -6,7 +6,7 @@
 
 mod fit;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use itertools::Itertools as _;
 use tonic::Status;
@@ -239,10 +239,17 @@ pub fn reason_of(status: &Status) -> Option<ErrorReason> {
     if info.domain == DOMAIN { ErrorReason::parse(&info.reason) } else { None }
 }
 
+/// Returns `error`, followed by its sources.
+pub(crate) fn causes<'e>(
+    error: &'e (dyn Error + 'static),
+) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
 /// Formats an error and its sources as one line.
-pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
-    for source in std::iter::successors(error.source(), |error| error.source()) {
+    for source in causes(error).skip(1) {
         // Some errors repeat their source in their own message.
         let cause = source.to_string();
         if !text.contains(&cause) {

@@ -4,16 +4,17 @@
 //! refused before they are processed. Without permitted origins, only plain gRPC is served.
 
 use std::{
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
 
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use tonic::body::Body;
 use tonic_web::GrpcWebLayer;
 use tower::{Layer, Service, ServiceExt as _};
+
+use crate::http1;
 
 /// Common prefix of all gRPC-Web media types.
 const MEDIA_TYPE: &[u8] = b"application/grpc-web";
@@ -45,10 +46,7 @@ where
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Either<
-        S::Future,
-        Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>,
-    >;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Self::Response, Self::Error>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(cx)
@@ -97,10 +95,5 @@ fn is_web(headers: &HeaderMap) -> bool {
 }
 
 fn plain(status: StatusCode, text: &'static str) -> Response<Body> {
-    let mut response = Response::new(Body::new(http_body_util::Full::from(text)));
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
+    http1::plain_text(status, Body::new(http_body_util::Full::from(text)))
 }

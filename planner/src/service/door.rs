@@ -6,8 +6,7 @@
 //! that grows when it is decoded, are refused before they take the memory.
 
 use std::convert::Infallible;
-use std::future::{Future, ready};
-use std::pin::Pin;
+use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -21,6 +20,7 @@ use switchyard_service::status::request_too_new;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{BufferSettings, Codec, CompressionEncoding, DecodeBuf, Decoder};
+use tonic::codegen::BoxFuture;
 use tonic::server::{Grpc, NamedService};
 use tonic_prost::{ProstCodec, ProstEncoder};
 use tower::{Service, service_fn};
@@ -49,7 +49,7 @@ impl NamedService for Door {
 impl Service<Request<Body>> for Door {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+    type Future = BoxFuture<Response<Body>, Infallible>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))

@@ -27,7 +27,7 @@ use crate::{
         proxy::{self, Proxy},
         throttle, token,
     },
-    status::chain,
+    status::{causes, chain},
     tls,
 };
 
@@ -219,9 +219,4 @@ fn describe(error: &kube::Error) -> String {
         Some(_) => "the credentials of the context cannot be loaded".to_owned(),
         None => causes(error).last().map(ToString::to_string).unwrap_or_default(),
     }
-}
-
-/// Returns an error and its sources, the outermost first.
-fn causes(error: &kube::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
-    std::iter::successors(Some(error as &(dyn std::error::Error + 'static)), |error| error.source())
 }
