@@ -15,6 +15,7 @@ pub(crate) use problems::{problems, sentence};
 use std::collections::HashSet;
 
 use prost::Message;
+use switchyard_proto::v1::design::Source;
 use switchyard_proto::{derived, digest::PlanDigest, v1};
 use switchyard_service::{
     message,
@@ -142,9 +143,9 @@ impl Intake {
         let selection = Selection { only, except, with_dependencies, with_dependents, placements };
 
         let source = design.and_then(|design| design.source);
-        let has_no_files = source.as_ref().is_none_or(
-            |source| matches!(source, v1::design::Source::Files(given) if given.files.is_empty()),
-        );
+        let has_no_files = source
+            .as_ref()
+            .is_none_or(|source| matches!(source, Source::Files(given) if given.files.is_empty()));
         let undeploys = operation == Operation::Undeploy;
         let is_by_name = has_no_files && !name.is_empty() && (undeploys || tests);
 
@@ -174,7 +175,7 @@ impl Intake {
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
         let design = match source {
             None if is_by_name => DesignInput::Files(Vec::new()),
-            Some(v1::design::Source::Files(v1::Files { files })) => {
+            Some(Source::Files(v1::Files { files })) => {
                 let bytes: usize = files.iter().map(|file| file.content.len()).sum();
                 if bytes > limits.bytes {
                     return Err(Unfit::TooLarge { bytes, limit: limits.bytes });
@@ -183,18 +184,18 @@ impl Intake {
                 DesignInput::Files(files)
             }
             // The service replaces `files_by_cluster` with the files of one group.
-            None | Some(v1::design::Source::FilesByCluster(_)) => {
+            None | Some(Source::FilesByCluster(_)) => {
                 mistakes.add(
                     "design",
                     "the design is missing; set `document`, `structured` or `files`",
                 );
                 return Err(Unfit::Mistakes(mistakes.0));
             }
-            Some(v1::design::Source::Document(text)) if text.len() > limits.bytes => {
+            Some(Source::Document(text)) if text.len() > limits.bytes => {
                 return Err(Unfit::TooLarge { bytes: text.len(), limit: limits.bytes });
             }
-            Some(v1::design::Source::Document(text)) => DesignInput::Text(text),
-            Some(v1::design::Source::Structured(structured)) => {
+            Some(Source::Document(text)) => DesignInput::Text(text),
+            Some(Source::Structured(structured)) => {
                 let (node, doubts) =
                     structured::tree(structured, &limits).map_err(Unfit::Design)?;
                 DesignInput::Tree(node, doubts)

@@ -19,6 +19,8 @@ mod redact;
 pub mod references;
 mod unknown;
 
+use std::time::Duration;
+
 pub use kept::{
     Kept, KeptDeployRequest, KeptDeployResponse, KeptStartRolloutRequest, KeptWatchRunResponse,
 };
@@ -62,10 +64,10 @@ pub mod meshes {
 }
 
 /// Time limit of a step on the direct path, if the request has no `RunOptions.step_timeout`.
-pub const DEFAULT_STEP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
+pub const DEFAULT_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum time limit of a step (`RunOptions.step_timeout`).
-pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 60 * 60);
+pub const LONGEST_STEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has
 /// this limit.
@@ -101,7 +103,7 @@ pub const REJECTS_LABEL: &str = "switchyard.dev/rejects";
 pub const MAX_STAGES: usize = 100;
 
 /// Longest soak of a stage.
-pub const LONGEST_SOAK: std::time::Duration = std::time::Duration::from_secs(30 * 24 * 60 * 60);
+pub const LONGEST_SOAK: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Descriptors of both packages and their imports, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));

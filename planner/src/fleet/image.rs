@@ -1,6 +1,6 @@
 //! Replaces the name, the tag or the digest of an image, as `images` does in a kustomization.
 
-use switchyard_proto::v1;
+use switchyard_proto::v1::Image;
 
 use crate::document::{Map, Node, Value};
 use crate::problem::{quoted, shortened};
@@ -49,7 +49,7 @@ pub enum ImageError {
 }
 
 /// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does.
-pub fn parse_image(text: &str) -> Result<v1::Image, ImageError> {
+pub fn parse_image(text: &str) -> Result<Image, ImageError> {
     let (name, new) = match text.split_once('=') {
         Some((name, new)) => (name, Reference::parse(new)),
         None => {
@@ -62,7 +62,7 @@ pub fn parse_image(text: &str) -> Result<v1::Image, ImageError> {
         return Err(ImageError::EmptyTag(text.to_owned()));
     }
     let new_name = if new.name == "*" { "" } else { new.name };
-    let image = v1::Image {
+    let image = Image {
         name: name.into(),
         new_name: new_name.into(),
         new_tag: new.tag.into(),
@@ -72,9 +72,7 @@ pub fn parse_image(text: &str) -> Result<v1::Image, ImageError> {
 }
 
 /// Returns an error that says why an override would do nothing, or would make an invalid image.
-pub(super) fn check(
-    v1::Image { name, new_name, new_tag, digest }: &v1::Image,
-) -> Result<(), ImageError> {
+pub(super) fn check(Image { name, new_name, new_tag, digest }: &Image) -> Result<(), ImageError> {
     let is_of = |text: &str, others: &str| {
         text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
     };
@@ -94,7 +92,7 @@ pub(super) fn check(
 }
 
 /// Returns what an override makes of an image; `None` if it is about another one.
-pub(super) fn replaced(image: &str, by: &v1::Image) -> Option<String> {
+pub(super) fn replaced(image: &str, by: &Image) -> Option<String> {
     let old = Reference::parse(image);
     let without_digest = image.split('@').next().unwrap_or_default();
     if ![old.name, without_digest, image].contains(&by.name.as_str()) {
@@ -115,8 +113,8 @@ pub(super) fn replaced(image: &str, by: &v1::Image) -> Option<String> {
 
 /// Returns the advice for an override that names a container, as `kubectl set image` does, where
 /// the name of that container's image is needed.
-pub(super) fn instead_of_container(image_name: &str, by: &v1::Image) -> String {
-    let for_image = v1::Image { name: image_name.into(), ..by.clone() };
+pub(super) fn instead_of_container(image_name: &str, by: &Image) -> String {
+    let for_image = Image { name: image_name.into(), ..by.clone() };
     let new_image = replaced(image_name, &for_image).unwrap_or_default();
     let form = if Reference::parse(&new_image).name == image_name {
         new_image
