@@ -19,12 +19,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
+
 pub use address::{Address, Port};
 pub use entries::Model;
 pub(crate) use entries::{EntrySource, ModelKind, ModelWarning, Wanted};
 use entries::{FileName, ModelEntries};
 pub use form::Form;
-use itertools::Itertools as _;
 pub(crate) use values::ModelValues;
 
 use crate::graph;

@@ -39,7 +39,6 @@ fn gather(message: &DynamicMessage, path: &str, found: &mut Vec<String>) {
     let place = if path.is_empty() { String::new() } else { format!("{path}: ") };
     let name = message.descriptor().full_name().to_owned();
     let numbers = message.unknown_fields().map(|field| field.number()).dedup();
-
     found.extend(numbers.map(|number| format!("{place}field {number} of {name}")));
     for (field, value) in message.fields() {
         let path = if path.is_empty() {

@@ -239,10 +239,10 @@ pub fn reason_of(status: &Status) -> Option<ErrorReason> {
     if info.domain == DOMAIN { ErrorReason::parse(&info.reason) } else { None }
 }
 
-/// Returns `error`, followed by its sources.
-pub(crate) fn causes<'e>(
-    error: &'e (dyn Error + 'static),
-) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+/// Returns an error and its sources, the outermost first.
+pub(crate) fn causes(
+    error: &(dyn Error + 'static),
+) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| error.source())
 }
 

@@ -153,17 +153,17 @@ impl<'t> Node<'t> {
         matches!(self.value, Value::Null)
     }
 
-    /// Whether the value is the boolean `true`.
+    /// Reports whether the value is the boolean `true`.
     pub(crate) fn is_true(&self) -> bool {
         self.value == Value::Bool(true)
     }
 
-    /// Whether the value is neither a string nor null. Null counts as an absent value.
+    /// Reports whether the value is neither a string nor null. Null counts as an absent value.
     pub(crate) fn is_other_than_string(&self) -> bool {
         !matches!(self.value, Value::String(_) | Value::Null)
     }
 
-    /// Whether the value is neither a map nor null. Null counts as an absent value.
+    /// Reports whether the value is neither a map nor null. Null counts as an absent value.
     pub(crate) fn is_other_than_map(&self) -> bool {
         !matches!(self.value, Value::Map(_) | Value::Null)
     }
@@ -190,7 +190,7 @@ impl<'t> Node<'t> {
         self.get(keys)?.as_str()
     }
 
-    /// Whether a value exists at the path `keys`, even if it is null.
+    /// Reports whether a value exists at the path `keys`, even if it is null.
     pub(crate) fn has(&self, keys: &[&str]) -> bool {
         self.get(keys).is_some()
     }
@@ -221,7 +221,7 @@ impl<'t> Map<'t> {
         self.0.iter().find(|entry| entry.key == key).map(|entry| &entry.node)
     }
 
-    /// Whether the map contains `key`, even if its value is null.
+    /// Reports whether the map contains `key`, even if its value is null.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.get(key).is_some()
     }
