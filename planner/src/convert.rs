@@ -37,7 +37,7 @@ use crate::plan::{
     self, Operation, ParsedInput, Payload, Placement, Plan, PlanOptions, Selection, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
-use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
+use crate::registry::{Chart, Form, Layers, Protocol};
 use crate::route::Route;
 
 /// A mistake in a request outside its design.
@@ -78,11 +78,6 @@ pub struct Intake {
     encoded: bool,
     /// The request's registry entries, not yet checked.
     pub registry: Option<Form>,
-    /// Values of the charts of those entries.
-    values_of_request: ModelValues,
-    /// Values of the steps' charts by the model and version that their components name, once the
-    /// request is planned.
-    values_of_steps: ModelValues,
 }
 
 enum DesignInput {
@@ -169,10 +164,8 @@ impl Intake {
         }
         check_name(&name, is_by_name, &mut mistakes);
 
-        let values = registry
-            .as_ref()
-            .map(|registry| self::registry::values(registry, &mut mistakes, budget));
-        let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
+        let registry =
+            registry.map(|registry| self::registry::form(registry, &mut mistakes, budget));
         let design = match source {
             None if is_by_name => DesignInput::Files(Vec::new()),
             Some(Source::Files(v1::Files { files })) => {
@@ -226,8 +219,6 @@ impl Intake {
             include_dependencies,
             options,
             registry,
-            values_of_request: values.unwrap_or_default(),
-            values_of_steps: ModelValues::default(),
             encoded,
         })
     }
@@ -249,14 +240,9 @@ impl Intake {
         };
         let planned = plan::plan_input(input, options, registries, budget, &mut self.origins)?;
 
-        for Step { model, model_version, .. } in
-            planned.steps.iter().filter(|step| step.chart.is_some())
-        {
-            if let Some(values) = registries.values(model, model_version, &self.values_of_request) {
-                // Each step has its own copy once it is a message, which is kept and sent.
-                budget.spend(2 * values.len())?;
-                self.values_of_steps.insert(model, model_version, values.clone());
-            }
+        for chart in planned.steps.iter().filter_map(|step| step.chart.as_ref()) {
+            // Each step has its own copy once it is a message, which is kept and sent.
+            budget.spend(2 * chart.values.len())?;
         }
         Ok(planned)
     }
@@ -338,10 +324,8 @@ impl Intake {
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
-        let steps: Vec<_> = steps
-            .into_iter()
-            .map(|step| self::step(step, &self.plan_options.clusters, &self.values_of_steps))
-            .collect();
+        let steps: Vec<_> =
+            steps.into_iter().map(|step| self::step(step, &self.plan_options.clusters)).collect();
         let mut warnings: Vec<_> =
             warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
         warnings.extend(self.without_effect(partial));
@@ -657,7 +641,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     options
 }
 
-fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
+fn step(step: Step, clusters: &[String]) -> v1::PlanStep {
     let Step {
         id,
         name,
@@ -703,10 +687,11 @@ fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
         // The contract has no other way to express it.
         Route::Unusable { host, protocol, .. } => adapter(clusters, payload, host, 0, protocol),
     };
-    let chart = chart.map(|Chart { url, version, namespace }| {
-        let values =
-            values.get(&model, &model_version).map(ToString::to_string).unwrap_or_default();
-        v1::Chart { url, version, namespace, values }
+    let chart = chart.map(|Chart { url, version, namespace, values }| v1::Chart {
+        url,
+        version,
+        namespace,
+        values: values.to_string(),
     });
     let component = v1::Component {
         name,

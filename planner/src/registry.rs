@@ -26,7 +26,6 @@ pub use entries::Model;
 pub(crate) use entries::{EntrySource, ModelKind, ModelWarning, Wanted};
 use entries::{FileName, ModelEntries};
 pub use form::Form;
-pub(crate) use values::ModelValues;
 
 use crate::graph;
 use crate::problem::quoted;
@@ -62,7 +61,7 @@ pub enum Protocol {
 }
 
 /// Chart that "include dependencies" installs for the components of a model.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, Default)]
 pub struct Chart {
     /// `https://…` or `oci://…`; empty if there is none.
     pub url: String,
@@ -70,6 +69,9 @@ pub struct Chart {
     pub version: String,
     /// The release's namespace; may be empty.
     pub namespace: String,
+    /// The values in JSON; empty if there are none. They may hold secrets.
+    #[debug(skip)]
+    pub values: Arc<str>,
 }
 
 /// Registrants and models. Every reference between them has been checked.
@@ -84,8 +86,6 @@ pub struct Registry {
     /// itself. They have no effect on routing.
     overridden: HashMap<String, ModelEntries>,
     default: Option<usize>,
-    /// Values of the models' charts.
-    values: ModelValues,
 }
 
 /// Mistake in the entries of a registry.
@@ -439,21 +439,6 @@ impl<'r> Layers<'r> {
             entry.source == EntrySource::Cluster && entry.names(kind, api_version)
         })?;
         registrant
-    }
-
-    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. The values
-    /// of the request's entries are in `of_request`. Entries that name kinds have no values.
-    pub(crate) fn values(
-        self,
-        name: &str,
-        version: &str,
-        of_request: &'r ModelValues,
-    ) -> Option<&'r Arc<str>> {
-        let wanted = Wanted { model: name, version, ..Wanted::default() };
-        match self.request.and_then(|request| request.choose(wanted)) {
-            Some((model, _)) => of_request.get(name, &model.version),
-            None => self.own.values.get(name, &self.own.choose(wanted)?.0.version),
-        }
     }
 
     /// Returns the listed versions of a model, for the message if none of them could be chosen.

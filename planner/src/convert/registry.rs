@@ -6,34 +6,17 @@ use switchyard_proto::v1;
 use super::Mistakes;
 use crate::budget::Budget;
 use crate::registry::form::{Form, Model};
-use crate::registry::{Address, Chart, ModelValues, Port, Protocol, Registrant, values};
+use crate::registry::{Address, Chart, Port, Protocol, Registrant, values};
 
-/// Reads the values of the registry's charts.
-pub(super) fn values(
-    registry: &v1::Registry,
-    mistakes: &mut Mistakes,
-    budget: &Budget,
-) -> ModelValues {
-    let mut all = ModelValues::default();
-    for (index, model) in registry.models.iter().enumerate() {
-        let Some(chart) = model.chart.as_ref().filter(|chart| !chart.values.is_empty()) else {
-            continue;
-        };
-        match values::of_text(&chart.values, budget) {
-            Ok(Some(json)) => all.insert(&model.name, &model.version, json),
-            Ok(None) => {}
-            // That is no mistake in the values. Planning reports it.
-            Err(_) if budget.check().is_err() => break,
-            Err(message) => {
-                mistakes.add(format!("registry.models[{index}].chart.values"), message.to_string())
-            }
-        }
-    }
-    all
-}
-
-pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes) -> Form {
+pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> Form {
     let v1::Registry { registrants, models, default_registrant } = registry;
+    let models = models.into_iter().enumerate().map(|(index, model)| {
+        let v1::Model { name, version, registrant, chart, is_annotation } = model;
+        let chart = chart.map(|chart| self::chart(chart, index, mistakes, budget));
+        Model { name, version, registrant, chart, is_annotation }
+    });
+    let models = models.collect();
+
     let registrants = registrants.into_iter().enumerate().map(|(index, registrant)| {
         let v1::Registrant { name, kind, host, port, protocol } = registrant;
         let protocol = match v1::AdapterProtocol::try_from(protocol) {
@@ -48,17 +31,26 @@ pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes) -> Form {
         };
         Registrant { name, kind, address: Address::new(&host, &self::port(port)), protocol }
     });
-    let registrants = registrants.collect();
-    let models = models.into_iter().map(|model| {
-        let v1::Model { name, version, registrant, chart, is_annotation } = model;
-        let chart = chart.map(|v1::Chart { url, version, namespace, values: _ }| Chart {
-            url,
-            version,
-            namespace,
-        });
-        Model { name, version, registrant, chart, is_annotation }
-    });
-    Form { registrants, models: models.collect(), default_registrant }
+    Form { registrants: registrants.collect(), models, default_registrant }
+}
+
+/// Converts the chart of the model at `index`.
+fn chart(chart: v1::Chart, index: usize, mistakes: &mut Mistakes, budget: &Budget) -> Chart {
+    let v1::Chart { url, version, namespace, values } = chart;
+    let mut chart = Chart { url, version, namespace, ..Chart::default() };
+    if values.is_empty() {
+        return chart;
+    }
+
+    match values::of_text(&values, budget) {
+        Ok(json) => chart.values = json,
+        // That is no mistake in the values. Planning reports it.
+        Err(_) if budget.check().is_err() => {}
+        Err(error) => {
+            mistakes.add(format!("registry.models[{index}].chart.values"), error.to_string())
+        }
+    }
+    chart
 }
 
 fn port(port: Option<prost_types::Value>) -> Port {

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::meshery::{Conflict, Gathering};
-use super::{FileName, Form, ModelValues, Registry, form};
+use super::{FileName, Form, Registry, form, values};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::{archive, encoding};
 
@@ -184,13 +184,13 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
         return Err(Error::NoRegistry { path: path.into() });
     }
 
-    let LoadedEntries { whole, files, values, gathering } = entries;
+    let LoadedEntries { whole, files, gathering } = entries;
     let registry = Registry::from_files(whole, None, &files)
         .map_err(|source| Error::Entry { path: path.into(), source })?;
     let registry = gathering
         .into_registry(registry)
         .map_err(|source| Error::Conflict { path: path.into(), source })?;
-    Ok(Read { registry: Registry { values, ..registry }, skipped })
+    Ok(Read { registry, skipped })
 }
 
 /// The entries of the files read so far.
@@ -199,7 +199,6 @@ struct LoadedEntries {
     whole: Form,
     /// The file of each model of `whole`.
     files: Vec<FileName>,
-    values: ModelValues,
     gathering: Gathering,
 }
 
@@ -226,7 +225,7 @@ impl LoadedEntries {
 
     /// Reads a JSON or YAML file. Returns false if it is not part of a registry.
     fn take(&mut self, file: &Path, bytes: &[u8]) -> Result<bool, Error> {
-        let Self { whole, files, values, gathering } = self;
+        let Self { whole, files, gathering } = self;
         let decoded = encoding::decode(bytes).map_err(|error| syntax_error(file, &error))?;
         let text = Text::new(&decoded);
         let (node, mut problems) = document::read(text, &LIMITS);
@@ -237,10 +236,9 @@ impl LoadedEntries {
 
         match &node {
             Some(root @ Node { value: Value::Map(map), .. }) if is_form(map) => {
-                let form = form::read_except_values(map)
+                let mut form = form::read_except_values(map)
                     .map_err(|source| Error::Entry { path: file.into(), source })?;
-                values
-                    .add_file(&decoded, root, &form.models, &LIMITS)
+                values::add_to_charts(&decoded, root, &mut form.models, &LIMITS)
                     .map_err(|source| Error::Entry { path: file.into(), source })?;
 
                 whole.registrants.extend(form.registrants);

@@ -43,18 +43,8 @@ impl Form {
     }
 }
 
-/// Reads the entries from a document. A [`Form`] cannot hold the values of charts, so they are
-/// refused; [`file::read`](super::file::read) reads them.
-pub fn read(map: &Map<'_>) -> Result<Form, Error> {
-    entries(map, &["url", "version", "namespace"])
-}
-
 /// Reads the entries from a document, and leaves the values of charts to the caller.
 pub(super) fn read_except_values(map: &Map<'_>) -> Result<Form, Error> {
-    entries(map, &["url", "version", "namespace", "values"])
-}
-
-fn entries(map: &Map<'_>, of_chart: &[&str]) -> Result<Form, Error> {
     let mut form = Form::default();
     let root = Fields { map, path: Path::root() };
     root.known(&["registrants", "models", "default_registrant"])?;
@@ -63,7 +53,7 @@ fn entries(map: &Map<'_>, of_chart: &[&str]) -> Result<Form, Error> {
         form.registrants.push(registrant(&fields)?);
     }
     for fields in root.maps("models")? {
-        form.models.push(model(&fields, of_chart)?);
+        form.models.push(model(&fields)?);
     }
     form.default_registrant = root.text("default_registrant")?;
     Ok(form)
@@ -92,17 +82,17 @@ fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
     Ok(Registrant { name: fields.text("name")?, kind: fields.text("kind")?, address, protocol })
 }
 
-fn model(fields: &Fields<'_, '_>, of_chart: &[&str]) -> Result<Model, Error> {
+fn model(fields: &Fields<'_, '_>) -> Result<Model, Error> {
     fields.known(&["name", "version", "registrant", "chart", "is_annotation"])?;
 
     let chart = match fields.map("chart")? {
         None => None,
         Some(chart) => {
-            chart.known(of_chart)?;
+            chart.known(&["url", "version", "namespace", "values"])?;
             let url = chart.text("url")?;
             let version = chart.text("version")?;
             let namespace = chart.text("namespace")?;
-            Some(Chart { url, version, namespace })
+            Some(Chart { url, version, namespace, ..Chart::default() })
         }
     };
 

@@ -1,11 +1,7 @@
 //! Values of charts: read as helm reads a values file, and kept as JSON.
 //!
-//! They are kept beside the entries of a registry, because [`Chart`](super::Chart) and
-//! [`Form`](super::Form) are public structs that cannot get another field. They may hold secrets,
-//! so no message quotes them.
+//! They may hold secrets, so no message quotes them.
 
-use std::collections::HashMap;
-use std::fmt;
 use std::sync::Arc;
 
 use switchyard_proto::MAX_CHART_VALUES;
@@ -14,57 +10,33 @@ use super::{Error, form::Model};
 use crate::budget::Budget;
 use crate::document::{self, Limits, Node, Stream, Text, Value};
 
-/// Values in JSON, by name and version of the model's entry.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub(crate) struct ModelValues(HashMap<String, HashMap<String, Arc<str>>>);
-
-impl fmt::Debug for ModelValues {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Values(of {} models)", self.0.len())
-    }
-}
-
-impl ModelValues {
-    pub(crate) fn get(&self, model: &str, version: &str) -> Option<&Arc<str>> {
-        self.0.get(model)?.get(version)
+/// Adds the values in a registry file to its `models`. `root` is the parsed form of `text`.
+pub(super) fn add_to_charts(
+    text: &str,
+    root: &Node<'_>,
+    models: &mut [Model],
+    limits: &Limits,
+) -> Result<(), Error> {
+    if of_models(root).all(|values| values.is_none()) {
+        return Ok(());
     }
 
-    pub(crate) fn insert(&mut self, model: &str, version: &str, json: Arc<str>) {
-        self.0.entry(model.to_owned()).or_default().insert(version.to_owned(), json);
+    // The file is read again, because `enabled: no` is a text in the registry's own fields, and
+    // false to helm.
+    let budget = Budget::unlimited();
+    let root = as_helm(text, limits, &budget).map_err(|error| Error::new("models", error))?;
+
+    for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
+        let (Some(values), Some(chart)) = (values, &mut model.chart) else { continue };
+        let json = match &values.value {
+            Value::String(text) => of_text(text, &budget),
+            _ => json(values, &budget),
+        };
+        chart.values =
+            json.map_err(|error| Error::new(format!("models[{index}].chart.values"), error))?;
     }
 
-    /// Adds the values of the `models` of a registry file. `root` is the parsed form of `text`.
-    pub(super) fn add_file(
-        &mut self,
-        text: &str,
-        root: &Node<'_>,
-        models: &[Model],
-        limits: &Limits,
-    ) -> Result<(), Error> {
-        if of_models(root).all(|values| values.is_none()) {
-            return Ok(());
-        }
-
-        // The file is read again, because `enabled: no` is a text in the registry's own fields, and
-        // false to helm.
-        let budget = Budget::unlimited();
-        let root = as_helm(text, limits, &budget).map_err(|error| Error::new("models", error))?;
-
-        for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
-            let json = match values {
-                None => continue,
-                Some(Node { value: Value::String(text), .. }) => of_text(text, &budget),
-                Some(node) => json(node, &budget).map(Some),
-            };
-            let json =
-                json.map_err(|error| Error::new(format!("models[{index}].chart.values"), error))?;
-            if let Some(json) = json {
-                self.insert(&model.name, &model.version, json);
-            }
-        }
-
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Returns the values of each model of a registry file.
@@ -91,12 +63,15 @@ pub(crate) enum ValuesError {
     Budget(#[from] crate::budget::Spent),
 }
 
-/// Converts values in YAML or JSON. Returns none if the text has no content.
-pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Option<Arc<str>>, ValuesError> {
+/// Converts values in YAML or JSON. The result is empty if the text has no content.
+pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Arc<str>, ValuesError> {
     if text.len() > MAX_CHART_VALUES {
         return Err(ValuesError::TooLarge(text.len()));
     }
-    as_helm(text, &Limits::default(), budget)?.map(|node| json(&node, budget)).transpose()
+    match as_helm(text, &Limits::default(), budget)? {
+        Some(node) => json(&node, budget),
+        None => Ok(Arc::default()),
+    }
 }
 
 /// Reads one document with the YAML rules of helm, which are those of kubectl.

@@ -56,7 +56,7 @@ fn entry(
         EntrySource::Cluster => ModelSource::Cluster,
         EntrySource::Registration => ModelSource::Registration,
     };
-    let chart = |Chart { url, version, namespace }| v1::Chart {
+    let chart = |Chart { url, version, namespace, values: _ }| v1::Chart {
         url: switchyard_proto::presentable(&url),
         version,
         namespace,

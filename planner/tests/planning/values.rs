@@ -74,6 +74,29 @@ async fn step_has_the_values_of_the_entry_that_its_model_has() {
 }
 
 #[tokio::test]
+async fn copies_of_a_component_become_one_step_only_if_their_charts_have_the_same_values() {
+    let copies = [("id-1", "v1"), ("id-2", "v2")].map(|(id, version)| {
+        let mut copy = of_model(component("a"), "a");
+        copy["id"] = id.into();
+        copy["model"]["model"]["version"] = version.into();
+        copy
+    });
+    let request = v1::PlanRequest { include_dependencies: true, ..of_text(design(copies)) };
+
+    let equal = written(&[("a", "v1", "{size: 1}"), ("a", "v2", "{size: 1}")]);
+    let mut server = Server::start(&["--registry", equal.path().to_str().unwrap()]).await;
+    let (_, steps) = server.planned(request.clone()).await;
+    assert_eq!(values(steps), [r#"{"size":1}"#]);
+    server.stop().await;
+
+    let different = written(&[("a", "v1", "{size: 1}"), ("a", "v2", "{size: 2}")]);
+    let mut server = Server::start(&["--registry", different.path().to_str().unwrap()]).await;
+    let status = server.refused(request, Code::InvalidArgument).await;
+    assert!(status.message().contains("is the same Kubernetes object"), "{status:?}");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn id_of_a_plan_covers_the_values() {
     let mut server = Server::start(&[]).await;
     let mut ids = Vec::new();
