@@ -53,35 +53,32 @@ pub fn with_presentable_urls(text: &str) -> String {
     text.split_inclusive(char::is_whitespace).map(hide).collect()
 }
 
-impl fmt::Debug for Patch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Patch").field("target", &self.target).finish_non_exhaustive()
-    }
+/// Implements `Debug` with the listed fields and no others. Of a field after `size of`, it shows
+/// only the number of bytes.
+macro_rules! debug_with_fields {
+    ($message:ident: $($field:ident),+ $(; size of $content:ident)?) => {
+        impl fmt::Debug for $message {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_struct(stringify!($message))
+                    $(.field(stringify!($field), &self.$field))+
+                    $(.field(stringify!($content), &format_args!("{} bytes", self.$content.len())))?
+                    .finish()
+            }
+        }
+    };
 }
 
-impl fmt::Debug for PlanSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PlanSource")
-            .field("clusters", &self.clusters)
-            .field("chart", &self.chart)
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for RenderedChart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RenderedChart")
-            .field("name", &self.name)
-            .field("version", &self.version)
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for GetRevisionResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GetRevisionResponse").field("source", &self.source).finish_non_exhaustive()
-    }
-}
+debug_with_fields!(AdapterRoute: host, port, clusters, protocol);
+debug_with_fields!(ClusterAccess: name, source);
+debug_with_fields!(Design: source);
+debug_with_fields!(DirectRoute: clusters; size of manifest);
+debug_with_fields!(File: name; size of content);
+debug_with_fields!(GetRevisionResponse: source);
+debug_with_fields!(Patch: target);
+debug_with_fields!(PlanSource: clusters, chart);
+debug_with_fields!(ProcessOamRequest: delete_op);
+debug_with_fields!(ProvisionRequest: delete_op);
+debug_with_fields!(RenderedChart: name, version);
 
 impl fmt::Debug for Chart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -90,15 +87,6 @@ impl fmt::Debug for Chart {
             .field("version", &self.version)
             .field("namespace", &self.namespace)
             .field("values", &format_args!("{} bytes", self.values.len()))
-            .finish()
-    }
-}
-
-impl fmt::Debug for ClusterAccess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterAccess")
-            .field("name", &self.name)
-            .field("source", &self.source)
             .finish()
     }
 }
@@ -112,12 +100,6 @@ impl fmt::Debug for cluster_access::Source {
     }
 }
 
-impl fmt::Debug for Design {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Design").field("source", &self.source).finish()
-    }
-}
-
 impl fmt::Debug for design::Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -126,35 +108,6 @@ impl fmt::Debug for design::Source {
             Self::Files(files) => files.fmt(f),
             Self::FilesByCluster(files) => files.fmt(f),
         }
-    }
-}
-
-impl fmt::Debug for File {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("File")
-            .field("name", &self.name)
-            .field("content", &format_args!("{} bytes", self.content.len()))
-            .finish()
-    }
-}
-
-impl fmt::Debug for DirectRoute {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DirectRoute")
-            .field("clusters", &self.clusters)
-            .field("manifest", &format_args!("{} bytes", self.manifest.len()))
-            .finish()
-    }
-}
-
-impl fmt::Debug for AdapterRoute {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AdapterRoute")
-            .field("host", &self.host)
-            .field("port", &self.port)
-            .field("clusters", &self.clusters)
-            .field("protocol", &self.protocol)
-            .finish()
     }
 }
 
@@ -186,26 +139,6 @@ impl fmt::Debug for ExecuteRequest {
             Some(Part::FollowUp(_)) => "follow_up",
         };
         f.debug_struct("ExecuteRequest").field("part", &part).finish()
-    }
-}
-
-impl fmt::Debug for ProcessOamRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProcessOamRequest")
-            .field("delete_op", &self.delete_op)
-            .field("components", &self.oam_comps.len())
-            .field("kubeconfigs", &self.kube_configs.len())
-            .finish()
-    }
-}
-
-impl fmt::Debug for ProvisionRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProvisionRequest")
-            .field("delete_op", &self.delete_op)
-            .field("declarations", &self.declarations.len())
-            .field("kubeconfigs", &self.kube_configs.len())
-            .finish()
     }
 }
 
