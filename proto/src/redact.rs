@@ -1,4 +1,4 @@
-//! `Debug` without contents for messages that carry kubeconfigs, designs, manifests or credentials.
+//! Removes kubeconfigs, designs, manifests and credentials from URLs, steps and `Debug` output.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
         AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File,
-        GetRevisionResponse, Patch, PlanSource, RenderedChart, cluster_access, design,
-        execute_request::Part,
+        GetRevisionResponse, Patch, PlanSource, PlanStep, RenderedChart, cluster_access, design,
+        execute_request::Part, plan_step::Route,
     },
 };
 
@@ -51,6 +51,22 @@ pub fn with_presentable_urls(text: &str) -> String {
         }
     };
     text.split_inclusive(char::is_whitespace).map(hide).collect()
+}
+
+impl PlanStep {
+    /// Returns the step without its manifest, its declaration and the secrets of its chart.
+    pub fn without_content(mut self) -> Self {
+        match &mut self.route {
+            Some(Route::Direct(direct)) => direct.manifest = String::new(),
+            Some(Route::Adapter(adapter)) => adapter.declaration = String::new(),
+            None => {}
+        }
+        if let Some(chart) = &mut self.chart {
+            chart.url = presentable(&chart.url);
+            chart.values = String::new();
+        }
+        self
+    }
 }
 
 /// Implements `Debug` with the listed fields and no others. Of a field after `size of`, it shows

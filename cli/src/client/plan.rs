@@ -83,7 +83,7 @@ impl Plan {
             Some(known) => {
                 known.extend(clusters_of(&mut step).map(std::mem::take).unwrap_or_default())
             }
-            None => self.steps.push(masked(step)),
+            None => self.steps.push(step.without_content()),
         }
     }
 }
@@ -165,17 +165,4 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
             Err(_) => return Err(Refusal::Problems(problems)),
         }
     }
-}
-
-fn masked(mut step: PlanStep) -> PlanStep {
-    match &mut step.route {
-        Some(Route::Direct(direct)) => direct.manifest = String::new(),
-        Some(Route::Adapter(adapter)) => adapter.declaration = String::new(),
-        None => {}
-    }
-    if let Some(chart) = &mut step.chart {
-        chart.url = switchyard_proto::presentable(&chart.url);
-        chart.values = String::new();
-    }
-    step
 }

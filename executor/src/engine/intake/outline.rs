@@ -1,10 +1,7 @@
 //! The outline of a stored plan: its steps without anything that may hold a secret.
 
 use prost::Message as _;
-use switchyard_proto::{
-    presentable,
-    v1::{self, plan_step::Route},
-};
+use switchyard_proto::v1;
 
 use super::stored;
 use crate::store::EncodedPlan;
@@ -19,7 +16,7 @@ pub(in crate::engine) fn of(
 
     let mut steps = Vec::new();
     for bytes in &encoded {
-        let step = without_content(v1::PlanStep::decode(&bytes[..]).ok()?);
+        let step = v1::PlanStep::decode(&bytes[..]).ok()?.without_content();
         // The tag and the length of a step take at most this much.
         let Some(left) = room.checked_sub(step.encoded_len() + 8) else { break };
         room = left;
@@ -30,21 +27,10 @@ pub(in crate::engine) fn of(
     Some((steps, left_out))
 }
 
-fn without_content(mut step: v1::PlanStep) -> v1::PlanStep {
-    match &mut step.route {
-        Some(Route::Direct(direct)) => direct.manifest = String::new(),
-        Some(Route::Adapter(adapter)) => adapter.declaration = String::new(),
-        None => {}
-    }
-    if let Some(chart) = &mut step.chart {
-        chart.url = presentable(&chart.url);
-        chart.values = String::new();
-    }
-    step
-}
-
 #[cfg(test)]
 mod tests {
+    use switchyard_proto::v1::plan_step::Route;
+
     use super::*;
 
     #[test]
