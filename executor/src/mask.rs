@@ -21,7 +21,7 @@ use serde::Deserialize;
 use serde_json::Value;
 pub(crate) use switchyard_proto::mask::MASK;
 
-pub use self::values::is_secret_variable;
+pub use self::values::{is_secret_variable, number_spellings};
 pub(crate) use self::{
     design::OfDesign,
     lazy::off_the_worker,

@@ -35,7 +35,10 @@ use crate::{
         plugin::PluginUser,
     },
 };
-pub use crate::{mask::is_secret_variable, policy::diff::whole::Masker};
+pub use crate::{
+    mask::{is_secret_variable, number_spellings},
+    policy::diff::whole::Masker,
+};
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in
 /// [`Flags`](crate::Flags).

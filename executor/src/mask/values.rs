@@ -5,6 +5,7 @@ use base64::{
     Engine, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
+use itertools::Itertools as _;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use switchyard_proto::userinfo;
@@ -268,7 +269,7 @@ pub(super) fn each_text(value: &Value, visit: &mut impl FnMut(&str)) {
         Value::Object(map) => map.values().for_each(|value| each_text(value, visit)),
         Value::Array(items) => items.iter().for_each(|item| each_text(item, visit)),
         Value::String(text) => visit(text),
-        Value::Number(number) => spellings(number).iter().for_each(|text| visit(text)),
+        Value::Number(number) => number_spellings(number).iter().for_each(|text| visit(text)),
         Value::Null | Value::Bool(_) => {}
     }
 }
@@ -309,9 +310,9 @@ pub fn is_secret_variable(name: &str, value: &str) -> bool {
     names_a_secret(name) && !is_trivial(value) && !is_reference(name, &value.into())
 }
 
-/// Returns the number as it was written, and as Go prints it once it is a `float64`: in JSON, and
-/// with `%v`, `%g` and `%f`.
-fn spellings(number: &serde_json::Number) -> Vec<String> {
+/// Returns the forms in which a number can come out of a template: as it was written, and as Go
+/// prints it once it is a `float64`, in JSON and with `%v`, `%g`, `%f` and `%.0f`.
+pub fn number_spellings(number: &serde_json::Number) -> Vec<String> {
     let mut spellings = vec![number.to_string()];
     let Some(float) = number.as_f64() else { return spellings };
     spellings.push(float.to_string());
@@ -324,9 +325,11 @@ fn spellings(number: &serde_json::Number) -> Vec<String> {
         && !(-4..6).contains(&exponent)
     {
         spellings.extend([format!("{digits}e{exponent:+03}"), format!("{digits}e{exponent:+}")]);
+        if exponent > 0 {
+            spellings.push(format!("{float:.0}"));
+        }
     }
-    spellings.dedup();
-    spellings
+    spellings.into_iter().unique().collect()
 }
 
 fn password(userinfo: &str) -> Option<&str> {

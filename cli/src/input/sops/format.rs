@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Number, Value, json};
+use switchyard_executor::embedded::number_spellings;
 use switchyard_service::ciphertext::CIPHERTEXT;
 
 use super::{
@@ -127,7 +128,7 @@ impl SopsFormat {
             let secret = values[first..].iter().filter(|(ciphertext, _)| !is_identity(ciphertext));
             secret_values.extend(secret.flat_map(|(_, value)| match value {
                 Value::String(text) => vec![text.clone()],
-                Value::Number(number) => spellings(number),
+                Value::Number(number) => number_spellings(number),
                 _ => Vec::new(),
             }));
         }
@@ -190,27 +191,6 @@ fn own_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines()
         .take_while(|line| line.trim_end() != "[sops]")
         .filter(|line| !line.starts_with("sops_"))
-}
-
-/// Returns the forms in which a number can come out of a template. Helm reads every number as a
-/// float, and Go prints one of a million or more with an exponent.
-fn spellings(number: &Number) -> Vec<String> {
-    let mut spellings = vec![number.to_string()];
-    let Some(float) = number.as_f64() else { return spellings };
-    spellings.push(float.to_string());
-
-    if let Some((digits, exponent)) = format!("{float:e}").split_once('e')
-        && let Ok(exponent) = exponent.parse::<i32>()
-        && !(-4..6).contains(&exponent)
-    {
-        spellings.push(format!("{digits}e{exponent:+03}"));
-        if exponent > 0 {
-            spellings.push(format!("{float:.0}"));
-        }
-    }
-    spellings.sort();
-    spellings.dedup();
-    spellings
 }
 
 /// Returns a placeholder with the type of an encrypted value; `None` if the text is not encrypted.
