@@ -53,7 +53,7 @@ use std::{
     sync::Arc,
 };
 
-use switchyard_proto::v1;
+use switchyard_proto::{v1, v1::ObjectRef};
 use switchyard_service::message::UserMessage;
 use tokio::{
     sync::mpsc,
@@ -225,7 +225,7 @@ pub(crate) struct ClusterCheckResult {
     pub(crate) outcome: UnitOutcome,
     pub(crate) change: Option<v1::Change>,
     pub(crate) failure: Option<Failure>,
-    pub(crate) object: Option<ObjectId>,
+    pub(crate) object: Option<ObjectRef>,
     pub(crate) readiness: Option<Ready>,
     pub(crate) kept: Option<Box<KeepDecision>>,
 }
@@ -239,7 +239,7 @@ pub(crate) struct Observed {
     /// How the object compares with the plan; unspecified in a dry run.
     pub(crate) standing: v1::Standing,
     /// The object, if it exists and is not as planned. Otherwise the result has it.
-    pub(crate) object: Option<ObjectId>,
+    pub(crate) object: Option<ObjectRef>,
     /// Fields that are not as planned.
     pub(crate) diff: Vec<FieldDiff>,
     pub(crate) diff_left_out: u32,
@@ -333,7 +333,7 @@ pub(crate) struct UnitSuccess {
     /// Unspecified if unknown.
     pub(crate) change: v1::Change,
     /// None if the component is not an object.
-    pub(crate) object: Option<ObjectId>,
+    pub(crate) object: Option<ObjectRef>,
     /// Fields that would change in a dry run, or have changed if the plan asks for them.
     pub(crate) diff: Vec<FieldDiff>,
     /// Number of further fields that would change.
@@ -354,48 +354,18 @@ pub(crate) struct UnitSuccess {
 
 impl UnitSuccess {
     /// Returns success without further details.
-    pub(crate) fn new(change: v1::Change, object: Option<ObjectId>) -> Self {
+    pub(crate) fn new(change: v1::Change, object: Option<ObjectRef>) -> Self {
         Self { change, object, ..Self::default() }
     }
 }
 
-/// Identity of an object as found or left. Unknown fields are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ObjectId {
-    pub(crate) api_version: String,
-    pub(crate) kind: String,
-    pub(crate) namespace: String,
-    pub(crate) name: String,
-    pub(crate) uid: String,
-    pub(crate) resource_version: String,
-}
-
-impl From<v1::ObjectRef> for ObjectId {
-    fn from(
-        v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }: v1::ObjectRef,
-    ) -> Self {
-        Self { api_version, kind, namespace, name, uid, resource_version }
-    }
-}
-
-impl From<ObjectId> for v1::ObjectRef {
-    fn from(
-        ObjectId { api_version, kind, namespace, name, uid, resource_version }: ObjectId,
-    ) -> Self {
-        Self { api_version, kind, namespace, name, uid, resource_version }
-    }
-}
-
-impl From<Live<'_>> for ObjectId {
+impl From<Live<'_>> for ObjectRef {
     fn from(live: Live<'_>) -> Self {
-        Self {
-            resource_version: live.metadata.resource_version.clone(),
-            ..Self::from(live.reference())
-        }
+        Self { resource_version: live.metadata.resource_version.clone(), ..live.reference() }
     }
 }
 
-impl From<&ManifestHead> for ObjectId {
+impl From<&ManifestHead> for ObjectRef {
     fn from(head: &ManifestHead) -> Self {
         Self {
             api_version: head.api_version.clone(),
@@ -411,7 +381,7 @@ impl From<&ManifestHead> for ObjectId {
 #[derive(Clone, Debug)]
 pub(crate) struct LeftOver {
     pub(crate) cluster: ClusterIx,
-    pub(crate) object: ObjectId,
+    pub(crate) object: ObjectRef,
     /// Id of its component; empty if its annotations name none.
     pub(crate) component: String,
     pub(crate) fate: LeftOverResult,

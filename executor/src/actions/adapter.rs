@@ -13,13 +13,13 @@ mod variants;
 use std::borrow::Cow;
 
 use futures::future::join_all;
-use switchyard_proto::v1;
+use switchyard_proto::{v1, v1::ObjectRef};
 use tokio::time::{Duration, Instant};
 
 use self::before::StateBeforeCall;
 pub(super) use self::variants::carry_out;
 use super::{
-    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, context::Context,
+    AttemptRequest, AttemptResult, ClusterCheckResult, Ready, context::Context,
     direct::DirectActions, manifests, ready_observations::ReadyObservation,
 };
 use crate::{
@@ -210,7 +210,7 @@ impl AdapterTask<'_> {
         checked: Vec<ClusterCheckResult>,
     ) -> AttemptResult {
         if let Ok(done) = &mut judged.result {
-            done.object = self.work.object.as_ref().map(|object| ObjectId::from(&object.head));
+            done.object = self.work.object.as_ref().map(|object| ObjectRef::from(&object.head));
         }
         AttemptResult { sent, checked, ..judged }
     }

@@ -3,9 +3,10 @@
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
+use switchyard_proto::v1::ObjectRef;
 use tokio::sync::OnceCell;
 
-use super::{ObjectId, namespaces::Namespaces};
+use super::namespaces::Namespaces;
 use crate::{
     plan::{
         Plan,
@@ -38,7 +39,7 @@ pub(super) struct ClusterHookState {
     /// Set once the record says that a run is under way.
     pub(super) announced: OnceCell<()>,
     /// Objects of hooks that are to be deleted, and when.
-    pub(super) temporary: Mutex<Vec<(ObjectId, EndOf)>>,
+    pub(super) temporary: Mutex<Vec<(ObjectRef, EndOf)>>,
     /// The first object that the last look before the post hooks has found not ready any more.
     pub(super) first_no_longer_ready: OnceCell<Option<StepIx>>,
     /// Why the cluster is not rolled back: a hook before that has failed.

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use itertools::Itertools as _;
-use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
+use switchyard_proto::v1::{self, KeepReason, ObjectRef, Verdict as RunVerdict};
 use switchyard_service::{
     message,
     message::{
@@ -20,7 +20,7 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    LeftOver, LeftOverResult, LeftOverResults, ObjectId,
+    LeftOver, LeftOverResult, LeftOverResults,
     context::Context,
     direct::DirectActions,
     gone::{RemovalWait, WorkloadNeeds},
@@ -451,7 +451,7 @@ impl<'a> Pruner<'a> {
         let goes =
             |object: &Live<'_>| self.cx.judge(at, None).decide(*object) == DeletionDecision::Delete;
         let left_over = |live: Live<'_>| v1::LeftOver {
-            object: Some(ObjectId::from(live).into()),
+            object: Some(live.into()),
             component_id: live.component(&self.cx.plan.design.id).0,
             cluster: self.cx.plan.clusters[at].clone(),
             ..Default::default()

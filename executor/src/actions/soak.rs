@@ -8,19 +8,19 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
+use switchyard_proto::v1::ObjectRef;
 
-use super::{
-    ObjectId,
-    status::{ObjectStatus, StatusReader},
-};
+use super::status::{ObjectStatus, StatusReader};
 use crate::{
-    kubernetes::client::read_error::ReadError,
-    kubernetes::objects::{
-        diagnosis,
-        lease::list::RecordedDeployment,
-        listing::ListError,
-        object::{self, ReadResult},
-        owners::{self, OwnerReader},
+    kubernetes::{
+        client::read_error::ReadError,
+        objects::{
+            diagnosis,
+            lease::list::RecordedDeployment,
+            listing::ListError,
+            object::{self, ReadResult},
+            owners::{self, OwnerReader},
+        },
     },
     policy::{
         deletion::Live,
@@ -88,7 +88,7 @@ impl SoakWatch {
         Ok(seen)
     }
 
-    fn applied(&self, object: &ObjectId) -> Option<&AppliedVersion> {
+    fn applied(&self, object: &ObjectRef) -> Option<&AppliedVersion> {
         self.version.find(&object.api_version, &object.kind, &object.namespace, &object.name)
     }
 
@@ -204,7 +204,7 @@ impl SoakWatch {
 
 async fn read(
     StatusReader { cluster, deadline, .. }: &StatusReader<'_>,
-    id: &ObjectId,
+    id: &ObjectRef,
 ) -> Result<Value, ReadError> {
     let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
     let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
@@ -222,7 +222,7 @@ async fn read(
 async fn pods_of(
     status: &StatusReader<'_>,
     namespace: &str,
-    parents: &[&ObjectId],
+    parents: &[&ObjectRef],
 ) -> Result<Vec<SoakPod>, ListError> {
     let uids: HashSet<_> = parents.iter().map(|parent| &parent.uid).collect();
     let judge = |owner: Live<'_>| {
@@ -263,8 +263,8 @@ async fn pods_of(
 }
 
 /// Returns the object that a pod belongs to, if the pod itself shows that.
-fn evident_parent<'a>(pod: &Metadata, parents: &[&'a ObjectId]) -> Option<&'a ObjectId> {
-    let is_parent = |parent: &&ObjectId| {
+fn evident_parent<'a>(pod: &Metadata, parents: &[&'a ObjectRef]) -> Option<&'a ObjectRef> {
+    let is_parent = |parent: &&ObjectRef| {
         // The name of a ReplicaSet is that of its Deployment and a hash.
         let names_it = |replica_set: &str| {
             let name = replica_set.rsplit_once('-').unwrap_or_default().0;

@@ -9,11 +9,11 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{DeploymentState, Health, Readiness};
+use switchyard_proto::v1::{DeploymentState, Health, ObjectRef, Readiness};
 use switchyard_service::budget::Budget;
 use tokio::time::Instant;
 
-use super::{ObjectId, inventory::list::Query};
+use super::inventory::list::Query;
 use crate::{
     kubernetes::objects::{
         Cluster,
@@ -68,7 +68,7 @@ pub(crate) struct StatusReport {
 
 #[derive(Default)]
 pub(crate) struct ObjectStatus {
-    pub(crate) object: ObjectId,
+    pub(crate) object: ObjectRef,
     pub(crate) health: Health,
     pub(crate) readiness: Readiness,
     pub(crate) missing: bool,
@@ -405,7 +405,7 @@ impl OfKind<'_> {
             is_on_its_way,
             idle: idleness(&object),
             is_paused: fields::is_paused(&object),
-            object: ObjectId {
+            object: ObjectRef {
                 api_version: api_version.clone(),
                 kind: kind.clone(),
                 namespace,
@@ -418,17 +418,17 @@ impl OfKind<'_> {
 }
 
 impl ObjectStatus {
-    fn unread(object: ObjectId, cause: String, counts: bool) -> Self {
+    fn unread(object: ObjectRef, cause: String, counts: bool) -> Self {
         Self { object, health: Health::Unknown, cause, counts, ..Self::default() }
     }
 
-    fn acknowledged(object: ObjectId) -> Self {
+    fn acknowledged(object: ObjectRef) -> Self {
         let cause = "its adapter has acknowledged it; the cluster does not serve its kind, and so \
                      cannot confirm that";
         Self { health: Health::Healthy, ..Self::unread(object, cause.into(), true) }
     }
 
-    fn missing(object: ObjectId, cause: &str) -> Self {
+    fn missing(object: ObjectRef, cause: &str) -> Self {
         Self {
             health: Health::Unhealthy,
             missing: true,
@@ -437,7 +437,7 @@ impl ObjectStatus {
     }
 }
 
-fn id(planned: &RecordedObject, namespace: &str) -> ObjectId {
+fn id(planned: &RecordedObject, namespace: &str) -> ObjectRef {
     let RecordedObject { api_version, kind, name, .. } = planned.clone();
-    ObjectId { api_version, kind, namespace: namespace.into(), name, ..ObjectId::default() }
+    ObjectRef { api_version, kind, namespace: namespace.into(), name, ..ObjectRef::default() }
 }

@@ -8,12 +8,12 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
-use switchyard_proto::v1::{Evidence, Existing, RunOptions};
+use switchyard_proto::v1::{Evidence, Existing, ObjectRef, RunOptions};
 use tokio::{sync::OnceCell, time::Instant};
 
 use self::adoption::{Permission, Previewed};
 use super::{
-    AttemptRequest, ObjectId, UnitSuccess,
+    AttemptRequest, UnitSuccess,
     context::Context,
     gone::RemovalWait,
     inventory::{Inventory, InventoryObject, Signs, deadline_of},
@@ -403,7 +403,7 @@ pub(super) fn done(
     applied: AppliedObject,
     evidence: Evidence,
 ) -> UnitSuccess {
-    let object = ObjectId {
+    let object = ObjectRef {
         api_version: subject.api_version.to_owned(),
         kind: subject.kind.to_owned(),
         namespace: applied.namespace,

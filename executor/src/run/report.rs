@@ -18,11 +18,10 @@ use switchyard_proto::v1::{self, Outcome, Standing};
 
 pub(crate) use self::{
     account::{AppliedUnits, Finished, RunIds, RunReport, Waiting, without_rows},
-    unit::UnitEnd,
-    unit::object_status,
+    unit::{UnitEnd, object_status},
 };
 use crate::{
-    actions::{NeedDone, NeedFailed, ObjectId, PrerequisiteOutcome},
+    actions::{NeedDone, NeedFailed, PrerequisiteOutcome},
     kubernetes::objects::Change,
     plan::{
         Plan,
@@ -154,10 +153,6 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
 fn missing(need: &v1::PrerequisiteResult) -> Option<String> {
     let error = need.error.as_ref()?;
     Some(format!("; its chart was not installed on cluster {}: {}", need.cluster, error.message))
-}
-
-fn object(object: ObjectId) -> v1::ObjectRef {
-    object.into()
 }
 
 /// Returns the name of a target.

@@ -4,6 +4,7 @@ use futures::future::join_all;
 use itertools::Itertools as _;
 use serde::Deserialize;
 use serde_json::Value;
+use switchyard_proto::v1::ObjectRef;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
     before::{PreviousOwner, StateBeforeCall},
 };
 use crate::{
-    actions::{ClusterCheckResult, ObjectId, and_more},
+    actions::{ClusterCheckResult, and_more},
     clients::adapter::{Error, oam},
     kubernetes::objects::{Change, Cluster, look::Unseen, object::ReadResult, remove},
     mask::{Secrets, Unmasked},
@@ -61,7 +62,7 @@ pub(super) struct There {
     pub(super) differs: Vec<FieldDiff>,
     /// Why the object still exists, if it is being deleted.
     pub(super) lingers: Option<String>,
-    pub(super) object: ObjectId,
+    pub(super) object: ObjectRef,
 }
 
 impl There {
@@ -368,7 +369,7 @@ impl AdapterTask<'_> {
             )),
         };
 
-        let object = ObjectId {
+        let object = ObjectRef {
             api_version: subject.api_version.into(),
             kind: subject.kind.into(),
             namespace: metadata.namespace,

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use futures::future::join_all;
 use switchyard_proto::{
     hooks::{self, Event},
-    v1::{self, DeploymentState},
+    v1::{self, DeploymentState, ObjectRef},
 };
 use switchyard_service::{attributes as common, message, message::options::NO_HOOKS};
 use tokio::{
@@ -19,8 +19,9 @@ use tracing::{Instrument as _, field::Empty};
 use super::{HookRunner, run::HookRun};
 use crate::{
     actions::{
-        AttemptResult, ObjectId, direct::DirectActions, hook_state::EndOf,
-        hook_state::StoredHookRecord,
+        AttemptResult,
+        direct::DirectActions,
+        hook_state::{EndOf, StoredHookRecord},
     },
     kubernetes::locks::DesignHistory,
     plan::{
@@ -62,7 +63,7 @@ pub(crate) enum HookReport {
 pub(crate) struct RecordedHook {
     pub(crate) cluster: ClusterIx,
     pub(crate) id: String,
-    pub(crate) object: ObjectId,
+    pub(crate) object: ObjectRef,
     pub(crate) event: Event,
     /// Its result, and how long it took; `None` at its start.
     pub(crate) end: Option<(AttemptResult, Duration)>,
@@ -201,7 +202,7 @@ impl HookRunner<'_> {
             Ok(hooks) => hooks,
             Err(verdict) => {
                 let id = "hooks".into();
-                let object = ObjectId::default();
+                let object = ObjectRef::default();
                 let end = Some((AttemptResult::ended(verdict), began.elapsed()));
                 reports
                     .send(HookReport::State(Box::new(RecordedHook {
@@ -255,7 +256,7 @@ impl HookRunner<'_> {
             let state = RecordedHook {
                 cluster: self.at,
                 id: id.into(),
-                object: ObjectId::from(&hook.object.head),
+                object: ObjectRef::from(&hook.object.head),
                 event,
                 end,
             };

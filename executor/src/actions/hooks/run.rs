@@ -7,7 +7,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::{
     hooks::{self, Event, Phase},
-    v1::{self, Evidence, Readiness},
+    v1::{self, Evidence, ObjectRef, Readiness},
 };
 use switchyard_service::{
     message,
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HookRunner, skipped};
 use crate::{
     actions::{
-        AttemptRequest, AttemptResult, ObjectId, Ready, UnitSuccess,
+        AttemptRequest, AttemptResult, Ready, UnitSuccess,
         hook_state::EndOf,
         manifests::without_records,
         output::Output,
@@ -533,7 +533,7 @@ impl HookRunner<'_> {
         let cluster = self.cluster();
         let deadline = Instant::now() + self.plan.time_on_cluster();
         let mut warnings = Vec::new();
-        for ObjectId { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {
+        for ObjectRef { api_version, kind, namespace, name, uid, .. } in objects.iter().rev() {
             let subject = Subject::new(&cluster.name, api_version, kind, namespace, name);
             let deleted = match cluster.locate(&subject, deadline).await {
                 Ok(place) => self.delete(&place, uid, Purpose::RemoveHook, b"{}", deadline).await,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_service::message::UserMessage;
 
-use super::{failure, keep_reason_name, kept_object, object};
+use super::{failure, keep_reason_name, kept_object};
 use crate::{
     actions::{LeftOver, LeftOverResult, LeftOverResults},
     kubernetes::objects::lease::KindInventory,
@@ -85,7 +85,7 @@ impl LeftOverSummary {
 
         for LeftOver { cluster, object: left, component, fate, kept, warnings } in search.found {
             let mut message = v1::LeftOver {
-                object: Some(object(left)),
+                object: Some(left),
                 component_id: component,
                 kept: kept.as_ref().map(kept_object),
                 cluster: plan.clusters[cluster].clone(),

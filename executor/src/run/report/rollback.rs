@@ -11,7 +11,7 @@ use switchyard_proto::v1::{self, Outcome};
 use switchyard_service::{message, message::UserMessage};
 
 use super::{
-    duration, failure, is_not_ready, kept_object, object,
+    duration, failure, is_not_ready, kept_object,
     summary::StepSummary,
     target_result,
     telemetry::{self, Problem},
@@ -154,7 +154,7 @@ impl Rollback {
             Some(Ok(done)) if done.change == v1::Change::Unspecified => return,
             Some(Ok(done)) => {
                 result.change = done.change.into();
-                result.object = done.object.map(object);
+                result.object = done.object;
                 result.evidence = done.evidence.into();
             }
             Some(Err(why)) => {

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{self, TargetResult};
 use switchyard_service::{message, message::UserMessage};
 use tracing::Span;
 
-use super::{cause, duration, failure, kept_object, object, target_result};
+use super::{cause, duration, failure, kept_object, target_result};
 use crate::{
     actions::{ClusterCheckResult, Observed, Ready, UnitSuccess, status::ObjectStatus},
     plan::{
@@ -86,7 +86,7 @@ fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> TargetResu
     let mut result = TargetResult {
         change: seen.change.unwrap_or_default().into(),
         error: seen.failure.as_ref().map(failure),
-        object: seen.object.map(object),
+        object: seen.object,
         kept: seen.kept.as_deref().map(kept_object),
         evidence: if seen.failure.is_none() {
             v1::Evidence::Read
@@ -102,7 +102,7 @@ fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> TargetResu
 
 fn set_done(result: &mut TargetResult, done: UnitSuccess) {
     result.change = done.change.into();
-    result.object = done.object.map(object).or(result.object.take());
+    result.object = done.object.or(result.object.take());
     result.diff_left_out = done.diff_left_out;
     result.diff = done.diff.into_iter().map(field_diff).collect();
     result.altered = done.altered.into_iter().map(field_diff).collect();
@@ -135,7 +135,7 @@ fn set_observed(result: &mut TargetResult, observed: Observed) {
         result.diff_left_out = diff_left_out;
     }
     if let Some(found) = found {
-        result.object = Some(object(found));
+        result.object = Some(found);
     }
 }
 
@@ -174,7 +174,7 @@ pub(crate) fn object_status(status: ObjectStatus) -> v1::ObjectStatus {
         v1::ForeignChange { owner: Some(field_owner(owner)), fields, fields_left_out }
     };
     v1::ObjectStatus {
-        object: Some(object(status.object)),
+        object: Some(status.object),
         health: status.health.into(),
         readiness: status.readiness.into(),
         missing: status.missing,

@@ -1,9 +1,8 @@
+use switchyard_proto::v1::ObjectRef;
+
 use super::*;
 use crate::{
-    actions::{
-        ObjectId,
-        adapter::look::{ObjectPresence, There},
-    },
+    actions::adapter::look::{ObjectPresence, There},
     plan::target::ClusterIx,
     policy::diff::changes::{DisplayValue, FieldDiff},
 };
@@ -23,7 +22,7 @@ fn there(foreign: Option<Reason>, change: Change, differs: Vec<FieldDiff>) -> Ob
         change,
         differs,
         lingers: None,
-        object: ObjectId::default(),
+        object: ObjectRef::default(),
     }))
 }
 

@@ -19,13 +19,7 @@ impl RunReport {
         let planned = &self.plan.steps[step];
         let mut result =
             target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
-        result.object = planned.object_on(cluster).map(|object| v1::ObjectRef {
-            api_version: object.head.api_version.clone(),
-            kind: object.head.kind.clone(),
-            namespace: object.head.declared_namespace().to_owned(),
-            name: object.head.metadata.name.clone(),
-            ..Default::default()
-        });
+        result.object = planned.object_on(cluster).map(|object| v1::ObjectRef::from(&object.head));
         set_readiness(&mut result, Some(ready));
         if let Some(problem) = Problem::of(&self.plan, &result, self.plan.options.require_ready) {
             problem.log(&self.ids.run_id, planned, &result, "component is not ready");
