@@ -13,7 +13,7 @@ use crate::{
         reconnect::OutageListener,
     },
     error::Error,
-    output::{Screen, text},
+    output::Screen,
 };
 
 impl Credentials {
@@ -126,7 +126,7 @@ pub(crate) async fn finish_with_webhooks<T>(
     screen: &Screen,
 ) -> Result<T, Error> {
     for warning in executor.send_events().await {
-        screen.note(&text::caution(&warning));
+        screen.warn(&warning);
     }
     executor.finish(ended).await
 }

@@ -5,11 +5,7 @@ use std::{env, path::Path, time::Duration};
 use switchyard_executor::embedded::Settings;
 
 use super::Store;
-use crate::{
-    client::store::default_url,
-    error::Error,
-    output::{Screen, text},
-};
+use crate::{client::store::default_url, error::Error, output::Screen};
 
 /// What a command needs the store for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +66,7 @@ pub(super) fn configure(
                 } else {
                     format!("runs and rollouts are not shown: {why}. Name a store with --store")
                 };
-                screen.note(&text::caution(&warning));
+                screen.warn(&warning);
                 return Ok(());
             }
         },

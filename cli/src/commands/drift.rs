@@ -21,7 +21,7 @@ use crate::{
     deployment::given,
     error::{Error, Exit},
     interrupt::interruptible,
-    output::{DriftReport, Screen, html::file::ReportFile, text},
+    output::{DriftReport, Screen, html::file::ReportFile},
     view::{
         drift::{DriftFinding, DriftResult, DriftVerdict},
         run::Run,
@@ -69,9 +69,8 @@ impl DriftCheck<'_> {
         for ListDeploymentsResponse { cluster, warning, .. } in
             listed.iter().filter(|response| !response.warning.is_empty())
         {
-            self.screen.note(&text::caution(&format!(
-                "cluster {cluster}: {warning}; --namespace searches another"
-            )));
+            self.screen
+                .warn(&format!("cluster {cluster}: {warning}; --namespace searches another"));
         }
         let (comparisons, others) = sort(&listed, &filter);
         if comparisons.is_empty() && others.is_empty() {

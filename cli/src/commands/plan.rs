@@ -67,7 +67,7 @@ pub(super) fn check_stages(
     screen: &Screen,
 ) -> Result<(), Error> {
     if !strategy.without_stage.is_empty() {
-        screen.note(&text::caution(&in_no_stage(&strategy.without_stage, 0)));
+        screen.warn(&in_no_stage(&strategy.without_stage, 0));
     }
     let is_test = |step: &&v1::PlanStep| {
         step.hook_events.iter().any(|event| event == hooks::Event::Test.name())

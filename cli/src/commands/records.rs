@@ -71,10 +71,10 @@ fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen
         if flags.output.is_json() {
             screen.result(&json::object(response));
         } else if !response.warning.is_empty() {
-            screen.note(&text::caution(&format!(
+            screen.warn(&format!(
                 "cluster {}: {}; --namespace searches another",
                 response.cluster, response.warning
-            )));
+            ));
         }
     }
     if responses.iter().all(|response| response.error.is_empty()) {
@@ -168,8 +168,7 @@ async fn status(
         if responses.iter().all(is_absent) && !watches {
             for response in &responses {
                 for warning in &response.warnings {
-                    screen
-                        .note(&text::caution(&format!("cluster {}: {warning}", response.cluster)));
+                    screen.warn(&format!("cluster {}: {warning}", response.cluster));
                 }
             }
             return Err(not_in_namespace(executor, &filter).await);

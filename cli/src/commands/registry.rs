@@ -127,9 +127,8 @@ async fn served(
     for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
         match list {
             Ok(list) => lists.push(list),
-            Err(why) => screen.note(&text::caution(&format!(
-                "the kinds of {version} on cluster {context} are left out: {why}"
-            ))),
+            Err(why) => screen
+                .warn(&format!("the kinds of {version} on cluster {context} are left out: {why}")),
         }
     }
     let kinds = lists.iter().flat_map(|list| {

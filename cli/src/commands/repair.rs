@@ -19,7 +19,7 @@ use crate::{
     },
     error::{Error, Exit},
     interrupt::interruptible,
-    output::{Screen, html::file::ReportFile, text},
+    output::{Screen, html::file::ReportFile},
 };
 
 /// Start of the labels that say what one run was for, such as a rollback.
@@ -92,9 +92,7 @@ fn announce(chosen: &ClusterRevision<'_>, screen: &Screen) {
     let number = chosen.revision.number;
     screen.say(&format!("{cluster}: no files are named, so revision {number} is deployed again"));
     if !chosen.was_deployed_in_full() {
-        screen.note(&text::caution(&format!(
-            "revision {number} was never deployed in full on {cluster}"
-        )));
+        screen.warn(&format!("revision {number} was never deployed in full on {cluster}"));
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     },
     error::{Error, Exit},
     interrupt::interruptible,
-    output::{Screen, html::file::ReportFile, text},
+    output::{Screen, html::file::ReportFile},
     view::names::{REVISION, ROLLBACK_TO},
 };
 
@@ -83,7 +83,7 @@ async fn of_run(
         earlier(executor, flags.to().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
     let header = header.unwrap_or_default();
-    let caution = |text: &str| screen.note(&text::caution(&format!("run {} {text}", run.run_id)));
+    let caution = |text: &str| screen.warn(&format!("run {} {text}", run.run_id));
     if run.verdict() != Verdict::Succeeded {
         caution("has not succeeded, so the clusters may never have been as its plan says");
     }
@@ -126,23 +126,23 @@ async fn of_revisions(
         };
         screen.say(&format!("{cluster}: going back to revision {}{version}", revision.number));
         if revision.state() != v1::DeploymentState::Deployed {
-            screen.note(&text::caution(&format!(
+            screen.warn(&format!(
                 "revision {} was never deployed in full on {cluster}",
                 revision.number
-            )));
+            ));
         }
         if to.is_none() && revisions::is_without_revision(deployment) {
-            screen.note(&text::caution(&format!(
+            screen.warn(&format!(
                 "the last run on {cluster} stored no revision, so revision {} may be older than \
                  the version before the current one",
                 revision.number
-            )));
+            ));
         }
         if revision.unverified {
-            screen.note(&text::caution(&format!(
+            screen.warn(&format!(
                 "revision {} has not passed its soak or tests on {cluster}",
                 revision.number
-            )));
+            ));
         }
         all.push(ClusterRevision { cluster, deployment, revision });
     }

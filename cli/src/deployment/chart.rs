@@ -287,7 +287,7 @@ impl Renderer<'_> {
 
         let described = executor.describe(context).await?;
         for warning in &described.warnings {
-            screen.note(&text::caution(&format!("cluster {context}: {warning}")));
+            screen.warn(&format!("cluster {context}: {warning}"));
         }
 
         Ok(ChartCluster::Described(Arc::new(DescribedCluster::new(&described))))
@@ -378,10 +378,10 @@ impl Rendered<'_> {
     fn guard_dropped(&self, options: &mut v1::RunOptions) {
         let mut takeovers = self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref());
         if options.prune() == v1::Prune::Delete && takeovers.any(Takeover::has_dropped) {
-            self.calls.screen.note(&text::caution(
+            self.calls.screen.warn(
                 "this run prunes nothing, because its preview cannot show the deletion of these \
                  objects; the next run with --prune does",
-            ));
+            );
             only_report_left_overs(options);
         }
     }

@@ -390,11 +390,11 @@ impl Takeover {
             let is_disowned =
                 events.is_ok_and(|events| Run::read(&[], &events).exit(false) == Exit::Done);
             if !is_disowned {
-                return calls.screen.note(&text::caution(&format!(
+                return calls.screen.warn(&format!(
                     "objects of the {} keep the deployment's label; repeat the takeover, or \
                      remove the label with `switchyard undeploy --keep-objects`",
                     self.label
-                )));
+                ));
             }
         }
     }

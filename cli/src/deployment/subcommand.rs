@@ -14,7 +14,7 @@ use crate::{
     args::{self, Apply, Approval, Remove},
     client::connect::Executor,
     error::Error,
-    output::{Screen, text},
+    output::Screen,
 };
 
 pub(crate) enum DeployVerb {
@@ -68,7 +68,7 @@ impl Subcommand {
         if self.flags.has_on_failure() {
             let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled \
                        back, and `onFailure` in the fleet file says what the others do";
-            screen.note(&text::caution(why));
+            screen.warn(why);
         }
         Ok(())
     }
@@ -77,10 +77,10 @@ impl Subcommand {
     pub(crate) fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
         let DeployVerb::Deploy(_, webhooks) = &self.verb else { return None };
         if !rolls_out && webhooks.flag.is_some() {
-            screen.note(&text::caution(
+            screen.warn(
                 "--webhooks has no effect: only a rollout sends events, and that needs a --fleet \
                  with stages",
-            ));
+            );
         }
         if rolls_out { webhooks.file() } else { None }
     }

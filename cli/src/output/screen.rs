@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     board::{Board, Tag},
     mask::Hidden,
-    style::paragraph,
+    style::{caution, paragraph},
 };
 use crate::input::source_map::SourceMap;
 
@@ -162,6 +162,11 @@ impl Screen {
     /// Writes a plain sentence to standard error, wrapped for the terminal.
     pub(crate) fn say(&self, text: &str) {
         self.note(&paragraph("", text, ""));
+    }
+
+    /// Writes a warning of the command itself to standard error.
+    pub(crate) fn warn(&self, text: &str) {
+        self.note(&caution(text));
     }
 
     pub(crate) fn say_once(&self, text: &str) {

@@ -100,6 +100,11 @@ pub(super) fn paint(style: Style, text: &str) -> String {
     format!("{style}{}{style:#}", escape(text))
 }
 
+/// Returns a warning of the command itself.
+pub(crate) fn caution(text: &str) -> String {
+    paragraph(&format!("{}: ", paint(WARY, "warning")), text, "")
+}
+
 /// Removes the styles from a text.
 pub(super) fn plain(styled: &str) -> String {
     anstream::adapter::strip_str(styled).to_string()

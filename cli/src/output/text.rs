@@ -20,7 +20,8 @@ pub(crate) use self::{
     changes::{RolloutDryRuns, changes_of, question},
     deployments::{deployments, history, status},
     excerpts::Excerpts,
-    findings::{caution, error, quotation, remark, valid, valid_on_clusters, warning},
+    findings::{error, quotation, remark, valid, valid_on_clusters, warning},
     models::models,
     tables::{plan_with_variants, runs},
 };
+pub(crate) use super::style::caution;

@@ -12,7 +12,7 @@ use crate::{
     error::{Error, Exit},
     input::sops::WithoutKey,
     interrupt::interruptible,
-    output::{self, Screen, html::file::ReportFile, text},
+    output::{self, Screen, html::file::ReportFile},
     project::{
         file::{Extent, Project, ProjectFiles},
         run::{command::ProjectCommand, may_have_adapters, task},
@@ -102,7 +102,7 @@ fn with_health_rules(
 ) -> args::ExecutorArgs {
     if flags.url.is_some() && project.health_rules.is_some() {
         let why = "`healthRules` has no effect with --executor; give that server --health-rules";
-        screen.note(&text::caution(why));
+        screen.warn(why);
     }
     let health_rules = flags.health_rules.clone().or_else(|| project.health_rules.clone());
     args::ExecutorArgs { health_rules, ..flags.clone() }

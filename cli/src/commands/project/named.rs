@@ -7,7 +7,7 @@ use crate::{
     client::connect::Executor,
     error::Error,
     input::{listener::NoListener, sops::WithoutKey},
-    output::{Screen, text},
+    output::Screen,
     project::{
         decide::{order::Selection, ownership::Ownership},
         file::{Extent, Project, ProjectFiles},
@@ -92,9 +92,9 @@ async fn check_without_project(named: &NamedDeployment<'_>, screen: &Screen) -> 
              the file, or `--context {current}` to ignore it"
         )));
     }
-    screen.note(&text::caution(&format!(
+    screen.warn(&format!(
         "this command ignores {file}, which has {name}; add `-e {first}` to use the file"
-    )));
+    ));
     Ok(())
 }
 

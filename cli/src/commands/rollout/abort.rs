@@ -55,9 +55,7 @@ async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<
         Ok(reversals) => screen.note(&format!("{}\n\n", text::rollout::reversals(&reversals))),
         Err(Error::Interrupted) => return Err(Error::Interrupted),
         // A run that cannot be read must not keep anybody from stopping a bad version.
-        Err(error) => {
-            screen.note(&text::caution(&format!("what will be reverted cannot be shown: {error}")))
-        }
+        Err(error) => screen.warn(&format!("what will be reverted cannot be shown: {error}")),
     }
     if !flags.yes {
         let terminal = Terminal::open(Stdin::Free)?;

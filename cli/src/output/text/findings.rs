@@ -70,11 +70,6 @@ pub(crate) fn valid_on_clusters(header: &PlanHeader, steps: &[PlanStep]) -> Stri
     format!("{} on {}", valid(header, steps), escape(&some_of(&header.clusters, CLUSTERS)))
 }
 
-/// Returns a warning of the command itself.
-pub(crate) fn caution(text: &str) -> String {
-    paragraph(&format!("{}: ", paint(WARY, "warning")), text, "")
-}
-
 /// Returns a plain line that quotes a server or a path.
 pub(crate) fn remark(text: &str) -> String {
     escape(text)

@@ -60,7 +60,7 @@ async fn ask_again(
     let screen = session.screen;
     let asking = async {
         let _turn = screen.turn().await;
-        screen.note(&text::caution("its changes now differ from the preview:"));
+        screen.warn("its changes now differ from the preview:");
         session.show_before_question(changes);
         let question = text::rollout::question(&format!("Go on with {}?", active.task.name));
         terminal.ask(&question, screen).await

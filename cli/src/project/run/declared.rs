@@ -11,8 +11,7 @@ use super::{
 };
 use crate::{
     deployment::session::Recording,
-    output::text,
-    project::{
+    output::project::{
         decide::declarations::{Declarations, Declarer, Unplanned},
         file::Declared,
     },
@@ -123,11 +122,11 @@ impl<'a> DeclarationReader<'a> {
         );
 
         let Some(deployments) = Box::pin(reading).await else {
-            self.command.screen.note(&text::caution(&format!(
+            self.command.screen.warn(&format!(
                 "environment {environment} cannot be read, so an object that has moved there and \
                  is not deployed yet is not recognized; `switchyard validate -e {environment}` \
                  shows the cause"
-            )));
+            ));
             return Vec::new();
         };
         deployments.into_iter().map(|deployment| (environment.to_owned(), deployment)).collect()

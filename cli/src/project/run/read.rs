@@ -13,8 +13,7 @@ use crate::{
         deployment_source::{DeploymentSource, FromHelm},
         error::ReadError,
     },
-    output::text,
-    project::{
+    output::project::{
         decide::order::{all_needs, reversed},
         file::{Declared, Described, ProjectFiles, SelectedDeployment},
     },
@@ -82,11 +81,11 @@ impl ProjectCommand<'_> {
         if self.rolls_out
             && let Some(early) = chosen.iter().find(|selected| selected.declared.is_needed_applied)
         {
-            self.screen.note(&text::caution(&format!(
+            self.screen.warn(&format!(
                 "`until: applied` has no effect with stages, since the rollout of {} passes a \
                  stage only when it is ready",
                 early.declared.name
-            )));
+            ));
         }
         if !self.undeploys() || chosen.len() == all.len() {
             return;
@@ -104,10 +103,10 @@ impl ProjectCommand<'_> {
             .map(|declared| &declared.name)
             .collect();
         if !dependents.is_empty() {
-            self.screen.note(&text::caution(&format!(
+            self.screen.warn(&format!(
                 "what this command undeploys is needed by {}; --with-dependents undeploys that too",
                 some_of(&dependents, 8)
-            )));
+            ));
         }
     }
 

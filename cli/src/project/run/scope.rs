@@ -9,8 +9,7 @@ use crate::{
     args,
     deployment::{session::Mode, subcommand::Subcommand},
     error::{Error, Exit},
-    output::text,
-    project::decide::{
+    output::project::decide::{
         ownership::{Departure, Holder, Ownership, Removed},
         records::Records,
     },
@@ -68,7 +67,7 @@ impl ProjectCommand<'_> {
             let warning = format!(
                 "on cluster {cluster}, deployments that have left the file may not be found: {why}"
             );
-            self.screen.note(&text::caution(&warning));
+            self.screen.warn(&warning);
         }
         // A rollout has a budget for clusters that are down.
         if !records.unread.is_empty() && !self.rolls_out {
