@@ -497,7 +497,7 @@ fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
             Reason::AnswerLost,
             format!("it is unknown whether it was rolled back: {why}"),
         )),
-        false => refused(Reason::Cancelled, format!("not rolled back, because {why}")),
+        false => Verdict::refused(Reason::Cancelled, format!("not rolled back, because {why}")),
     })
 }
 
@@ -521,13 +521,13 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     }
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     if task.live(metadata).is_kept() {
-        return Err(refused(Reason::Cancelled, "it is marked to be kept"));
+        return Err(Verdict::refused(Reason::Cancelled, "it is marked to be kept"));
     }
 
     let first_seen = OnceLock::new();
     let removal = task.removal(&first_seen);
     match remove::objection(task.cluster, &removal, metadata, task.order.response_deadline).await? {
-        Some(kept) if !kept.is_for_data() => Err(refused(Reason::Cancelled, kept.message)),
+        Some(kept) if !kept.is_for_data() => Err(Verdict::refused(Reason::Cancelled, kept.message)),
         Some(_) | None => Ok(()),
     }
 }
@@ -540,7 +540,7 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
         Some(_) => {
             let text =
                 format!("{} was created by somebody else during the run", classify::name(subject));
-            return AttemptResult::ended(refused(Reason::Stale, text));
+            return AttemptResult::ended(Verdict::refused(Reason::Stale, text));
         }
         // It is not known whether the write took effect.
         None => match read(task, subject).await {
@@ -572,10 +572,6 @@ fn not_deleted(subject: &Subject<'_>, kept: &KeepDecision) -> Verdict {
     let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
     let text = message!("not rolled back, because {}", kept.about(&classify::name(subject)));
     Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) })
-}
-
-fn refused(reason: Reason, text: impl Into<UserMessage>) -> Verdict {
-    Verdict::Refused(Failure::new(reason, text))
 }
 
 async fn read(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {

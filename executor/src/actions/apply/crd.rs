@@ -68,7 +68,7 @@ pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Pr
             task.name(),
             data::permission_for_crd(task.subject.name)
         );
-        return Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))));
+        return Err(Verdict::refused(Reason::WouldDeleteData, text.map(capped)));
     }
 
     let warning = capped(&format!(

@@ -106,7 +106,7 @@ pub(in crate::actions) async fn of_unowned(
                 task.name(),
                 TAKE_OVER
             );
-            Err(Verdict::Refused(Failure::new(Reason::NotOurs, text.map(capped))))
+            Err(Verdict::refused(Reason::NotOurs, text.map(capped)))
         }
         (None, Permission::Missing) => Err(adoption::refusal(task)),
         (None, _) => Ok(None),
@@ -159,7 +159,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
         fields.join(", "),
         TAKE_OVER
     );
-    Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, text.map(capped))))
+    Err(Verdict::refused(Reason::OwnedByDesign, text.map(capped)))
 }
 
 /// Returns the first fields that an apply would change, apart from the ownership metadata.

@@ -118,7 +118,7 @@ pub(in crate::actions) async fn check(
         task.name(),
         loss
     );
-    Err(Verdict::Refused(Failure::new(Reason::WouldDeleteData, text.map(capped))))
+    Err(Verdict::refused(Reason::WouldDeleteData, text.map(capped)))
 }
 
 async fn list(task: &ObjectTask<'_>, kind: &Kind) -> Result<Vec<Metadata>, Verdict> {
@@ -134,7 +134,7 @@ async fn list(task: &ObjectTask<'_>, kind: &Kind) -> Result<Vec<Metadata>, Verdi
                 classify::name(subject),
                 data::missing_right(subject.namespace)
             );
-            Verdict::Refused(Failure::new(Reason::Forbidden, text))
+            Verdict::refused(Reason::Forbidden, text)
         }
         ListError::Failed(why) => classify::owned_unknown(subject, &why.to_string()),
     })

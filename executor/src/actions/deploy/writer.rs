@@ -138,7 +138,7 @@ impl ApplyWriter for Writes {
                     "{name} changes an immutable field and is not recreated: {}",
                     kept.about("it")
                 );
-                return failed(Verdict::Refused(Failure::new(Reason::Immutable, text)));
+                return failed(Verdict::refused(Reason::Immutable, text));
             }
             Err(verdict) => return failed(verdict),
         }

@@ -114,7 +114,7 @@ impl<'a> HookRunner<'a> {
                     "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl \
                      delete secret -n {namespace} {name}), and deploy again"
                 );
-                Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
+                Verdict::refused(Reason::UnexpectedAnswer, text)
             })
     }
 

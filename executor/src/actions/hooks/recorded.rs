@@ -177,7 +177,7 @@ impl HookRunner<'_> {
                     self.cluster_name(),
                     NO_HOOKS
                 );
-                Err(Verdict::Refused(Failure::new(Reason::Forbidden, text)))
+                Err(Verdict::refused(Reason::Forbidden, text))
             }
             StoredHookRecord::Absent | StoredHookRecord::Forbidden => Ok(Vec::new()),
         }

@@ -254,7 +254,7 @@ impl HookRun<'_> {
             classify::name(subject),
             TAKE_OVER
         );
-        Verdict::Refused(Failure::new(reason, text.map(capped)))
+        Verdict::refused(reason, text.map(capped))
     }
 
     /// Has the API server validate the object. Any other refusal may be due to what the run has not
@@ -517,7 +517,7 @@ impl HookRunner<'_> {
 
         let Some(kept) = removed.kept else { return Ok(()) };
         let reason = kept.failure.unwrap_or(Reason::StillNeeded);
-        Err(Verdict::Refused(Failure::new(reason, kept.about(&classify::name(&place.subject)))))
+        Err(Verdict::refused(reason, kept.about(&classify::name(&place.subject))))
     }
 
     /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for

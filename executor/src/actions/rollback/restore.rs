@@ -7,7 +7,7 @@ use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 use switchyard_service::{message, message::UserMessage};
 
-use super::{RollbackSnapshot, read_value, refused};
+use super::{RollbackSnapshot, read_value};
 use crate::{
     actions::{
         AttemptResult,
@@ -104,10 +104,16 @@ async fn prepare<'a>(
         return Ok(None);
     }
     if !same("uid") {
-        return Err(refused(Reason::Stale, format!("{name} was recreated during the run")));
+        return Err(Verdict::refused(
+            Reason::Stale,
+            format!("{name} was recreated during the run"),
+        ));
     }
     if fields::is_paused(&found) {
-        return Err(refused(Reason::Cancelled, format!("{name} was paused during the run")));
+        return Err(Verdict::refused(
+            Reason::Cancelled,
+            format!("{name} was paused during the run"),
+        ));
     }
     if task.object.head.is_crd()
         && let Some(loss) =
@@ -147,7 +153,10 @@ fn with_changes_of_others(task: &ObjectTask<'_>, former: &Value, found: &Value) 
 }
 
 fn gone(subject: &Subject<'_>) -> Verdict {
-    refused(Reason::NotFound, format!("{} was deleted during the run", classify::name(subject)))
+    Verdict::refused(
+        Reason::NotFound,
+        format!("{} was deleted during the run", classify::name(subject)),
+    )
 }
 
 /// No option makes a rollback overwrite the change of somebody else, so a conflict must not name
@@ -270,7 +279,7 @@ async fn repair(
             let paths = differing.iter().take(NAMED).map(|field| &field.path).join(", ");
             let text =
                 format!("{} is not what it was in {paths}: {cause}", classify::name(subject));
-            refused(reason, text)
+            Verdict::refused(reason, text)
         };
         if is_repaired {
             let cause =

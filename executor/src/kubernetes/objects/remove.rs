@@ -216,7 +216,7 @@ async fn try_dry_run(
             "{} has been terminating since {since}{waits}{finalizers}",
             classify::name(&what.subject)
         );
-        return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
+        return Err(Verdict::refused(Reason::FinalizersPending, text));
     }
 
     let deleted = delete(cluster, what, &checked.permit, Storing::No, deadline, log).await;
@@ -619,13 +619,13 @@ async fn until_gone(
         if is_last {
             let after = began.elapsed();
             return Err(match why {
-                Ok(lingering) => Verdict::Refused(Failure::new(
+                Ok(lingering) => Verdict::refused(
                     Reason::FinalizersPending,
                     format!(
                         "{} was deleted but still exists after {after:.1?}: {lingering}",
                         classify::name(subject)
                     ),
-                )),
+                ),
                 Err(why) => Verdict::Unknown(Failure::new(
                     Reason::AnswerLost,
                     format!(

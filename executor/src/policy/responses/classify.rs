@@ -56,7 +56,8 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    fn refused(reason: Reason, message: impl Into<UserMessage>) -> Self {
+    /// Returns a refusal without causes.
+    pub(crate) fn refused(reason: Reason, message: impl Into<UserMessage>) -> Self {
         Self::Refused(Failure::new(reason, message))
     }
 

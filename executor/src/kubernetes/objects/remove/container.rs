@@ -123,7 +123,7 @@ async fn list_contents(
 
     let Some(listed) = what.stop.run_until_cancelled(listing).await else {
         let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
-        return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
+        return Err(Verdict::refused(Reason::Cancelled, text));
     };
     listed.map_err(|why| classify::contents_unknown(subject, &why.to_string()))
 }

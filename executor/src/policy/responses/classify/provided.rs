@@ -223,7 +223,7 @@ mod tests {
         let by = Provider { component: "other", state: PredecessorState::Failed };
         let judged = |kind: &str, said: &str| {
             let referred = [Referred { kind: kind.into(), name: "robot".into(), by }];
-            let missing = Verdict::Refused(Failure::new(Reason::NotFound, said));
+            let missing = Verdict::refused(Reason::NotFound, said);
             in_light_of(
                 Provided { referred: &referred, ..Provided::default() },
                 missing,
@@ -251,11 +251,7 @@ mod tests {
     #[test]
     fn dry_run_does_not_fail_for_what_the_run_itself_would_provide() {
         let judged = |provided, reason| {
-            in_light_of_dry_run(
-                provided,
-                Verdict::Refused(Failure::new(reason, "missing")),
-                &subject(),
-            )
+            in_light_of_dry_run(provided, Verdict::refused(reason, "missing"), &subject())
         };
         let creates = Provided { creates_namespaces: true, ..Provided::default() };
         let chart = Provided { chart: true, ..Provided::default() };
