@@ -14,7 +14,7 @@ pub(crate) mod sources;
 mod values;
 mod views;
 
-use std::{fmt, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use itertools::Itertools as _;
 use serde::Deserialize;
@@ -41,27 +41,11 @@ const NO_DIFF: &str = "[diff left out, as it shows values of the object in the c
 
 /// A text from outside, which may contain secrets. It can be searched and rendered, but not
 /// printed.
-#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Deserialize, derive_more::From, derive_more::Debug)]
 #[serde(transparent)]
+#[from(String, &str)]
+#[debug("Unmasked({} bytes)", _0.len())]
 pub(crate) struct Unmasked(String);
-
-impl From<String> for Unmasked {
-    fn from(text: String) -> Self {
-        Self(text)
-    }
-}
-
-impl From<&str> for Unmasked {
-    fn from(text: &str) -> Self {
-        Self(text.into())
-    }
-}
-
-impl fmt::Debug for Unmasked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Unmasked({} bytes)", self.0.len())
-    }
-}
 
 impl Unmasked {
     /// Reports whether the text contains `words`, to find out what it is about.

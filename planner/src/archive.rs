@@ -22,19 +22,14 @@ const MAX_DEPTH: usize = 4;
 const BLOCK: usize = 512;
 
 /// A file of an archive.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+// Leaves out the content, which may be secret.
+#[debug("{name:?} ({} bytes)", content.len())]
 pub struct Entry {
     /// The path in the archive. Empty if the archive is a single compressed file.
     pub name: String,
     /// The bytes, for [`crate::encoding::decode`].
     pub content: Vec<u8>,
-}
-
-/// Leaves out the content, which may be secret.
-impl std::fmt::Debug for Entry {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?} ({} bytes)", self.name, self.content.len())
-    }
 }
 
 /// Reason why an archive cannot be read.

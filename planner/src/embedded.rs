@@ -1,6 +1,5 @@
 //! The planner inside another program, without a socket.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,6 +28,8 @@ pub struct Settings {
 
 /// A planner that is called without gRPC, which saves several copies of the request and of the
 /// plan.
+#[derive(derive_more::Debug)]
+#[debug("Embedded")]
 pub struct Embedded(Planner);
 
 impl Embedded {
@@ -57,12 +58,6 @@ impl Embedded {
     /// The statuses of that method.
     pub async fn plan(&self, request: PlanRequest) -> Result<PlanStream, Status> {
         self.0.plan_decoded(request).await
-    }
-}
-
-impl fmt::Debug for Embedded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Embedded").finish_non_exhaustive()
     }
 }
 

@@ -42,18 +42,14 @@ pub(crate) struct Handling {
 pub(crate) struct Origins(Vec<Origin>, Vec<Arc<FleetFile>>);
 
 /// The file of a fleet, or one with patches.
+#[derive(derive_more::Debug)]
+#[debug("{name}")]
 pub(crate) struct FleetFile {
     /// Its first position, from [`At::FLEET`] on.
     pub(crate) start: At,
     /// Empty if it came as a message, which has no lines.
     pub(crate) name: String,
     pub(crate) text: String,
-}
-
-impl std::fmt::Debug for FleetFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.name)
-    }
 }
 
 impl FleetFile {

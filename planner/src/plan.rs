@@ -19,7 +19,6 @@ mod steps;
 mod uses;
 mod warnings;
 
-use std::fmt;
 use std::sync::Arc;
 
 use switchyard_proto::derived;
@@ -170,14 +169,9 @@ pub struct Step {
 
 /// A Kubernetes object or an adapter's declaration as JSON. It may contain secrets, so `Debug`
 /// prints only its length.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{} bytes", _0.len())]
 pub struct Payload(pub String);
-
-impl fmt::Debug for Payload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
-    }
-}
 
 /// Reason why there is no plan.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,7 +1,5 @@
 //! The text of a document, and positions in it.
 
-use std::fmt;
-
 /// Position in a document: a byte offset in text, or the number of the value in structured input.
 /// Problems are sorted by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -29,18 +27,13 @@ impl At {
 }
 
 /// Line and column, as an editor shows them. Both count from 1; columns count characters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("line {line}, column {column}")]
 pub struct Place {
     /// The line.
     pub line: usize,
     /// The column.
     pub column: usize,
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}, column {}", self.line, self.column)
-    }
 }
 
 /// The text of a document.

@@ -14,7 +14,7 @@ mod layer;
 mod permission;
 mod token;
 
-use std::{collections::BTreeMap, fmt, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use clap::builder::NonEmptyStringValueParser;
 use futures::future::try_join_all;
@@ -146,7 +146,8 @@ impl From<Error> for Status {
 }
 
 /// Access to the auth cluster, with a cache of its responses. Clones share both.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Auth")]
 pub struct Auth {
     cluster: AuthCluster,
     tokens: Arc<Cache<Arc<Identity>>>,
@@ -160,12 +161,6 @@ pub struct Auth {
 pub struct UnusableContext {
     context: String,
     why: Box<client::Error>,
-}
-
-impl fmt::Debug for Auth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Auth").finish_non_exhaustive()
-    }
 }
 
 impl Auth {

@@ -5,8 +5,6 @@
 
 pub mod options;
 
-use std::ops::Deref;
-
 use switchyard_proto::v1::NamedOption;
 
 /// Formats a [`UserMessage`]. Pass an option, or another message that may name one, as a positional
@@ -22,9 +20,10 @@ macro_rules! message {
 
 /// The text of an error or a warning, and the options that it names. It does not implement
 /// `Display`, because `format!` would lose the options.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Deref)]
 pub struct UserMessage {
     /// The text, in which each option is spelled as by [`NamedOption::spelling`].
+    #[deref(forward)]
     pub text: String,
     /// Each option once.
     pub options: Vec<NamedOption>,
@@ -90,14 +89,6 @@ impl From<&String> for UserMessage {
 impl From<&Self> for UserMessage {
     fn from(message: &Self) -> Self {
         message.clone()
-    }
-}
-
-impl Deref for UserMessage {
-    type Target = str;
-
-    fn deref(&self) -> &str {
-        &self.text
     }
 }
 

@@ -1,17 +1,16 @@
 //! The flags that name a Helm chart and its values.
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use crate::input::{
     chart::options::{ChartOptions, Password, ValueOptions},
     download::TlsOptions,
 };
 
-#[derive(Clone, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Default, PartialEq, Eq, clap::Args, derive_more::Debug)]
 #[group(id = "chart-flags")]
+// Values and URLs may hold passwords.
+#[debug("ChartArgs")]
 pub(crate) struct ChartArgs {
     /// Helm chart, rendered for each cluster: a folder, an archive, a URL, oci://… or
     /// REPOSITORY/NAME
@@ -204,12 +203,5 @@ impl Offline {
     /// Reports whether a flag describes a cluster.
     pub(crate) fn describes_cluster(&self) -> bool {
         self.kube_version.is_some() || !self.api_versions.is_empty()
-    }
-}
-
-impl fmt::Debug for ChartArgs {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Values and URLs may hold passwords.
-        f.debug_struct("ChartArgs").finish_non_exhaustive()
     }
 }

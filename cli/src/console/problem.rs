@@ -8,9 +8,10 @@ use crate::{
     output::{html::rollout::as_sentence, picture::visible},
 };
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(super) enum Problem {
     /// A call has failed.
+    #[from]
     Refused(Status),
     /// A call has not returned yet.
     Pending,
@@ -19,12 +20,6 @@ pub(super) enum Problem {
     /// Requests bring their tokens, and the executor would not check them.
     TokensUnchecked,
     Internal(String),
-}
-
-impl From<Status> for Problem {
-    fn from(status: Status) -> Self {
-        Self::Refused(status)
-    }
 }
 
 impl From<askama::Error> for Problem {

@@ -1,6 +1,6 @@
 //! Why an input cannot be read. No message quotes a value that may be secret.
 
-use std::{fmt, io, path::PathBuf};
+use std::{io, path::PathBuf};
 
 use switchyard_proto::v1::{File, Problem};
 
@@ -127,6 +127,9 @@ pub(crate) enum ReadError {
 }
 
 /// Problems at lines of files.
+#[derive(derive_more::Debug)]
+// Problems and files may have values that were encrypted.
+#[debug("{} problems", problems.len())]
 pub(crate) struct InputProblems {
     pub(crate) problems: Vec<Problem>,
     /// Those of their files that the source map does not have.
@@ -136,12 +139,5 @@ pub(crate) struct InputProblems {
 impl From<Vec<Problem>> for ReadError {
     fn from(problems: Vec<Problem>) -> Self {
         Self::Problems(InputProblems { problems, files: Vec::new() })
-    }
-}
-
-/// Problems and files may have values that were encrypted.
-impl fmt::Debug for InputProblems {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} problems", self.problems.len())
     }
 }

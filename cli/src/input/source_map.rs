@@ -19,7 +19,9 @@ const TYPE_OF_VARIABLE: &str = "A value that is just one variable has the type o
                                 value is in quotes.";
 
 /// The files that were parsed, and those that were generated from them. Clones share them.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+// The files may hold secrets.
+#[debug("SourceMap")]
 pub(crate) struct SourceMap(Arc<Mutex<SourceFiles>>);
 
 #[derive(Default)]
@@ -199,13 +201,6 @@ impl SourceMap {
 
     fn files(&self) -> MutexGuard<'_, SourceFiles> {
         self.0.lock()
-    }
-}
-
-/// The files may hold secrets.
-impl std::fmt::Debug for SourceMap {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SourceMap")
     }
 }
 

@@ -11,7 +11,8 @@ use super::json;
 /// `name` or `1`, is also part of the command's own sentences and of its JSON.
 const EVERYWHERE: usize = 8;
 
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("{} values", values.len())]
 pub(super) struct Hidden {
     values: BTreeSet<String>,
     /// Input that was not encrypted. A value in it, such as a user name that is also the name of a
@@ -20,12 +21,6 @@ pub(super) struct Hidden {
     /// Built when they are first needed after a change.
     for_quotations: Option<Masker>,
     for_output: Option<Masker>,
-}
-
-impl std::fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} values", self.values.len())
-    }
 }
 
 impl Hidden {

@@ -78,7 +78,7 @@ impl Listener for Screen {
 
     fn notice(&self, notice: Notice<'_>) {
         self.note(&match notice {
-            Notice::Placeholders(why) => findings::caution(&format!(
+            Notice::Placeholders(why) => super::style::caution(&format!(
                 "{why}; its encrypted values are replaced by placeholders, and are not checked"
             )),
             Notice::Doubtful(warning) => {

@@ -65,17 +65,13 @@ pub(super) enum WorkloadNeeds<'a> {
 }
 
 /// Why a wait has ended too early.
+#[derive(derive_more::From)]
 enum Remaining {
     /// The object with this name is still there.
     Object(String),
     /// The last look has failed for this reason.
+    #[from]
     Unknown(ReadError),
-}
-
-impl From<ReadError> for Remaining {
-    fn from(why: ReadError) -> Self {
-        Self::Unknown(why)
-    }
 }
 
 impl RemovalWait<'_> {

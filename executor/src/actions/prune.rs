@@ -8,7 +8,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use itertools::Itertools as _;
-use switchyard_proto::v1::{self, KeepReason, ObjectRef, Verdict as RunVerdict};
+use switchyard_proto::v1::{self, KeepReason, Verdict as RunVerdict};
 use switchyard_service::{
     message,
     message::{

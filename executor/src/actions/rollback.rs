@@ -22,7 +22,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Value, value::RawValue};
 use switchyard_proto::v1::{self, Evidence};
-use switchyard_service::{message, message::UserMessage};
+use switchyard_service::message;
 use tokio::time::Instant;
 
 use super::{

@@ -3,7 +3,7 @@
 //! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A
 //! program that installs charts calls [`become_helm`](crate::become_helm) first in its `main`.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use switchyard_service::{Shutdown, budget::Budget, config::MAX_HELD_BYTES, program};
 use tokio_util::task::TaskTracker;
@@ -42,8 +42,10 @@ pub use crate::{
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in
 /// [`Flags`](crate::Flags).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[non_exhaustive]
+// The URL of the store may contain a password.
+#[debug("Settings {{ kubeconfig: {kubeconfig:?}, .. }}")]
 pub struct Settings {
     /// The kubeconfig, or several separated by colons, merged as kubectl does. Files that do not
     /// exist are skipped.
@@ -88,6 +90,8 @@ pub struct Settings {
 pub struct ClusterError(tower::BoxError);
 
 /// An executor in this process. End it with [`finish`](Self::finish).
+#[derive(derive_more::Debug)]
+#[debug("Embedded")]
 pub struct Embedded {
     engine: Arc<Engine>,
     ahead: Arc<EarlyPreflight>,
@@ -304,19 +308,6 @@ impl Embedded {
 /// old.
 pub fn is_helm_three(output: &str) -> Option<bool> {
     helm::Major::of(output).ok().map(|major| major == helm::Major::Three)
-}
-
-impl fmt::Debug for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The URL of the store may contain a password.
-        f.debug_struct("Settings").field("kubeconfig", &self.kubeconfig).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Embedded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Embedded").finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]

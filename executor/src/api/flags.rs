@@ -238,20 +238,9 @@ pub struct Flags {
 }
 
 /// URL of a store. It may contain a password, so `Debug` does not show it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::From, derive_more::Debug)]
+#[debug("StoreUrl([redacted])")]
 pub struct StoreUrl(pub(super) String);
-
-impl From<String> for StoreUrl {
-    fn from(url: String) -> Self {
-        Self(url)
-    }
-}
-
-impl std::fmt::Debug for StoreUrl {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("StoreUrl([redacted])")
-    }
-}
 
 impl AsRef<ServeArgs> for Flags {
     fn as_ref(&self) -> &ServeArgs {

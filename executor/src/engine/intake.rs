@@ -229,16 +229,6 @@ fn invalid<T>(field: impl Into<String>, what: impl Into<UserMessage>) -> Result<
     Err(Error::invalid(field, what))
 }
 
-impl std::fmt::Debug for AccessSource {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Kubeconfig(_) => f.write_str("Kubeconfig([redacted])"),
-            Self::Context(context) => f.debug_tuple("Context").field(context).finish(),
-            Self::Name => f.write_str("Name"),
-        }
-    }
-}
-
 impl From<cluster_access::Source> for AccessSource {
     fn from(source: cluster_access::Source) -> Self {
         match source {

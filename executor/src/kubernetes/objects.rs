@@ -39,7 +39,6 @@ mod watch;
 
 use std::{
     collections::BTreeSet,
-    ops::Deref,
     sync::{Arc, OnceLock},
 };
 
@@ -60,7 +59,9 @@ use crate::{
 };
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
+#[derive(derive_more::Deref)]
 pub(crate) struct Cluster {
+    #[deref]
     connection: Connection,
     watches: Watches,
     deletions: DeletionWatches,
@@ -150,13 +151,5 @@ impl Cluster {
             record: OnceLock::new(),
             copies: OnceLock::new(),
         }
-    }
-}
-
-impl Deref for Cluster {
-    type Target = Connection;
-
-    fn deref(&self) -> &Connection {
-        &self.connection
     }
 }

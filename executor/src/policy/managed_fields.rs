@@ -35,8 +35,9 @@ pub(crate) const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 pub(crate) type Fields = Map<String, Value>;
 
 /// What one manager owns through one operation.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, derive_more::Deref)]
 pub(crate) struct ManagedFieldsEntry<'a> {
+    #[deref]
     header: ManagedFields<&'a str>,
     json: &'a Value,
 }
@@ -175,14 +176,6 @@ impl<'a> ManagedFieldsEntry<'a> {
         self.fields()
             .and_then(|root| keys.iter().try_fold(root, |fields, key| member::get(fields, key)))
             .is_some()
-    }
-}
-
-impl<'a> Deref for ManagedFieldsEntry<'a> {
-    type Target = ManagedFields<&'a str>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.header
     }
 }
 

@@ -7,7 +7,9 @@ use super::postgres::SettingError;
 use super::{Error, postgres::PostgresServer};
 
 /// Where a database is. It is displayed without user and password.
+#[derive(derive_more::Display)]
 pub(super) enum Location {
+    #[display("sqlite://{}", _0.display())]
     Sqlite(PathBuf),
     Postgres(Box<PostgresServer>),
 }
@@ -49,15 +51,6 @@ impl Location {
         Error::Unreadable(format!(
             "the store {self} is damaged: {what}; restore it from a backup, or use a new one"
         ))
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Sqlite(path) => write!(formatter, "sqlite://{}", path.display()),
-            Self::Postgres(server) => server.fmt(formatter),
-        }
     }
 }
 

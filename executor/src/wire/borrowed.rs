@@ -1,7 +1,7 @@
 //! The response to a PATCH, borrowed where it is only compared. One is read for each write, so
 //! copies would show.
 
-use std::{borrow::Cow, ops::Deref};
+use std::borrow::Cow;
 
 use serde::{Deserialize, de::IgnoredAny};
 
@@ -36,16 +36,9 @@ pub(crate) struct BorrowedMetadata<'a> {
 
 /// A string that is borrowed unless it has escapes. As a type parameter, a bare `Cow` would always
 /// be copied.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, derive_more::Deref)]
+#[deref(forward)]
 pub(crate) struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
-
-impl Deref for Text<'_> {
-    type Target = str;
-
-    fn deref(&self) -> &str {
-        &self.0
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,9 @@
 //! Paths in a document, such as `components[3].configuration.metadata.labels["a.b"]`.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 /// A path in a document.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, derive_more::Into, derive_more::Display)]
 pub struct Path(String);
 
 /// The path of the current value of a walk, which is built only if there is something to report.
@@ -54,18 +54,6 @@ impl Path {
     pub fn index(mut self, index: usize) -> Self {
         let _ = write!(self.0, "[{index}]");
         self
-    }
-}
-
-impl fmt::Display for Path {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl From<Path> for String {
-    fn from(path: Path) -> Self {
-        path.0
     }
 }
 

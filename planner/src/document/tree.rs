@@ -1,14 +1,15 @@
 //! The document tree.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use itertools::Itertools as _;
 
 use crate::text::At;
 
 /// A value with its position.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, PartialEq, derive_more::Debug)]
+// Prints only the type, because the tree contains secrets.
+#[debug("{}", value.type_name())]
 pub struct Node<'t> {
     /// The position where the value starts.
     pub at: At,
@@ -46,13 +47,6 @@ pub struct Entry<'t> {
 /// A map that keeps the order of its entries. Keys are unique.
 #[derive(Clone, PartialEq, Default)]
 pub struct Map<'t>(pub Vec<Entry<'t>>);
-
-/// Prints only the type, because the tree contains secrets.
-impl fmt::Debug for Node<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.value.type_name())
-    }
-}
 
 impl<'t> Node<'t> {
     /// Returns a copy that does not borrow from its text, with each position `moved`.

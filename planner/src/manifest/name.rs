@@ -1,7 +1,5 @@
 //! Chooses the name of an object.
 
-use std::fmt;
-
 use crate::problem::quoted;
 
 /// Name chosen for an object, and whether it needs a warning.
@@ -25,22 +23,28 @@ impl<'a> Chosen<'a> {
     }
 }
 
-/// Rule for the names of objects of a kind.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Rule for the names of objects of a kind. Its text describes a valid name for a person.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Rule {
     /// A DNS-1123 subdomain, for most kinds.
+    #[display("lower-case letters, digits, `-` and `.`")]
     Subdomain,
     /// A DNS-1123 subdomain with a maximum length in bytes, for Job and CronJob, because other
     /// objects are named after them.
+    #[display("at most {_0} lower-case letters, digits, `-` and `.`")]
     Short(usize),
     /// A DNS-1123 label, for Namespace and StatefulSet.
+    #[display("at most 63 lower-case letters, digits and `-`")]
     Label,
     /// A DNS-1035 label, which starts with a letter, for Service.
+    #[display("at most 63 lower-case letters, digits and `-`, with a letter first")]
     LetterFirst,
     /// Any segment of a URL path, such as `system:node`, for RBAC and a few other kinds.
+    #[display("any characters except `/`, `%` and spaces")]
     PathSegment,
     /// Exactly this name, with a description of its parts: `plural.group` for a
     /// CustomResourceDefinition, `version.group` for an APIService.
+    #[display("{} ({_1})", quoted(_0))]
     Exactly(String, &'static str),
 }
 
@@ -91,24 +95,6 @@ impl Rule {
                 !matches!(name, "" | "." | "..") && !name.contains(['/', '%', ' '])
             }
             Self::Exactly(expected, _) => name == expected,
-        }
-    }
-}
-
-/// Describes a valid name for a person.
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Subdomain => f.write_str("lower-case letters, digits, `-` and `.`"),
-            Self::Short(most) => {
-                write!(f, "at most {most} lower-case letters, digits, `-` and `.`")
-            }
-            Self::Label => f.write_str("at most 63 lower-case letters, digits and `-`"),
-            Self::LetterFirst => {
-                f.write_str("at most 63 lower-case letters, digits and `-`, with a letter first")
-            }
-            Self::PathSegment => f.write_str("any characters except `/`, `%` and spaces"),
-            Self::Exactly(expected, what) => write!(f, "{} ({what})", quoted(expected)),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use memchr::memmem;
-use serde_json::{Number, Value, json};
+use serde_json::{Value, json};
 use switchyard_executor::embedded::number_spellings;
 use switchyard_service::ciphertext::CIPHERTEXT;
 

@@ -11,7 +11,7 @@ use switchyard_proto::{
     },
 };
 
-use super::{findings::caution, summary::log, tables::table};
+use super::{caution, summary::log, tables::table};
 use crate::{
     output::style::{BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph},
     view::{

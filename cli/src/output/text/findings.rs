@@ -13,7 +13,7 @@ use super::excerpts::Excerpts;
 use crate::{
     error::{Error, Violation, ViolationKind, violations},
     output::style::{
-        ALARM, CLUSTERS, GOOD, WARY, escape, is_code_shown, paint, paragraph, pluralize, some_of,
+        ALARM, CLUSTERS, GOOD, escape, is_code_shown, paint, paragraph, pluralize, some_of,
     },
     view::{data::DataLoss, flags::flag_of_field, names::noun_for},
 };

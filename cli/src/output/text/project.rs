@@ -4,8 +4,9 @@ use anstyle::Style;
 use itertools::Itertools as _;
 
 use super::{
+    caution,
     changes::{changes_within, counts_by_action},
-    findings::{caution, error_of_part},
+    findings::error_of_part,
     summary, tables,
 };
 use crate::{

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     deployment::session::Recording,
-    output::project::{
+    project::{
         decide::declarations::{Declarations, Declarer, Unplanned},
         file::Declared,
     },

@@ -13,7 +13,7 @@ use crate::{
         deployment_source::{DeploymentSource, FromHelm},
         error::ReadError,
     },
-    output::project::{
+    project::{
         decide::order::{all_needs, reversed},
         file::{Declared, Described, ProjectFiles, SelectedDeployment},
     },

@@ -9,7 +9,7 @@ use crate::{
     args,
     deployment::{session::Mode, subcommand::Subcommand},
     error::{Error, Exit},
-    output::project::decide::{
+    project::decide::{
         ownership::{Departure, Holder, Ownership, Removed},
         records::Records,
     },

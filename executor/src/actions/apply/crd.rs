@@ -20,7 +20,7 @@ use crate::{
         proof::revert,
         responses::{
             classify::Verdict,
-            failure::{Failure, Reason, capped},
+            failure::{Reason, capped},
         },
     },
     wire::Metadata,

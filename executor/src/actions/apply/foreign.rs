@@ -20,7 +20,7 @@ use crate::{
         ownership::{Owner, helm::Release},
         responses::{
             classify::{self, Verdict},
-            failure::{Failure, Reason, capped},
+            failure::{Reason, capped},
         },
         write,
     },

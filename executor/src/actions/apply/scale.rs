@@ -16,7 +16,7 @@ use crate::{
         ownership::is_of_a_design,
         responses::{
             classify::{self, Verdict},
-            failure::{Failure, Reason, capped},
+            failure::{Reason, capped},
         },
     },
     wire::Metadata,

@@ -29,7 +29,7 @@ use crate::{
         fields::filled,
         responses::{
             classify::{self, Verdict},
-            failure::{Failure, Reason},
+            failure::Reason,
         },
     },
     wire::Metadata,

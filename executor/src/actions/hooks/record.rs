@@ -23,7 +23,7 @@ use crate::{
         hooks::HookRecord,
         responses::{
             classify::{Subject, Verdict},
-            failure::{Failure, Reason},
+            failure::Reason,
         },
         resume::{Checkpoint, checkpoint::ClusterRecord},
     },

@@ -4,8 +4,6 @@
 //! The messages below are a stored format, so fields may only be added. A stored plan passes the
 //! same checks as one that arrives in a stream.
 
-use std::fmt;
-
 use bytes::Bytes;
 use prost::{
     Message,
@@ -25,7 +23,8 @@ use super::{Accepted, Error, Intake, decode, invalid, restore};
 const FIELD: &str = "stored.run_id";
 
 /// A plan for the store. All three parts may hold secrets.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Parts")]
 pub(crate) struct Parts {
     /// What belongs to one run: an encoded [`StoredPlanHead`].
     pub(crate) head: Bytes,
@@ -400,12 +399,6 @@ fn encoded(kind: v1::PlanPartKind, bytes: Vec<u8>) -> Option<Part> {
 
 fn damaged<T>() -> Result<T, Error> {
     invalid(FIELD, "the stored plan of that run cannot be decoded")
-}
-
-impl fmt::Debug for Parts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Parts").finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]

@@ -46,9 +46,10 @@ use crate::{
 const MAX_KUBECONFIG: usize = 1024 * 1024;
 
 /// Source of the access to a cluster of the plan.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 pub(crate) enum AccessSource {
     /// A kubeconfig from the request.
+    #[debug("Kubeconfig([redacted])")]
     Kubeconfig(String),
     /// A context of the executor's own kubeconfig, named in the request.
     Context(String),

@@ -1,7 +1,5 @@
 //! Masks whole objects, values and notes for a reader, by the rules of a diff.
 
-use std::fmt;
-
 use serde_json::Value;
 use switchyard_proto::v1::PlanSource;
 
@@ -12,6 +10,8 @@ use crate::mask::{OfDesign, Secrets, is_core_secret, is_private_in_secret};
 const DATA: [&str; 3] = ["data", "stringData", "binaryData"];
 
 /// Masks the secret values of one deployment in what belongs to it.
+#[derive(derive_more::Debug)]
+#[debug("Masker")]
 pub struct Masker {
     design: Secrets,
 }
@@ -102,10 +102,4 @@ pub(super) fn masked(object: &Value, secrets: &Secrets) -> Value {
         fields.insert(key.clone(), if stays { value.clone() } else { masking.value(value) });
     }
     fields.into()
-}
-
-impl fmt::Debug for Masker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Masker").finish_non_exhaustive()
-    }
 }

@@ -1,7 +1,5 @@
 //! Recognizes the objects of Helm releases. Pure.
 
-use std::fmt;
-
 use super::{Instance, is_of_a_design};
 use crate::wire::Metadata;
 
@@ -11,7 +9,8 @@ const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 /// The field managers of the helm program and of Flux.
 pub(crate) const MANAGERS: [&str; 2] = ["helm", "helm-controller"];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("the Helm release {namespace}/{name}")]
 pub(crate) struct Release<'a> {
     name: &'a str,
     namespace: &'a str,
@@ -44,11 +43,5 @@ impl<'a> Release<'a> {
     /// Reports whether the release has the name and the namespace of a deployment.
     pub(crate) fn is(self, instance: &Instance) -> bool {
         self.name == instance.release && self.namespace == instance.default_namespace
-    }
-}
-
-impl fmt::Display for Release<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the Helm release {}/{}", self.namespace, self.name)
     }
 }

@@ -14,13 +14,9 @@ use super::checkpoint::{Checkpoint, ClusterRecord, decoded, encoded};
 use crate::{plan::target::StepIx, policy::deployment::Deployment};
 
 /// Encoded checkpoints, which may hold secrets.
+#[derive(derive_more::Debug)]
+#[debug("InheritedCheckpoints")]
 pub(crate) struct InheritedCheckpoints(pub(crate) Vec<Bytes>);
-
-impl std::fmt::Debug for InheritedCheckpoints {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("InheritedCheckpoints").finish_non_exhaustive()
-    }
-}
 
 /// Returns the checkpoint for what a cluster records when a run begins.
 pub(crate) fn of_record(record: Option<&Deployment>) -> Bytes {

@@ -18,7 +18,7 @@ use crate::{
         deletion::{ContentClass, Contents, KeepDecision, Live, check},
         responses::{
             classify::{self, Verdict},
-            failure::{Failure, Reason, capped},
+            failure::{Reason, capped},
         },
     },
     wire::Metadata,
