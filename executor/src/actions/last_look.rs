@@ -278,16 +278,16 @@ impl LastLook<'_> {
     ) -> Option<UnreadyObject> {
         let cluster = self.cx.cluster(self.at);
         let found = match listed {
-            Some(object) => Ok(ReadResult::There(object)),
-            None => object::read(cluster, subject, resource, "application/json", deadline).await,
+            Some(object) => Ok(Some(object)),
+            None => object::read_whole(cluster, subject, resource, deadline).await,
         };
         let object = match found {
-            Ok(ReadResult::There(object)) => object,
+            Ok(Some(object)) => object,
             // Its controller may have removed it because it has completed.
-            Ok(ReadResult::NotThere) if self.object(step)?.head.runs_to_an_end() => {
+            Ok(None) if self.object(step)?.head.runs_to_an_end() => {
                 return None;
             }
-            Ok(ReadResult::NotThere) => {
+            Ok(None) => {
                 return Some(UnreadyObject::unknown(step, "it was deleted during the run", true));
             }
             Err(verdict) => {

@@ -12,9 +12,11 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::{context::Context, diff::describe_owner, inventory::Inventory, kind_of, manifests};
 use crate::{
-    kubernetes::client::read_error::ReadError,
     kubernetes::{
-        client::discovery::{Absence, Resource},
+        client::{
+            discovery::{Absence, Resource},
+            read_error::ReadError,
+        },
         objects::{
             Cluster, listing,
             look::{ObjectLocation, Unseen},
@@ -196,11 +198,7 @@ impl<'a> LiveStateReader<'a> {
             }
         }
 
-        let accept = "application/json";
-        match object::read(cluster, &subject, &resource, accept, self.deadline).await? {
-            ReadResult::There(live) => Ok(Some(live)),
-            ReadResult::NotThere => Ok(None),
-        }
+        Ok(object::read_whole(cluster, &subject, &resource, self.deadline).await?)
     }
 }
 

@@ -272,10 +272,8 @@ impl Formers {
         let Some(before) = self.of((order.step, at)) else { return true };
         let cluster = cx.cluster(at);
         let manager = &cx.manager;
-        let found =
-            object::read::<Value>(cluster, subject, resource, "application/json", order.deadline)
-                .await;
-        let Ok(ReadResult::There(now)) = found else { return false };
+        let found = object::read_whole::<Value>(cluster, subject, resource, order.deadline).await;
+        let Ok(Some(now)) = found else { return false };
         let former = before.in_planned_version.as_ref().or(before.object.as_ref());
         match former.map(|json| serde_json::from_slice::<Value>(json).unwrap_or_default()) {
             _ if revert::applied_in(&now, manager).is_none() => return true,
@@ -576,18 +574,9 @@ fn not_deleted(subject: &Subject<'_>, kept: &KeepDecision) -> Verdict {
 
 async fn read(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {
     let ObjectTask { cluster, order, resource, .. } = task;
-    match object::read::<Box<RawValue>>(
-        cluster,
-        subject,
-        resource,
-        "application/json",
-        order.response_deadline,
-    )
-    .await?
-    {
-        ReadResult::There(object) => Ok(Some(Bytes::copy_from_slice(object.get().as_bytes()))),
-        ReadResult::NotThere => Ok(None),
-    }
+    let object: Option<Box<RawValue>> =
+        object::read_whole(cluster, subject, resource, order.response_deadline).await?;
+    Ok(object.map(|object| Bytes::copy_from_slice(object.get().as_bytes())))
 }
 
 async fn read_value(

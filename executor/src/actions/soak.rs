@@ -208,11 +208,9 @@ async fn read(
 ) -> Result<Value, ReadError> {
     let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
     let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
-    match object::read(cluster, &subject, &resource, "application/json", *deadline).await {
-        Ok(ReadResult::There(object)) => Ok(object),
-        Ok(ReadResult::NotThere) => {
-            Err(ReadError::JustDeleted { kind: id.kind.clone(), name: id.name.clone() })
-        }
+    match object::read_whole(cluster, &subject, &resource, *deadline).await {
+        Ok(Some(object)) => Ok(object),
+        Ok(None) => Err(ReadError::JustDeleted { kind: id.kind.clone(), name: id.name.clone() }),
         Err(verdict) => Err(verdict.into()),
     }
 }

@@ -338,7 +338,7 @@ impl<'a> ObjectTask<'a> {
     /// Reads only the object's metadata; `None` if it does not exist.
     pub(super) async fn read_metadata(&self) -> Result<Option<Metadata>, Verdict> {
         let Self { cluster, order, subject, resource, .. } = self;
-        read_metadata(cluster, subject, resource, order.response_deadline).await
+        object::read_metadata_only(cluster, subject, resource, order.response_deadline).await
     }
 
     /// Returns the request to delete the object, if it has the uid `first_seen`. An empty cell gets
@@ -381,19 +381,6 @@ impl<'a> ObjectTask<'a> {
             stop: &order.stop,
             progress: Some(&order.progress),
         }
-    }
-}
-
-/// Reads only an object's metadata; `None` if the API server reports that it does not exist.
-pub(super) async fn read_metadata(
-    cluster: &Cluster,
-    subject: &Subject<'_>,
-    resource: &Resource,
-    deadline: Instant,
-) -> Result<Option<Metadata>, Verdict> {
-    match object::read(cluster, subject, resource, METADATA_ONLY, deadline).await? {
-        ReadResult::There(Bare { metadata }) => Ok(Some(metadata)),
-        ReadResult::NotThere => Ok(None),
     }
 }
 

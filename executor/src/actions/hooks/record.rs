@@ -8,14 +8,14 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::HookRunner;
 use crate::{
-    actions::{hook_state::StoredHookRecord, task::read_metadata},
+    actions::hook_state::StoredHookRecord,
     kubernetes::{
         client::discovery::Resource,
         locks::DesignHistory,
         objects::{
             apply::{self, Patch},
             look::ObjectLocation,
-            object::{self, ReadResult},
+            object::{self, ReadResult, read_metadata_only},
         },
     },
     policy::{
@@ -93,11 +93,9 @@ impl<'a> HookRunner<'a> {
         let name = self.record_name();
         let ObjectLocation { subject, resource } = self.place(&name);
         let secret: Value =
-            match object::read(cluster, &subject, &resource, "application/json", self.deadline())
-                .await
-            {
-                Ok(ReadResult::There(secret)) => secret,
-                Ok(ReadResult::NotThere) => return Ok(StoredHookRecord::Absent),
+            match object::read_whole(cluster, &subject, &resource, self.deadline()).await {
+                Ok(Some(secret)) => secret,
+                Ok(None) => return Ok(StoredHookRecord::Absent),
                 Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => {
                     return Ok(StoredHookRecord::Forbidden);
                 }
@@ -165,7 +163,7 @@ impl<'a> HookRunner<'a> {
         let place = self.place(&name);
         let deadline = Instant::now() + TIMEOUT;
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
-        match read_metadata(cluster, &place.subject, &place.resource, deadline).await {
+        match read_metadata_only(cluster, &place.subject, &place.resource, deadline).await {
             Ok(Some(metadata)) => {
                 self.delete(&place, &metadata.uid, Purpose::ReplaceHook, b"{}", deadline).await
             }

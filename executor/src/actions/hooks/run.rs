@@ -127,16 +127,10 @@ impl HookRun<'_> {
             }
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
         };
-        let read = object::read(
-            cluster,
-            &place.subject,
-            &place.resource,
-            "application/json",
-            self.runner.deadline(),
-        );
+        let read =
+            object::read_whole(cluster, &place.subject, &place.resource, self.runner.deadline());
         let live: Option<Value> = match read.await {
-            Ok(ReadResult::There(live)) => Some(live),
-            Ok(ReadResult::NotThere) => None,
+            Ok(live) => live,
             Err(Verdict::Refused(_)) if plan.compares => None,
             Err(verdict) => return Err(verdict),
         };

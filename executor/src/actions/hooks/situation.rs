@@ -7,13 +7,13 @@ use switchyard_proto::v1;
 use super::HookRunner;
 use crate::{
     actions::{
-        AttemptRequest,
-        compare::compare,
-        hook_state::StoredHookRecord,
-        inventory::deadline_of,
-        task::{ObjectTask, read_metadata},
+        AttemptRequest, compare::compare, hook_state::StoredHookRecord, inventory::deadline_of,
+        task::ObjectTask,
     },
-    kubernetes::{locks::DesignHistory, objects::look::Unseen},
+    kubernetes::{
+        locks::DesignHistory,
+        objects::{look::Unseen, object::read_metadata_only},
+    },
     plan::{self, DirectObject, Work, target::StepIx},
     policy::{
         deletion::{self, Live, hook::HookKind},
@@ -102,7 +102,7 @@ impl HookRunner<'_> {
             Err(Unseen::Unreadable(again @ Verdict::Again { .. })) => return Err(again),
             Err(_) => return Ok(false),
         };
-        match read_metadata(cluster, &place.subject, &place.resource, deadline).await {
+        match read_metadata_only(cluster, &place.subject, &place.resource, deadline).await {
             Ok(Some(metadata)) => {
                 let api_version = place.subject.api_version;
                 let kind = place.subject.kind;
@@ -155,7 +155,7 @@ impl HookRunner<'_> {
         let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else {
             return false;
         };
-        let read = read_metadata(cluster, &place.subject, &place.resource, self.deadline());
+        let read = read_metadata_only(cluster, &place.subject, &place.resource, self.deadline());
         matches!(read.await, Ok(None))
     }
 

@@ -37,11 +37,10 @@ impl Inventory {
                 };
                 let read = async move {
                     if self.seen(cx, (ix, at), deadline).await.is_none()
-                        && let Ok(ReadResult::There(found)) = object::read(
+                        && let Ok(Some(found)) = object::read_whole(
                             cluster,
                             &cx.subject(secret, cluster),
                             resource,
-                            "application/json",
                             deadline,
                         )
                         .await

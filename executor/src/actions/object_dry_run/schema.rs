@@ -21,9 +21,9 @@ use crate::{
         AttemptRequest, AttemptResult, and_more,
         context::Context,
         shared_map::{self, SharedMap},
-        task::{ObjectTask, applied_object, done, namespace_of, read_metadata},
+        task::{ObjectTask, applied_object, done, namespace_of},
     },
-    kubernetes::objects::{Change, Cluster},
+    kubernetes::objects::{Change, Cluster, object::read_metadata_only},
     plan::{
         DirectObject, Work,
         target::{ClusterIx, StepIx},
@@ -222,7 +222,7 @@ async fn without_namespace(
     if object.namespace_by.is_none() {
         let (namespace, resource) = namespace_of(subject);
         let deadline = order.response_deadline;
-        let found = read_metadata(cluster, &namespace, &resource, deadline).await;
+        let found = read_metadata_only(cluster, &namespace, &resource, deadline).await;
         if !matches!(found, Ok(None)) {
             return None;
         }

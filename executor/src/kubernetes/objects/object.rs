@@ -102,7 +102,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
 }
 
 /// Reads the whole object; `None` if the API server itself reports that it does not exist.
-pub(super) async fn read_whole<T: DeserializeOwned>(
+pub(crate) async fn read_whole<T: DeserializeOwned>(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
@@ -112,7 +112,7 @@ pub(super) async fn read_whole<T: DeserializeOwned>(
 }
 
 /// Like [`read_whole`], for the object's metadata.
-pub(super) async fn read_metadata_only(
+pub(crate) async fn read_metadata_only(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
