@@ -10,7 +10,6 @@ pub(crate) mod fields;
 mod hook_record;
 pub(crate) mod hooks;
 pub(crate) mod managed_fields;
-pub(crate) mod names;
 pub(crate) mod ownership;
 pub mod proof;
 pub(crate) mod readiness;

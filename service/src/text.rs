@@ -1,7 +1,22 @@
-//! What the command and the executor's webhooks call a deployment, and which characters they never
+//! What the programs call a deployment, how they shorten lists, and which characters they never
 //! show.
 
+use std::fmt::Display;
+
+use itertools::Itertools as _;
 use switchyard_proto::v1;
+
+/// Lists at most `most` names and counts the others, as in `a, b and 3 more`.
+pub fn some_of(names: impl IntoIterator<Item: Display>, most: usize) -> String {
+    let mut names = names.into_iter().fuse();
+    let first = names.by_ref().take(most).join(", ");
+    and_more(first, names.count())
+}
+
+/// Appends the number of omitted items to a list.
+pub fn and_more(list: String, more: usize) -> String {
+    if more == 0 { list } else { format!("{list} and {more} more") }
+}
 
 /// Returns the name of a design, or its id if it has no name.
 pub fn design_name(design: Option<&v1::DesignRef>) -> &str {

@@ -207,13 +207,12 @@ fn groups(rows: &[Row]) -> Vec<Option<(String, String)>> {
     let mut headings = Vec::new();
     for group in rows.chunk_by(|one, next| one.first().project == next.first().project) {
         let records = group.iter().flat_map(|row| &row.records);
-        let environments: Vec<_> =
-            records.map(|(_, record)| &record.environment).sorted().dedup().collect();
+        let environments = records.map(|(_, record)| &record.environment).sorted().dedup();
 
         headings.push(match group[0].first().project.as_str() {
             "" if headings.is_empty() => None,
             "" => Some(("Without a project".into(), String::new())),
-            project => Some((format!("Project {project}"), some_of(&environments, 8))),
+            project => Some((format!("Project {project}"), some_of(environments, 8))),
         });
         headings.extend(std::iter::repeat_n(None, group.len() - 1));
     }
@@ -303,7 +302,7 @@ fn images(record: &Record, row: &Row) -> String {
         |image: &String| row.records.iter().all(|(_, other)| other.deployed.images.contains(image));
     let images = record.deployed.images.iter().sorted_by_cached_key(|image| is_everywhere(image));
 
-    some_of(&Vec::from_iter(images.map(|image| short_image(image))), IMAGES)
+    some_of(images.map(|image| short_image(image)), IMAGES)
 }
 
 /// Returns the last part of an image's name with its tag, and the beginning of its digest.

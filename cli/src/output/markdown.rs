@@ -53,9 +53,9 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         Operation::Test => "Test of",
         Operation::Deploy | Operation::Unspecified => "Deploy of",
     };
-    let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
+    let clusters = started.clusters.iter().map(|cluster| &cluster.name);
     let name = code(design_name(started.design.as_ref()));
-    let mut page = format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS)));
+    let mut page = format!("### {verb} {name} on {}\n", code(&some_of(clusters, CLUSTERS)));
 
     let (result, findings) = if run.changes_nothing() {
         (counts(&changes), summary::warnings(run))

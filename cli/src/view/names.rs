@@ -5,12 +5,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use itertools::Itertools as _;
 use switchyard_proto::v1::{
     self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event,
     target_result::Target,
 };
-pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
+pub(crate) use switchyard_service::text::{
+    and_more, deployment_name, design_name, recorded_name, some_of,
+};
 
 pub(crate) use crate::labels::{REVISION, ROLLBACK_TO};
 
@@ -166,17 +167,6 @@ pub(crate) fn target_name(result: &TargetResult) -> &str {
         Some(Target::Cluster(name) | Target::AdapterAddress(name)) => name,
         None => "",
     }
-}
-
-/// Joins the first names, and counts the others.
-pub(crate) fn some_of<T: AsRef<str>>(names: &[T], most: usize) -> String {
-    let first = names.iter().take(most).map(T::as_ref).join(", ");
-    and_more(first, names.len().saturating_sub(most))
-}
-
-/// Appends the number of omitted items to a list, as in `a, b and 3 more`.
-pub(crate) fn and_more(list: String, more: usize) -> String {
-    if more == 0 { list } else { format!("{list} and {more} more") }
 }
 
 /// Returns a time as RFC 3339, in seconds; empty if there is none.

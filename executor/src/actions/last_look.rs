@@ -18,7 +18,7 @@ use crate::{
     kubernetes::objects::{
         listing::ListError,
         look::{ObjectLocation, Unseen},
-        object::{self, ReadResult},
+        object::{self},
         pods::{FRESH, ListedPod},
         readiness::{self, ReadinessReport},
     },

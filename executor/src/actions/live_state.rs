@@ -20,7 +20,7 @@ use crate::{
         objects::{
             Cluster, listing,
             look::{ObjectLocation, Unseen},
-            object::{self, ReadResult},
+            object::{self},
         },
     },
     mask::Secrets,

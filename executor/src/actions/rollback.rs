@@ -42,7 +42,7 @@ use crate::{
             apply::AppliedObject,
             look::ObjectLocation,
             metadata::MetadataPatcher,
-            object::{self, ReadResult},
+            object::{self},
             remove,
         },
     },

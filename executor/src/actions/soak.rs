@@ -18,7 +18,7 @@ use crate::{
             diagnosis,
             lease::list::RecordedDeployment,
             listing::ListError,
-            object::{self, ReadResult},
+            object::{self},
             owners::{self, OwnerReader},
         },
     },

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, ObjectRef, RunOptions};
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::sync::OnceCell;
 
 use self::adoption::{Permission, Previewed};
 use super::{
@@ -28,7 +28,7 @@ use crate::{
             apply::{AppliedObject, Patch},
             look_back::LookBack,
             metadata::MetadataPatcher,
-            object::{self, METADATA_ONLY, ReadResult},
+            object::{self},
             remove::Removal,
         },
     },
@@ -47,7 +47,7 @@ use crate::{
         },
         write::{self, WriteTreatment},
     },
-    wire::{Bare, Metadata},
+    wire::Metadata,
 };
 
 /// One attempt at an object on a cluster.

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState, RolloutState, StageState};
+use switchyard_service::text::some_of;
 
 use super::{
     state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, Snapshot, only},
     verdict::StageStop,
 };
-use crate::policy::names::first_names;
 
 /// Number of clusters that a message names.
 const NAMED: usize = 5;
@@ -516,7 +516,7 @@ impl Machine {
     }
 
     pub(super) fn names(&self, clusters: &[usize]) -> String {
-        let named = first_names(clusters.iter().map(|ix| &self.clusters[*ix].shown.name), NAMED);
+        let named = some_of(clusters.iter().map(|ix| &self.clusters[*ix].shown.name), NAMED);
         if clusters.len() == 1 { format!("cluster {named}") } else { format!("clusters {named}") }
     }
 }

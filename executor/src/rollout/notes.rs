@@ -2,10 +2,9 @@
 //! rollout repeats it.
 
 use switchyard_proto::v1::{self, Change, Readiness, Verdict, execute_response::Event};
-use switchyard_service::status::capped;
+use switchyard_service::{status::capped, text::some_of};
 
 use super::outcome::{ClusterChangeState, Pass, left_overs, results};
-use crate::policy::names::first_names;
 
 /// Number of notes of one sort that a cluster has, and the size of each in bytes. Every event of
 /// the cluster repeats them.
@@ -111,7 +110,7 @@ fn of_left_overs(events: &[Event]) -> Vec<String> {
         }
     }
     if !unpruned.is_empty() {
-        let names = first_names(unpruned.iter(), NAMED);
+        let names = some_of(unpruned, NAMED);
         notes.insert(0, format!("left over from an earlier version, and not pruned: {names}"));
     }
     notes

@@ -1,33 +1,38 @@
 //! Checks each component by itself: whether it is a drawing, how it is carried out, and whether it
 //! can become a Kubernetes object.
 
-use std::borrow::Cow;
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, LazyLock};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, hash_map::Entry},
+    sync::{Arc, LazyLock},
+};
 
 use itertools::Itertools as _;
 use switchyard_service::message::UserMessage;
 
-use super::findings::{Rules, Severity};
-use super::models::Told;
 use super::{
-    BadAddress, Operation, PlanOptions, SetAside, Warning, WarningCode, Warnings, hook_annotations,
+    BadAddress, Operation, PlanOptions, SetAside, Warning, WarningCode, Warnings,
+    findings::{Rules, Severity},
+    hook_annotations,
+    models::Told,
 };
-
-use crate::budget::{Budget, Spent};
-use crate::design::{
-    Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
-    same::is_same_object, wrong_type,
+use crate::{
+    budget::{Budget, Spent},
+    design::{
+        Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
+        same::is_same_object, wrong_type,
+    },
+    document::{At, Map, Node, Path},
+    fleet::{
+        Variant,
+        change::{Changes, Fate},
+        patch::PatchObject,
+    },
+    manifest::{self, Chosen, Effect, Identity, Rule},
+    problem::{Problem, ProblemCode, Problems, quoted, shortened},
+    registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted},
+    route::{self, Route, Unusable},
 };
-use crate::document::{At, Map, Node, Path};
-use crate::fleet::Variant;
-use crate::fleet::change::{Changes, Fate};
-use crate::fleet::patch::PatchObject;
-use crate::manifest::{self, Chosen, Effect, Identity, Rule};
-use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
-use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
-use crate::route::{self, Route, Unusable};
 
 /// A component that is not a drawing, before it becomes a step.
 #[derive(Clone)]
@@ -689,23 +694,25 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let component = &*self.component;
         let layout = component.layout();
         let metadata = || component.path(layout.configuration).key("metadata");
-        let is_no_map = |node: &&Node<'_>| node.is_other_than_map();
-        let is_no_string = |node: &&Node<'_>| node.is_other_than_string();
+        let is_not_a_map = |node: &&Node<'_>| node.is_other_than_map();
+        let is_not_a_string = |node: &&Node<'_>| node.is_other_than_string();
         let mut report = |node: &Node<'_>, path: Path, wanted: &str| {
             self.problems.push(wrong_type(node, path, wanted).of(component.subject()));
         };
 
-        if let Some(node) = component.configuration.get("metadata").filter(is_no_map) {
+        if let Some(node) = component.configuration.get("metadata").filter(is_not_a_map) {
             report(node, metadata(), "a map");
         }
         for (key, field) in [("labels", layout.labels), ("annotations", layout.annotations)] {
-            if let Some(node) = component.configuration.find(&["metadata", key]).filter(is_no_map) {
+            if let Some(node) =
+                component.configuration.find(&["metadata", key]).filter(is_not_a_map)
+            {
                 report(node, component.path(field), "a map");
             }
         }
         for key in ["namespace", "name"] {
             if let Some(node) =
-                component.configuration.find(&["metadata", key]).filter(is_no_string)
+                component.configuration.find(&["metadata", key]).filter(is_not_a_string)
             {
                 let path = match key {
                     "namespace" => component.path(layout.namespace),

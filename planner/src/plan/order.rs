@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use itertools::Itertools as _;
+use switchyard_service::text::some_of;
 
 use super::draft::{Draft, Drafts};
 use super::{Warning, WarningCode, Warnings};
@@ -191,15 +191,13 @@ fn unknown(name: &str, near: &mut Slips<'_>) -> String {
 
 fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String {
     const MOST: usize = 5;
-    let mut ids = several.iter().take(MOST).map(|&number| &*semantic[number as usize].component.id);
-    let more = several.len().saturating_sub(MOST);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let ids = several.iter().map(|&number| &*semantic[number as usize].component.id);
     format!(
-        "depends on {}, but {} components have that name: {}{more}; give the one you mean a name \
+        "depends on {}, but {} components have that name: {}; give the one you mean a name \
          of its own",
         quoted(name),
         several.len(),
-        ids.join(", ")
+        some_of(ids, MOST)
     )
 }
 

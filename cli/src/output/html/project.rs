@@ -89,12 +89,11 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         (deployment.state == Ending::Unchanged.state(), deployment.state.tone)
     });
 
-    let clusters: Vec<_> =
-        outcome.rows.iter().flat_map(|row| &row.clusters).sorted().dedup().collect();
+    let clusters = outcome.rows.iter().flat_map(|row| &row.clusters).sorted().dedup();
     let trace =
         outcome.rows.iter().find_map(DeploymentRow::shown_run).map(|run| run.started.trace_id);
     let facts = known([
-        ("Clusters", some_of(&clusters, NAMED)),
+        ("Clusters", some_of(clusters, NAMED)),
         ("Took", super::timeline::time(outcome.elapsed)),
         ("Trace", trace.unwrap_or_default()),
     ]);

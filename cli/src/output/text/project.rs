@@ -256,7 +256,7 @@ pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
             name.to_string(),
             namespace.to_string(),
             steps.len().to_string(),
-            some_of(clusters, IN_CELL),
+            some_of(*clusters, IN_CELL),
             some_of(needs, IN_CELL),
         ]
     });

@@ -45,8 +45,8 @@ pub(crate) fn painted(badge: &Badge) -> String {
 
 /// Names the first clusters, and counts the others.
 fn named(clusters: &[&RolloutCluster]) -> String {
-    let names: Vec<_> = clusters.iter().map(|cluster| &cluster.name).collect();
-    some_of(&names, NAMED)
+    let names = clusters.iter().map(|cluster| &cluster.name);
+    some_of(names, NAMED)
 }
 
 /// Groups clusters by their state. The badge of soaking clusters also says how long the slowest

@@ -82,14 +82,14 @@ impl ProjectCommand<'_> {
                 .iter()
                 .any(|deployment| deployment.may_be_anothers || self.declares(&deployment.name));
         if keeps_none && recorded > 0 && !flags.allow_prune_all && !self.undeploys() {
-            let names: Vec<_> = removed.iter().map(|deployment| deployment.name.as_str()).collect();
+            let names = removed.iter().map(|deployment| deployment.name.as_str());
             return Err(Error::Cluster(format!(
                 "--prune would undeploy all that project {} has in environment {} ({}), so this \
                  may be the file of another project with that name; if it is not, add \
                  --allow-prune-all",
                 owner.project,
                 owner.environment,
-                some_of(&names, 8)
+                some_of(names, 8)
             )));
         }
         Ok(removed)
@@ -194,6 +194,6 @@ pub(super) fn note_on_sharing(task: &DeploymentTask) -> Option<String> {
         Departure::Stay(holder) | Departure::Refuse(holder) => holder.to_string(),
         Departure::Leave(_) | Departure::Remove => "another environment".into(),
     };
-    let clusters: Vec<_> = task.departures.iter().map(|(cluster, _)| cluster).collect();
-    Some(format!("it stays on {}, because it also belongs to {holder}", some_of(&clusters, 4)))
+    let clusters = task.departures.iter().map(|(cluster, _)| cluster);
+    Some(format!("it stays on {}, because it also belongs to {holder}", some_of(clusters, 4)))
 }

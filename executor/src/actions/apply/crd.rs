@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use itertools::Itertools as _;
 use serde_json::Value;
-use switchyard_service::message;
+use switchyard_service::{message, text::some_of};
 
 use super::hold::{Prepared, UntouchedObject};
 use crate::{
-    actions::{and_more, task::ObjectTask, wait},
+    actions::{task::ObjectTask, wait},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
@@ -126,10 +125,9 @@ pub(in crate::actions) async fn loss(
         }
     }
 
-    let named =
-        lost.iter().take(NAMED).map(|(field, object)| format!("{field} (in {object})")).join(", ");
-    let more = and_more(" ", lost.len().saturating_sub(NAMED));
-    (!lost.is_empty()).then(|| format!("it lacks what stored objects have: {named}{more}"))
+    let fields = lost.iter().map(|(field, object)| format!("{field} (in {object})"));
+    let named = some_of(fields, NAMED);
+    (!lost.is_empty()).then(|| format!("it lacks what stored objects have: {named}"))
 }
 
 /// Adds the fields that `object` would lose to `lost`, each with the name of the object.

@@ -15,7 +15,7 @@ use crate::{
         objects::{
             apply::{self, Patch},
             look::ObjectLocation,
-            object::{self, ReadResult, read_metadata_only},
+            object::{self, read_metadata_only},
         },
     },
     policy::{

@@ -30,7 +30,7 @@ use crate::{
         apply::{self, AppliedObject, Patch},
         crd, logs,
         look::{ObjectLocation, Unseen},
-        object::{self, ReadResult},
+        object::{self},
         readiness::{self, ReadinessTarget},
         remove::{self, Removal},
     },

@@ -23,6 +23,7 @@ use switchyard_proto::{
 use switchyard_service::{
     message,
     message::{UserMessage, options::PRUNE},
+    text::some_of,
 };
 use tokio::{sync::OnceCell, time::Instant};
 
@@ -32,7 +33,7 @@ use super::{
     namespaces, needs,
 };
 use crate::{
-    actions::{AttemptResult, LeftOver, and_more, context::Context},
+    actions::{AttemptResult, LeftOver, context::Context},
     kubernetes::{
         locks::DesignHistory,
         objects::{
@@ -173,10 +174,10 @@ impl Dropped {
     }
 
     pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<UserMessage> {
-        let gaps = self.gaps.iter().map(|(cause, kinds)| {
-            let more = and_more(" ", kinds.len().saturating_sub(NAMED));
-            message!("{}{more} ({})", kinds[..kinds.len().min(NAMED)].join(", "), cause)
-        });
+        let gaps = self
+            .gaps
+            .iter()
+            .map(|(cause, kinds)| message!("{} ({})", some_of(kinds, NAMED), cause));
         let gaps = gaps.reduce(|all, gap| message!("{}; {}", all, gap))?;
         let warning = message!(
             "the search for left-overs on cluster {cluster} was incomplete, so some may remain: {}",

@@ -9,7 +9,7 @@ use crate::{
     actions::context::Context,
     kubernetes::{
         client::discovery::Resource,
-        objects::object::{self, ReadResult},
+        objects::object::{self},
     },
     plan::{Work, target::ClusterIx},
 };

@@ -7,11 +7,11 @@
 mod default_objects;
 mod weigh;
 
-pub(crate) use self::default_objects::{DefaultObjects, Place};
-
 use futures::{StreamExt, TryStreamExt, stream};
+use switchyard_service::text::some_of;
 use tokio::time::{Duration, Instant, sleep};
 
+pub(crate) use self::default_objects::{DefaultObjects, Place};
 use self::weigh::{ContainedObject, ContentOwnership, Holder};
 use super::{
     Cluster,
@@ -104,12 +104,7 @@ impl Foreign {
             .filter(|(class, _)| *class == content)
             .map(|(_, name)| name.as_str())
             .collect();
-        let more = if all.len() > NAMED {
-            format!(" and {} more", all.len() - NAMED)
-        } else {
-            String::new()
-        };
-        (!all.is_empty()).then(|| all[..all.len().min(NAMED)].join(", ") + &more)
+        (!all.is_empty()).then(|| some_of(all, NAMED))
     }
 
     /// Returns the objects that prevent the deletion, as text.

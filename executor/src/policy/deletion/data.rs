@@ -10,12 +10,13 @@ use switchyard_service::{
         UserMessage,
         options::{DELETE_DATA, DELETE_DATA_OF},
     },
+    text::some_of,
 };
 
 use super::{DeletionJudge, KeepDecision, Live};
 use crate::{
     plan::{kind, relations::is_custom},
-    policy::{names::first_names, responses::failure::Reason},
+    policy::responses::failure::Reason,
 };
 
 /// Number of objects that a message names; the rest is counted.
@@ -138,7 +139,7 @@ pub(crate) fn permission_for_crd(name: &str) -> UserMessage {
 
 /// Names the first of these objects, and counts the rest.
 pub(crate) fn listed(objects: &[Live<'_>]) -> String {
-    first_names(objects.iter().map(Live::label), NAMED)
+    some_of(objects.iter().map(Live::label), NAMED)
 }
 
 /// Returns the ordinals whose PVCs Kubernetes deletes if the StatefulSet `live` becomes `target`.

@@ -14,6 +14,7 @@ use switchyard_service::{
         UserMessage,
         options::{FORCE_CONFLICTS, TAKE_OVER_MANAGERS},
     },
+    text::some_of,
 };
 
 use super::filled;
@@ -24,7 +25,6 @@ use crate::policy::{
         member::{self, Item},
         path, set,
     },
-    names::first_names,
     ownership::{is_of_a_design, meshery},
 };
 
@@ -226,7 +226,7 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
     let warning = |(manager, mut fields): (&str, Vec<&ForeignField>)| {
         // Labels and annotations matter least.
         fields.sort_by_key(|field| path::is_in(&field.path, "metadata"));
-        let names = first_names(fields.iter().map(|field| path::name(&field.path)), NAMED);
+        let names = some_of(fields.iter().map(|field| path::name(&field.path)), NAMED);
         let what = "fields that the input does not have";
         let or_force = if manager == CLIENT_SIDE {
             message!(" or add {}", FORCE_CONFLICTS)

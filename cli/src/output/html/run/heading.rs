@@ -97,10 +97,10 @@ pub(super) fn facts(run: &Run, most: usize) -> Vec<Fact> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let labels = started.labels.iter().map(|(key, value)| format!("{key}={value}"));
-    let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
+    let clusters = started.clusters.iter().map(|cluster| &cluster.name);
 
     let facts = [
-        ("Clusters", some_of(&clusters, most)),
+        ("Clusters", some_of(clusters, most)),
         ("Started", run.began.map(date_and_time).unwrap_or_default()),
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
