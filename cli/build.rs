@@ -25,7 +25,9 @@ fn commit_of_the_sources() -> Option<String> {
     if env!("CARGO_PKG_NAME") == "switchyard-cli" {
         sources.extend(["templates", "../planner/src", "../executor/src"]);
     }
-    sources.iter().for_each(|path| println!("cargo:rerun-if-changed={path}"));
+    for path in &sources {
+        println!("cargo:rerun-if-changed={path}");
+    }
     // A debug build keeps the commit at which its sources last changed. Otherwise each commit would
     // compile all programs again.
     if env::var("PROFILE").as_deref() == Ok("release") {

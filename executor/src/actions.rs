@@ -47,11 +47,7 @@ mod task;
 mod wait;
 mod webhooks;
 
-use std::{
-    collections::BTreeMap,
-    future::{Future, ready},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use switchyard_proto::{v1, v1::ObjectRef};
 use switchyard_service::message::UserMessage;

@@ -164,8 +164,7 @@ impl Intake {
         }
         check_name(&name, is_by_name, &mut mistakes);
 
-        let registry =
-            registry.map(|registry| self::registry::form(registry, &mut mistakes, budget));
+        let registry = registry.map(|registry| registry::form(registry, &mut mistakes, budget));
         let design = match source {
             None if is_by_name => DesignInput::Files(Vec::new()),
             Some(Source::Files(v1::Files { files })) => {

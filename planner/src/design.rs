@@ -372,9 +372,10 @@ pub(crate) fn read<'t>(
             return None;
         }
     };
-    let references = match text.is_some_and(reference::is_without) {
-        true => reference::References::default(),
-        false => reference::References::collect(&root, !current, limits, budget),
+    let references = if text.is_some_and(reference::is_without) {
+        reference::References::default()
+    } else {
+        reference::References::collect(&root, !current, limits, budget)
     };
     let Value::Map(map) = root.value else { return None };
     let mut design = if current {

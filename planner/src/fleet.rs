@@ -111,9 +111,9 @@ impl Fleet {
                 format!("{} matches no context that you can use; {advice}", quoted(&entry.name)),
             )
         }))?;
-        members
-            .iter_mut()
-            .for_each(|all| all.sort_by(|one, other| natural(one).cmp(natural(other))));
+        for all in &mut members {
+            all.sort_by(|one, other| natural(one).cmp(natural(other)));
+        }
         Ok(members.concat())
     }
 
@@ -262,7 +262,9 @@ impl Fleet {
     fn invalid(&self, mut problems: Vec<Problem>) -> Invalid {
         let origins = Origins::default().with_fleet(vec![self.file.clone()]);
         problems.sort_by_key(|problem| problem.at);
-        problems.iter_mut().for_each(|problem| origins.localize(problem));
+        for problem in &mut problems {
+            origins.localize(problem);
+        }
         Invalid { problems, origins }
     }
 }

@@ -415,7 +415,9 @@ fn refuse_design(
 ) -> Refusal {
     let (mut problems, left_out) = problems.into_parts();
     problem::settle(&mut problems, text);
-    problems.iter_mut().for_each(|problem| origins.localize(problem));
+    for problem in &mut problems {
+        origins.localize(problem);
+    }
     Refusal::Design { problems, left_out, addresses }
 }
 

@@ -125,7 +125,7 @@ impl Planner {
             .refuse_unknown_fields
             .then(|| PlanResponse { all_fields_known: true, ..PlanResponse::default() });
         let registry = self.registry.now();
-        let Bounds { limits, time, .. } = self.bounds;
+        let Bounds { limits, time } = self.bounds;
         let permit = self.lanes.acquire(bytes).await.ok_or_else(refuse::too_busy)?;
         let stop_on_drop = StopOnDrop(Arc::clone(&budget));
         let span = Span::current();

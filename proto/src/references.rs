@@ -224,12 +224,16 @@ pub fn of<'a, T: Tree + 'a>(
         .map(|row| split_first_key(row.2))
     {
         let spec = rest.split_terminator(' ').fold(top(key), |node, key| node?.member(key));
-        spec.into_iter().for_each(|spec| uses.add_pod(spec));
+        if let Some(spec) = spec {
+            uses.add_pod(spec);
+        }
     }
 
     for (_, _, path, used) in IN_OBJECT.iter().filter(|row| (row.1, row.0) == (kind, group)) {
         let (key, rest) = split_first_key(path);
-        top(key).into_iter().for_each(|node| uses.add(node, rest, *used));
+        if let Some(node) = top(key) {
+            uses.add(node, rest, *used);
+        }
     }
 
     if is_binding(group, kind)
@@ -290,11 +294,15 @@ impl<'a> Uses<'a> {
             is_optional: false,
         }));
 
-        IN_POD.iter().for_each(|(path, kind)| self.add(spec, path, *kind));
+        for (path, kind) in &IN_POD {
+            self.add(spec, path, *kind);
+        }
         read_items(spec, "volumes")
             .for_each(|volume| self.add(volume, CLAIM, Kind::PersistentVolumeClaim));
         for container in CONTAINERS.into_iter().flat_map(|key| read_items(spec, key)) {
-            IN_CONTAINER.iter().for_each(|(path, kind)| self.add(container, path, *kind));
+            for (path, kind) in &IN_CONTAINER {
+                self.add(container, path, *kind);
+            }
         }
     }
 

@@ -180,9 +180,9 @@ impl Auth {
             .map_err(|why| UnusableContext { context: context.clone(), why: Box::new(why) })?;
 
         // An alert on an increase would miss the first value of a series.
-        [true, false]
-            .into_iter()
-            .for_each(|has_response| crate::metrics::reviewed(0, has_response));
+        for has_response in [true, false] {
+            crate::metrics::reviewed(0, has_response);
+        }
 
         Ok(Some(Self {
             keeps_denials: false,

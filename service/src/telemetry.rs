@@ -159,7 +159,9 @@ fn install(
     }
     if installed.is_ok() && exporting {
         past::enable(&provider);
-        unusable.iter().for_each(|trouble| tracing::warn!("{trouble}"));
+        for trouble in &unusable {
+            tracing::warn!("{trouble}");
+        }
     }
     Guard { provider }
 }

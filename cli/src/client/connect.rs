@@ -70,7 +70,7 @@ pub(crate) struct Executor {
     /// The clients that the command has made, by their contexts.
     clients: Mutex<HashMap<String, Arc<OnceCell<kube::Client>>>>,
     /// See [`Executor::of_own_contexts`].
-    own: OnceCell<Box<Executor>>,
+    own: OnceCell<Box<Self>>,
 }
 
 impl Planner {

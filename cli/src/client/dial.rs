@@ -1,5 +1,6 @@
 //! Opens a connection to a server, with TLS and a token.
 
+use http::Uri;
 use std::path::Path;
 
 use switchyard_service::{dial, status::chain, telemetry};
@@ -81,7 +82,7 @@ pub(crate) async fn connect(server: Server<'_>, tokens: Option<&str>) -> Result<
     })))
 }
 
-fn endpoint(url: http::Uri, server: Server<'_>) -> Result<Endpoint, Error> {
+fn endpoint(url: Uri, server: Server<'_>) -> Result<Endpoint, Error> {
     let endpoint = dial::endpoint(url);
     if endpoint.uri().scheme_str() != Some("https") {
         return Ok(endpoint);
@@ -102,10 +103,7 @@ fn endpoint(url: http::Uri, server: Server<'_>) -> Result<Endpoint, Error> {
     endpoint.tls_config(config).map_err(unusable)
 }
 
-fn targets_for_token(
-    url: &http::Uri,
-    tokens: &str,
-) -> Result<(http::Uri, Option<http::Uri>), Error> {
+fn targets_for_token(url: &Uri, tokens: &str) -> Result<(Uri, Option<Uri>), Error> {
     dial::targets_for_token(url).ok_or_else(|| {
         Error::Usage(format!(
             "{url} is plaintext and not loopback, so {tokens} not sent; use https://, or a \
@@ -114,7 +112,7 @@ fn targets_for_token(
     })
 }
 
-fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
+fn url(address: &str, has_tls_flags: bool) -> Result<Uri, Error> {
     dial::url(address, has_tls_flags).map_err(Error::usage)
 }
 

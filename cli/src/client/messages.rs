@@ -56,14 +56,16 @@ pub(crate) fn status_with_flags(status: Status) -> Status {
             message = format!("{flag}: {}", only.description);
         }
 
-        fields.iter_mut().for_each(|field| replace_options(&mut field.description, &options));
+        for field in &mut fields {
+            replace_options(&mut field.description, &options);
+        }
         details.set_bad_request(fields);
     }
     if let Some(mut unmet) = details.precondition_failure().map(|detail| detail.violations.clone())
     {
-        unmet
-            .iter_mut()
-            .for_each(|violation| replace_options(&mut violation.description, &options));
+        for violation in &mut unmet {
+            replace_options(&mut violation.description, &options);
+        }
         details.set_precondition_failure(unmet);
     }
     replace_options(&mut message, &options);

@@ -45,7 +45,7 @@ impl Plan {
     /// Reports whether the plan may delete objects that were there before its run.
     pub(crate) fn deletes(&self) -> bool {
         let of_header = self.header.options.as_ref().map(v1::RunOptions::prune);
-        let of_stored = self.stored.as_ref().map(v1::StoredPlan::prune);
+        let of_stored = self.stored.as_ref().map(StoredPlan::prune);
         let prune = of_stored.filter(|prune| *prune != v1::Prune::Unspecified).or(of_header);
         prune == Some(v1::Prune::Delete) || self.header.operation() == v1::Operation::Undeploy
     }

@@ -62,7 +62,7 @@ pub(crate) fn stored_revision(
 
 /// Returns the deployment that a filter finds on one cluster.
 pub(crate) fn only_one<'a>(
-    listed: &'a [v1::ListDeploymentsResponse],
+    listed: &'a [ListDeploymentsResponse],
     cluster: &str,
     filter: &DeploymentFilter,
 ) -> Result<&'a v1::Deployment, Error> {

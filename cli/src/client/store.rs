@@ -41,7 +41,7 @@ pub(crate) enum DefaultStoreError {
     #[error("the path {} is not UTF-8", .0.display())]
     NotUtf8(std::path::PathBuf),
     #[error("cannot write {path}: {kind}")]
-    Unwritable { path: String, kind: std::io::ErrorKind },
+    Unwritable { path: String, kind: io::ErrorKind },
 }
 
 /// Creates the folder for default stores, and returns the URL of the store with this file name.

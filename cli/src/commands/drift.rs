@@ -93,7 +93,9 @@ impl DriftCheck<'_> {
             return Err(Error::Usage(advice.into()));
         }
         let mut report = DriftReport::new(self.screen, self.flags.output.format, !drift.all);
-        others.into_iter().for_each(|finding| report.add(finding));
+        for finding in others {
+            report.add(finding);
+        }
         let mut held = Vec::new();
         self.compare_all(&comparisons, |chosen, found| {
             if found.verdict() == DriftVerdict::Unchanged && page.is_none() {
@@ -110,7 +112,9 @@ impl DriftCheck<'_> {
             }
             _ => Ok(()),
         };
-        held.into_iter().for_each(|(chosen, found)| report.add(finding(chosen, found)));
+        for (chosen, found) in held {
+            report.add(finding(chosen, found));
+        }
         let verdict = report.finish();
         written.map(|()| verdict.exit())
     }

@@ -112,7 +112,9 @@ pub(super) fn print_content(outputs: &[String], flags: ObjectOutput, screen: &Sc
     } else {
         warn_of_masks(outputs, screen);
     }
-    outputs.iter().for_each(|output| screen.result(output));
+    for output in outputs {
+        screen.result(output);
+    }
 }
 
 /// Says that some output has masks, if it has. It looks like input, and may well go into a file.

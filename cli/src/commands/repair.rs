@@ -47,7 +47,9 @@ pub(super) async fn run(
                 |why| Error::Cluster(format!("on cluster {cluster}, {} {why}", filter.name));
             all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
-        all.iter().for_each(|chosen| announce(chosen, screen));
+        for chosen in &all {
+            announce(chosen, screen);
+        }
         let is_repair = all.iter().all(ClusterRevision::was_deployed_in_full);
         let defaults = args::for_current_revision(&apply.permissions(), is_repair);
         let mut options = flags.override_defaults(apply, defaults);

@@ -429,7 +429,7 @@ impl Rendered<'_> {
 
         let mut exit = Exit::Done;
         let mut shown = HashSet::new();
-        for OnCluster { context, source, takeover, .. } in &self.clusters {
+        for OnCluster { context, source, takeover } in &self.clusters {
             if let Some(takeover) = takeover {
                 exit = exit.max(takeover.end(self.calls).await);
             }

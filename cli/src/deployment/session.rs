@@ -309,7 +309,9 @@ impl Session<'_> {
         }
 
         let mut sources = plan_sources::by_cluster(plan);
-        sources.iter_mut().for_each(|(_, source)| source.has_needs = true);
+        for (_, source) in &mut sources {
+            source.has_needs = true;
+        }
         plan_sources::grouped(sources)
     }
 

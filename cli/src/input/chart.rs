@@ -408,7 +408,9 @@ impl Chart {
             None => output::templates(rendered),
         };
         let helm_release = self.contents().await.looks_for_helm_annotations();
-        files.iter_mut().for_each(|file| file.helm_release = helm_release);
+        for file in &mut files {
+            file.helm_release = helm_release;
+        }
         Ok(files)
     }
 

@@ -141,7 +141,9 @@ fn replace_strings(value: &mut Value, replacement: &mut impl FnMut(&str) -> Opti
         }
         Value::Array(items) => {
             items.retain(|item| !is_comment(item));
-            items.iter_mut().for_each(|item| replace_strings(item, replacement));
+            for item in items.iter_mut() {
+                replace_strings(item, replacement);
+            }
         }
         _ => {}
     }

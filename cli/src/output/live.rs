@@ -117,7 +117,7 @@ impl<'a> Live<'a> {
                 }
                 self.target(result);
                 if self.shows_diffs {
-                    for line in changes::fields(&result.diff, result.diff_left_out).iter() {
+                    for line in &changes::fields(&result.diff, result.diff_left_out) {
                         self.print(line);
                     }
                 }

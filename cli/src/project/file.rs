@@ -162,7 +162,9 @@ impl Project {
         }
 
         let mut trace = environment.trace.clone();
-        deployments.iter().for_each(|declared| trace.add(&declared.place_trace));
+        for declared in &deployments {
+            trace.add(&declared.place_trace);
+        }
         let parts = trace.from_outside.iter().flat_map(|(reference, value)| [reference, value]);
         let values = if trace.from_outside.is_empty() {
             NO_VALUES.into()

@@ -116,7 +116,7 @@ impl Labels {
             Event::StepStarted(v1::StepStarted { step_id, component: name })
             | Event::StepResult(StepResult {
                 step_id,
-                component: Some(v1::Component { name, .. }),
+                component: Some(Component { name, .. }),
                 ..
             }) if !self.names.contains_key(step_id) => {
                 let label = Label::of_manifest_id(step_id, name)

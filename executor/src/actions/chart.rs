@@ -320,13 +320,13 @@ impl ChartInstaller {
             let work = if removes { self.manner.work } else { ChartWorkMode::Look };
             let leave_or_remove =
                 || self.work_on(key, &stop, work, async |task| task.leave_or_remove(&others).await);
-            match self.plan.options.remove_dependencies {
-                true => leave_or_remove().await,
-                // The result is the same for all units.
-                false => shared_map::entry(&self.results, key.clone())
+            if self.plan.options.remove_dependencies {
+                leave_or_remove().await
+            } else {
+                shared_map::entry(&self.results, key.clone())
                     .get_or_init(leave_or_remove)
                     .await
-                    .clone(),
+                    .clone()
             }
         }))
         .await

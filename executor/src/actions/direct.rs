@@ -317,11 +317,10 @@ impl DirectActions {
             discovery::Error::Unknown { near } => {
                 // Only asked in the first attempt. A kind that another version serves is unlikely
                 // to appear in this one; a kind that the design defines may still appear.
-                let elsewhere = match order.attempt == 1 && !subject.kind_in_design {
-                    true => {
-                        cluster.other_version(subject.api_version, subject.kind, deadline).await
-                    }
-                    false => None,
+                let elsewhere = if order.attempt == 1 && !subject.kind_in_design {
+                    cluster.other_version(subject.api_version, subject.kind, deadline).await
+                } else {
+                    None
                 };
                 classify::kind_unknown(&subject, near.as_deref(), elsewhere.as_deref())
             }

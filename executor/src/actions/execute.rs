@@ -94,9 +94,12 @@ impl Execute {
         {
             return AttemptResult::ended(verdict);
         }
-        let act = async |task: ObjectTask<'_>| match direct.cx.plan.undeploys() {
-            true => Ok(Box::pin(self.delete(&task)).await),
-            false => deploy.object(task, &direct.expected).await,
+        let act = async |task: ObjectTask<'_>| {
+            if direct.cx.plan.undeploys() {
+                Ok(Box::pin(self.delete(&task)).await)
+            } else {
+                deploy.object(task, &direct.expected).await
+            }
         };
         let mut attempt = direct.attempt(what, order, act).await;
         if attempt.result.is_err() && !direct.cx.plan.undeploys() {

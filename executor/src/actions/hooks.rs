@@ -226,12 +226,11 @@ impl<'a> HookRunner<'a> {
         };
         // After a failure, the record says so already, or its namespace may not exist.
         if let (Err(verdict), true) = (result, is_done || earlier.reverts.is_some()) {
-            let effect = match plan.records_hooks(self.at) {
-                true => {
-                    "so hooks run in every deployment, and not in an undeploy or a test without \
-                     files"
-                }
-                false => "so later runs may use the hooks of an earlier version",
+            let effect = if plan.records_hooks(self.at) {
+                "so hooks run in every deployment, and not in an undeploy or a test without \
+                 files"
+            } else {
+                "so later runs may use the hooks of an earlier version"
             };
             let cluster = self.cluster_name();
             warnings.push(message!(

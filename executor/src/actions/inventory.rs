@@ -312,7 +312,9 @@ impl Inventory {
         // The manifests are prepared for the comparison while the first page is under way.
         let preparing = async {
             let_requests_leave().await;
-            to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash));
+            for step in to_prove {
+                prover.stamp(*step, may_hash);
+            }
         };
         let listed = tokio::join!(biased; listing, preparing).0?;
         Ok((listed, items.origins))

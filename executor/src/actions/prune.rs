@@ -594,14 +594,13 @@ impl<'a> Pruner<'a> {
         loop {
             // Later attempts read the object, since an earlier one may have changed it.
             let listed = Some(metadata).filter(|_| removal.attempt == 1);
-            let result = match self.cx.plan.dry_run {
-                true => remove::dry_run(cluster, &removal, deadline).boxed().await.result,
-                false => {
-                    remove::remove(cluster, &removal, listed, deadline, deadline, || {})
-                        .boxed()
-                        .await
-                        .result
-                }
+            let result = if self.cx.plan.dry_run {
+                remove::dry_run(cluster, &removal, deadline).boxed().await.result
+            } else {
+                remove::remove(cluster, &removal, listed, deadline, deadline, || {})
+                    .boxed()
+                    .await
+                    .result
             };
             if !removal.await_retry(&result, deadline).await {
                 return result;

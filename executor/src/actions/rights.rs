@@ -29,9 +29,9 @@ pub(super) async fn of_steps(
         let users: Vec<_> = cx.sites.iter().map(|site| site.cluster.user()).collect();
         let mut users: Vec<_> = join_all(users).await.into_iter().flatten().collect();
         users.dedup();
-        users.into_iter().for_each(|user| {
+        for user in users {
             own.add(user, objects.iter().map(|(object, relations)| (*object, relations)))
-        });
+        }
     }
     cx.state.own_rights.get_or_init(|| own.into()).clone()
 }

@@ -490,12 +490,13 @@ fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
         format!("the run can no longer prove that it holds its lock on cluster {}", cluster.name)
     };
     let why = cluster.given_up().unwrap_or_else(lost);
-    Some(match is_indeterminate {
-        true => Verdict::Unknown(Failure::new(
+    Some(if is_indeterminate {
+        Verdict::Unknown(Failure::new(
             Reason::AnswerLost,
             format!("it is unknown whether it was rolled back: {why}"),
-        )),
-        false => Verdict::refused(Reason::Cancelled, format!("not rolled back, because {why}")),
+        ))
+    } else {
+        Verdict::refused(Reason::Cancelled, format!("not rolled back, because {why}"))
     })
 }
 
@@ -534,7 +535,7 @@ async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
 async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -> AttemptResult {
     let subject = &task.subject;
     let uid = match written {
-        Some(WriteResult { change: v1::Change::Created, uid, .. }) => uid.clone(),
+        Some(WriteResult { change: v1::Change::Created, uid }) => uid.clone(),
         Some(_) => {
             let text =
                 format!("{} was created by somebody else during the run", classify::name(subject));

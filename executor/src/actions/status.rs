@@ -309,16 +309,17 @@ impl StatusReader<'_> {
 
 impl OfKind<'_> {
     fn parse(&self, text: &str) -> Option<Value> {
-        let mut object = match kind::is_crd(&self.kind.api_version, &self.kind.kind) {
-            true => serde_json::from_str(text)
+        let mut object = if kind::is_crd(&self.kind.api_version, &self.kind.kind) {
+            serde_json::from_str(text)
                 .map(|CrdStatusView { metadata, status }| {
                     json!({
                         "metadata": metadata,
                         "status": status,
                     })
                 })
-                .ok()?,
-            false => serde_json::from_str(text).ok().filter(Value::is_object)?,
+                .ok()?
+        } else {
+            serde_json::from_str(text).ok().filter(Value::is_object)?
         };
         // Items of a list do not always name their kind.
         object["apiVersion"] = self.kind.api_version.as_str().into();

@@ -23,6 +23,7 @@ use std::{
     process::{ExitStatus, Stdio},
     sync::Arc,
 };
+use tokio::sync::Mutex;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use switchyard_service::attributes as common;
@@ -86,7 +87,7 @@ pub(crate) struct Helm {
     /// Charts that are being worked on.
     busy: InUse<ClusterChartKey, Busy>,
     /// The version, once it is known, and the file that reported it.
-    version: tokio::sync::Mutex<Option<(FileStamp, Major)>>,
+    version: Mutex<Option<(FileStamp, Major)>>,
 }
 
 /// Inode and time of the last change of a file, which tell whether it was replaced.
@@ -95,7 +96,7 @@ type FileStamp = (u64, i64, i64);
 /// A chart on a cluster: the URL of the cluster's API server, and the chart's name.
 pub(crate) type ClusterChartKey = [String; 2];
 
-type Busy = tokio::sync::Mutex<()>;
+type Busy = Mutex<()>;
 
 /// One call of helm.
 pub(crate) struct HelmCall<'a> {
@@ -208,7 +209,7 @@ impl Helm {
             places,
             of_callers: InUse::default(),
             busy: InUse::default(),
-            version: tokio::sync::Mutex::default(),
+            version: Mutex::default(),
         }
     }
 

@@ -229,7 +229,7 @@ impl Error {
         if matches!(self, Self::Auth(_)) {
             return metrics::run_refused(refusal.reason().as_str().to_owned());
         }
-        let mut why = refusal.message().to_string();
+        let mut why = refusal.message();
         // The message only names the clusters. Their causes are in the details of the response,
         // which the log does not have.
         if let Self::Unusable(clusters) = self {

@@ -51,7 +51,7 @@ impl Feed {
         loop {
             match self.next().await {
                 Ok(events) => {
-                    for encoded in events.iter() {
+                    for encoded in &events {
                         let Ok(Some(event)) = encoded.message().map(|message| message.event) else {
                             let what = format!("an event of run {} is damaged", self.run_id);
                             return Err(store::Error::Unreadable(what).into());

@@ -21,6 +21,7 @@ pub(crate) mod start;
 pub(crate) mod stored;
 mod variants;
 
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     mem,
@@ -844,17 +845,16 @@ fn adapter(
 /// Returns the Kubernetes object that a declaration describes, if it does. The planner decides
 /// which one that is.
 fn object(
-    mut declared: serde_json::Value,
+    mut declared: Value,
     identity: Option<v1::ObjectIdentity>,
     clusters: &[ClusterIx],
 ) -> Option<DirectObject> {
     // Null if it was too large to be read.
-    let declared_identity = |declared: &serde_json::Value| {
+    let declared_identity = |declared: &Value| {
         let (name, kind, api_version) = oam::identity(declared);
         let [name, kind, api_version] = [name, kind, api_version].map(str::to_owned);
-        let namespace = declared
-            .pointer("/configuration/metadata/namespace")
-            .and_then(serde_json::Value::as_str);
+        let namespace =
+            declared.pointer("/configuration/metadata/namespace").and_then(Value::as_str);
         v1::ObjectIdentity {
             api_version,
             kind,
@@ -872,8 +872,7 @@ fn object(
         return None;
     }
     // Moved, not copied: it can be large.
-    let configuration =
-        declared.get_mut("configuration").and_then(serde_json::Value::as_object_mut);
+    let configuration = declared.get_mut("configuration").and_then(Value::as_object_mut);
     let mut object = configuration.map(mem::take).unwrap_or_default();
     object.remove("namespace");
     object.insert("apiVersion".into(), api_version.into());
@@ -885,7 +884,7 @@ fn object(
     if !namespace.is_empty() {
         metadata.insert("namespace".into(), namespace.into());
     }
-    let manifest = serde_json::Value::from(object).to_string();
+    let manifest = Value::from(object).to_string();
     let head = serde_json::from_str(&manifest).ok()?;
     Some(DirectObject::new(clusters.to_vec(), Bytes::from(manifest), head))
 }

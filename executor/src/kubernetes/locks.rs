@@ -518,7 +518,9 @@ impl Locks {
                 self.warnings.extend(
                     runs.into_iter().filter_map(|before| without_end(name, before)).map(Into::into),
                 );
-                held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
+                if let Some(held) = &held {
+                    cluster.guard_with(held.fence.clone());
+                }
                 design_history = match &passed {
                     Some(passed) => design_history_of(Some(passed), Some(taken), &kinds),
                     None => design_history_of(Some(taken), of_second, &kinds),

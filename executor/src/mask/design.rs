@@ -61,7 +61,9 @@ impl OfDesign {
         let of_chart = (!chart_values.is_empty()).then(|| manifests.clone());
         let of_secrets = dictionary(&names, move |values, names| {
             let secrets = parsed(&manifests);
-            secrets.iter().for_each(|secret| values.of_secret(secret));
+            for secret in &secrets {
+                values.of_secret(secret);
+            }
             add_values_in_files(values, &chart_values, &secrets, names);
         });
         let planned = of_secrets.and(Secrets::of_encrypted(encrypted));
@@ -109,7 +111,9 @@ impl OfDesign {
             let secrets: Vec<_> = first.values().chain(&*later).cloned().collect();
             let of_chart = if secrets.is_empty() { None } else { self.of_chart.clone() };
             let of_secrets = dictionary(&self.names, move |values, names| {
-                secrets.iter().for_each(|secret| values.of_secret(secret));
+                for secret in &secrets {
+                    values.of_secret(secret);
+                }
                 if let Some(planned) = &of_chart {
                     add_removed_words(values, &secrets, &parsed(planned), names);
                 }

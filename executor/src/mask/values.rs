@@ -243,7 +243,9 @@ impl SecretValues {
                 texts
                     .filter_map(|(flag, value)| secret_argument(flag, value))
                     .for_each(|value| self.value(value));
-                items.iter().for_each(|item| self.sensitive(item));
+                for item in items {
+                    self.sensitive(item);
+                }
             }
             Value::String(text) => {
                 let urls = text.split_ascii_whitespace().filter(|word| word.contains('@'));

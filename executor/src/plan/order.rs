@@ -137,7 +137,7 @@ impl Plan {
         let first_wave = operators.map(|step| *step.waves().start()).min();
 
         let mut follows = Steps::<bool>::new();
-        for step in self.steps.iter() {
+        for step in &self.steps {
             let mut dependencies = step.depends_on.iter();
             let has_dependency = dependencies
                 .any(|&earlier| follows[earlier] || self.steps[earlier].may_run_an_operator());

@@ -108,8 +108,9 @@ impl OwnRights {
             if is_account || (is_bound && binds) {
                 self.insert(kind, namespace, name);
                 if !is_account {
-                    uses.iter()
-                        .for_each(|role| self.insert(role.kind.name(), namespace, &role.name));
+                    for role in uses {
+                        self.insert(role.kind.name(), namespace, &role.name);
+                    }
                 }
             }
         }

@@ -14,6 +14,7 @@ pub(crate) mod content;
 mod tests;
 
 use ring::digest::{Context, SHA256};
+use std::ops::Range;
 
 /// Start of the hash's input, so that the format can change.
 const FORMAT: &str = "switchyard approval 1";
@@ -21,9 +22,9 @@ const FORMAT: &str = "switchyard approval 1";
 const HASH_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 16;
 /// Where each checksum is among them. Each further byte is that of a group of objects.
-const OF_OUTLINE: std::ops::Range<usize> = 0..2;
-const OF_DELETABLE: std::ops::Range<usize> = 2..4;
-const OF_LAST_RUNS: std::ops::Range<usize> = 4..5;
+const OF_OUTLINE: Range<usize> = 0..2;
+const OF_DELETABLE: Range<usize> = 2..4;
+const OF_LAST_RUNS: Range<usize> = 4..5;
 const GROUPS: usize = CHECKSUM_BYTES - OF_LAST_RUNS.end;
 /// Maximum number of lengths after the checksums. It is odd, so that the last length is one of
 /// objects that are deleted.

@@ -101,9 +101,9 @@ fn collect(
     lost: &mut BTreeSet<String>,
 ) {
     if let (Some(items), Some(of_items)) = (value.as_array(), target.get("items")) {
-        items
-            .iter()
-            .for_each(|item| collect(item, (&live["items"], of_items), &format!("{path}[]"), lost));
+        for item in items {
+            collect(item, (&live["items"], of_items), &format!("{path}[]"), lost);
+        }
     }
     let is_resource = path.is_empty() || target["x-kubernetes-embedded-resource"] == true;
     for (key, inner) in value.as_object().into_iter().flatten() {

@@ -206,9 +206,9 @@ pub(crate) fn without_ownership_metadata(mut object: Value) -> Value {
         [("labels", [DESIGN_LABEL].as_slice()), ("annotations", OWNERSHIP_ANNOTATIONS.as_slice())]
     {
         let Some(Value::Object(entries)) = metadata.get_mut(map) else { continue };
-        keys.iter().for_each(|key| {
+        for key in keys {
             entries.remove(*key);
-        });
+        }
         if entries.is_empty() {
             metadata.remove(map);
         }

@@ -23,7 +23,6 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap, HashMap, HashSet},
     convert::Infallible,
-    future::Future,
     panic::AssertUnwindSafe,
     pin::pin,
     sync::Arc,

@@ -211,7 +211,7 @@ pub(crate) fn conclude(
     }
 
     account.pruned_earlier(false);
-    let deletions = DeletionState::new(plan.clone());
+    let deletions = DeletionState::new(plan);
     deletions.resume(&earlier, Recorder::default());
     let deleted_data = deletions.deleted_data();
     let facts = account.facts();

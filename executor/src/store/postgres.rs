@@ -181,7 +181,9 @@ impl PostgresServer {
         let Host { name, address, port } = &self.hosts[host];
         let mut config = self.config.clone();
         config.host(name).port(*port).ssl_mode(mode);
-        address.iter().for_each(|address| _ = config.hostaddr(*address));
+        if let Some(address) = address {
+            config.hostaddr(*address);
+        }
         if let (None, Some(file)) = (config.get_password(), &self.passfile) {
             let [database, user] =
                 [self.config.get_dbname(), self.config.get_user()].map(Option::unwrap_or_default);

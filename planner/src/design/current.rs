@@ -87,16 +87,15 @@ pub(super) fn component<'t>(
     let model_version = reader
         .first(&map, [&["model", "model", "version"], &["modelReference", "model", "version"]])
         .into_text();
-    let (configuration, renamed, rest) = match annotation {
-        true => Default::default(),
-        false => {
-            let (configuration, renamed) =
-                reader.configuration(map.remove("configuration"), LAYOUT.configuration, &kind);
-            for model in ["model", "modelReference"] {
-                forget_registrant(&mut map, model);
-            }
-            (configuration, renamed, map)
+    let (configuration, renamed, rest) = if annotation {
+        Default::default()
+    } else {
+        let (configuration, renamed) =
+            reader.configuration(map.remove("configuration"), LAYOUT.configuration, &kind);
+        for model in ["model", "modelReference"] {
+            forget_registrant(&mut map, model);
         }
+        (configuration, renamed, map)
     };
     Some(Component {
         position,

@@ -95,19 +95,18 @@ pub(super) fn component<'t>(
     reader.is_lenient = annotation;
     let model = reader.text(&map, &["model"]);
     let model_version = reader.text(&map, &["version"]).into_text();
-    let (configuration, renamed, rest) = match annotation {
-        true => Default::default(),
-        false => {
-            let (mut configuration, renamed) =
-                reader.configuration(map.remove("settings"), LAYOUT.configuration, &kind);
-            metadata(&mut reader, &mut map, &mut configuration);
-            let mut traits = match map.remove("traits") {
-                Some(Node { value: Value::Map(traits), .. }) => traits,
-                _ => Map::default(),
-            };
-            traits.remove("meshmap");
-            (configuration, renamed, traits)
-        }
+    let (configuration, renamed, rest) = if annotation {
+        Default::default()
+    } else {
+        let (mut configuration, renamed) =
+            reader.configuration(map.remove("settings"), LAYOUT.configuration, &kind);
+        metadata(&mut reader, &mut map, &mut configuration);
+        let mut traits = match map.remove("traits") {
+            Some(Node { value: Value::Map(traits), .. }) => traits,
+            _ => Map::default(),
+        };
+        traits.remove("meshmap");
+        (configuration, renamed, traits)
     };
     Some(Component {
         position,

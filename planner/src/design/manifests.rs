@@ -253,12 +253,12 @@ impl<'t> ManifestReader<'_, 't> {
             let group = object.group();
             let kind = &*object.kind;
             let given = identity::namespace(object);
-            let namespace = match kinds::is_cluster_scoped(group, kind)
-                || scopes.is_cluster_scoped(group, kind)
-            {
-                true => "",
-                false => given.as_deref().unwrap_or(self.default_namespace),
-            };
+            let namespace =
+                if kinds::is_cluster_scoped(group, kind) || scopes.is_cluster_scoped(group, kind) {
+                    ""
+                } else {
+                    given.as_deref().unwrap_or(self.default_namespace)
+                };
             let id = manifest_id(group, kind, namespace, &object.name);
             object.id.set(id.into());
         }

@@ -333,9 +333,10 @@ impl Rules {
             "namespace" if key == "namespace" && self.within == ["configuration"] => return None,
             _ => TypoImpact::Loses,
         };
-        let advice = match parent == self.within {
-            true => format!("did you mean `{right}`?"),
-            false => format!("move it to `{}`", Path::root().keys(&place)),
+        let advice = if parent == self.within {
+            format!("did you mean `{right}`?")
+        } else {
+            format!("move it to `{}`", Path::root().keys(&place))
         };
         Some((advice, impact))
     }

@@ -91,11 +91,7 @@ impl<'n, Name: Display> Setting<'n, Name> {
                 Some((last, others @ [_, ..])) => format!("{} or {last}", others.join(", ")),
                 _ => words.concat(),
             };
-            SettingMistake::Choice {
-                name: self.name.to_string(),
-                given: quoted(text).to_string(),
-                listed,
-            }
+            SettingMistake::Choice { name: self.name.to_string(), given: quoted(text), listed }
         })
     }
 }

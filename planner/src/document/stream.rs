@@ -54,9 +54,10 @@ impl<'t> Stream<'t> {
             let before = budget.checkpoint();
             let looks_like_json = Text::new(part).looks_like_json();
             let is_flow = looks_like_json && !starts_as_json(part);
-            let read = match is_flow {
-                true => as_yaml(part, Dialect::Design, limits, budget),
-                false => read_within(Text::new(part), limits, budget),
+            let read = if is_flow {
+                as_yaml(part, Dialect::Design, limits, budget)
+            } else {
+                read_within(Text::new(part), limits, budget)
             };
             if read.0.is_none() && looks_like_json && !is_flow && json_values(part).nth(1).is_some()
             {

@@ -111,7 +111,7 @@ impl<'t> Node<'t> {
     }
 
     /// Returns the list, if it is one.
-    pub fn as_list(&self) -> Option<&[Node<'t>]> {
+    pub fn as_list(&self) -> Option<&[Self]> {
         match &self.value {
             Value::List(list) => Some(list),
             _ => None,
@@ -175,7 +175,7 @@ impl<'t> Node<'t> {
     }
 
     /// Returns the value under nested `keys`.
-    pub fn get(&self, keys: &[&str]) -> Option<&Node<'t>> {
+    pub fn get(&self, keys: &[&str]) -> Option<&Self> {
         keys.iter().try_fold(self, |node, key| node.as_map()?.get(key))
     }
 
@@ -262,7 +262,7 @@ impl<'t> Map<'t> {
     }
 
     /// Returns the map under `key`. Any other value there, or none, is replaced by an empty map.
-    pub(crate) fn map_mut(&mut self, key: &'t str) -> &mut Map<'t> {
+    pub(crate) fn map_mut(&mut self, key: &'t str) -> &mut Self {
         let index = match self.0.iter().position(|entry| entry.key == key) {
             Some(index) => index,
             None => {

@@ -268,9 +268,10 @@ impl<'t> YamlReader<'t, '_> {
         let infinite = "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if \
                         it is meant as text";
         let value = scalar::plain(text).ok_or_else(|| self.wrong(at, infinite))?;
-        match core.is_none_or(|tag| is_of_type(&value, tag)) {
-            true => Ok(value),
-            false => Err(self.wrong(at, "the value does not have the type of its tag")),
+        if core.is_none_or(|tag| is_of_type(&value, tag)) {
+            Ok(value)
+        } else {
+            Err(self.wrong(at, "the value does not have the type of its tag"))
         }
     }
 

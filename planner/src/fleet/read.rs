@@ -252,7 +252,9 @@ impl<'b> FleetReader<'b> {
                       for all clusters";
         let field = select.or_else(|| self.refuse(whole, needed))?;
         let selected = self.select(&field, labels)?;
-        selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
+        for ix in &selected {
+            self.fleet.entries[*ix].overrides.extend(position);
+        }
         self.accept(&field, self.budget.spend(selected.len() * 2 * size_of::<u16>()))
     }
 

@@ -166,7 +166,9 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
             if component.annotation || found.model.is_some_and(|model| model.is_annotation) {
                 budget.spend(DRAWING)?;
-                twin.into_iter().for_each(|problem| problems.push(problem));
+                if let Some(problem) = twin {
+                    problems.push(problem);
+                }
                 let Component { id, name, kind, position, .. } = component;
                 drafts.drawings.push(Drawing { position: position.key().map(str::to_owned) });
                 drafts.set_aside.push(SetAside {

@@ -204,7 +204,7 @@ fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String 
 /// Returns the problem for a cycle. The message starts at the component whose name sorts first, so
 /// that a cycle reads the same wherever it starts in the document. A cycle that is too long to be
 /// shown whole starts where it was found.
-fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Problem {
+fn on_cycle(declarations: &mut Declarations<'_, '_, '_>, cycle: Cycle) -> Problem {
     let Cycle { mut shown, left_out, mut from, mut to } = cycle;
     let semantic = declarations.semantic;
     if left_out == 0 {

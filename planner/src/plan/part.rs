@@ -95,14 +95,18 @@ impl Selection {
 
         let mut kept = vec![self.only.is_empty(); drafts.semantic.len()];
         let only: Vec<_> = only.into_iter().map(|(_, number)| number).collect();
-        only.iter().for_each(|&number| kept[number as usize] = true);
+        for &number in &only {
+            kept[number as usize] = true;
+        }
         if self.with_dependencies {
             edges.mark_before(only.clone(), &mut kept);
         }
         if self.with_dependents {
             edges.reversed().mark_before(only, &mut kept);
         }
-        except.into_iter().for_each(|(_, number)| kept[number as usize] = false);
+        for (_, number) in except {
+            kept[number as usize] = false;
+        }
 
         Ok(Some(ResolvedSelection { kept, placed }))
     }

@@ -60,7 +60,9 @@ impl Problems {
 impl From<Vec<Problem>> for Problems {
     fn from(kept: Vec<Problem>) -> Self {
         let mut problems = Self::default();
-        kept.into_iter().for_each(|problem| problems.push(problem));
+        for problem in kept {
+            problems.push(problem);
+        }
         problems
     }
 }

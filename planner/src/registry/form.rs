@@ -154,13 +154,13 @@ impl<'n, 't> Fields<'n, 't> {
         Ok(self.read(name, |setting, _| setting.flag())?.unwrap_or_default())
     }
 
-    fn map(&self, name: &str) -> Result<Option<Fields<'n, 't>>, Error> {
+    fn map(&self, name: &str) -> Result<Option<Self>, Error> {
         let map =
             self.read(name, |setting, node| node.as_map().ok_or_else(|| setting.wrong("a map")))?;
         Ok(map.map(|map| Fields { map, path: self.path.clone().key(name) }))
     }
 
-    fn maps(&self, name: &str) -> Result<Vec<Fields<'n, 't>>, Error> {
+    fn maps(&self, name: &str) -> Result<Vec<Self>, Error> {
         let list =
             self.read(name, |setting, node| node.as_list().ok_or_else(|| setting.wrong("a list")))?;
 

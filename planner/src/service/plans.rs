@@ -1,6 +1,7 @@
 //! Plans a request once for each group of clusters that get the same files and overrides, and makes
 //! one plan of these.
 
+use std::mem;
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -109,8 +110,8 @@ impl Planning<'_> {
     /// Takes the patches and images out of a request.
     fn common(&self, request: &mut PlanRequest) -> Result<Arc<Common>, Refused> {
         let common = Common::read(
-            &std::mem::take(&mut request.patches),
-            &std::mem::take(&mut request.images),
+            &mem::take(&mut request.patches),
+            &mem::take(&mut request.images),
             self.budget,
         );
         // With a spent budget, what was read is meaningless.
@@ -141,7 +142,7 @@ impl Planning<'_> {
     ) -> Result<Messages, Refused> {
         // Copied for each group, the clusters would make the time grow with the square of their
         // number.
-        let clusters = std::mem::take(&mut request.clusters);
+        let clusters = mem::take(&mut request.clusters);
         let is_one_group = groups.len() == 1;
         let mut merge = Merge::new(clusters.clone());
         for group in groups {
@@ -181,8 +182,7 @@ impl Planning<'_> {
         let from_request = from_request.transpose().map_err(refuse::registry)?;
         let layers = Layers { request: from_request.as_ref(), own: self.registry };
         let planned = intake.plan(layers, self.budget);
-        let planned =
-            planned.map_err(|why| self.refused((why, std::mem::take(&mut intake.origins))))?;
+        let planned = planned.map_err(|why| self.refused((why, mem::take(&mut intake.origins))))?;
         Ok(intake.messages(planned))
     }
 

@@ -5,8 +5,6 @@
 //! arrived. The walk follows the messages of `PlanRequest`. A field it does not know counts as a
 //! small message, so that fields added later are not free.
 
-use std::mem::size_of;
-
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_types::Value;
 use switchyard_proto::v1::{Model, Registrant};
@@ -97,7 +95,7 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
         (Shape::Request, 1) => (0, Shape::Design),
         (Shape::Request, 4) => (TEXT, Shape::Flat),
         (Shape::Request, 6) => (0, Shape::Registry),
-        (Shape::Design, 1) | (Shape::Entry, 1) | (Shape::Value, 3) => (0, Shape::Flat),
+        (Shape::Design | Shape::Entry, 1) | (Shape::Value, 3) => (0, Shape::Flat),
         (Shape::Design, 2) => (0, Shape::Struct),
         (Shape::Design, 3) => (0, Shape::Files),
         (Shape::Design, 4) => (0, Shape::FilesByCluster),

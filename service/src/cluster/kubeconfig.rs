@@ -23,7 +23,7 @@ pub enum ReadError {
     NotAKubeconfig,
     /// The file cannot be merged with the earlier files of a list.
     #[error(transparent)]
-    Merge(#[from] Box<kube::config::KubeconfigError>),
+    Merge(#[from] Box<KubeconfigError>),
     /// One file of a list has an error.
     #[error("{}: {error}", path.display())]
     InList {

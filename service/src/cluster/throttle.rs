@@ -2,6 +2,7 @@
 //! Such a request was not carried out, so this is safe for writes, too.
 
 use http::{HeaderMap, Request, StatusCode, header};
+use kube::Client;
 use kube::client::Body;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tower::BoxError;
@@ -95,13 +96,13 @@ pub fn copy(request: &Request<Body>) -> Option<Request<Body>> {
 
 /// Returns a client that repeats throttled requests. Each request has 10 s for the head of its
 /// response.
-pub fn repeating(client: kube::Client) -> kube::Client {
+pub fn repeating(client: Client) -> Client {
     let service = tower::service_fn(move |request| send_with_repeats(client.clone(), request));
-    kube::Client::new(service, "default")
+    Client::new(service, "default")
 }
 
 async fn send_with_repeats(
-    client: kube::Client,
+    client: Client,
     mut request: Request<Body>,
 ) -> Result<http::Response<Body>, BoxError> {
     let mut repeats = Repeats::default();

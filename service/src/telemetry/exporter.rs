@@ -83,7 +83,7 @@ pub(super) fn from_environment() -> Result<Option<SpanExporter>, Trouble> {
         return Err(Trouble::Scheme { variable });
     }
     if is_http {
-        return self::http::exporter(variable, &endpoint).map(Some);
+        return http::exporter(variable, &endpoint).map(Some);
     }
     let mut builder =
         SpanExporter::builder().with_tonic().with_protocol(Protocol::Grpc).with_endpoint(&endpoint);

@@ -31,7 +31,9 @@ const REASONS: [&str; 2] = ["queue_full", "export_failed"];
 
 /// Initialises the counters with 0, so that they are exported before the first loss.
 pub(crate) fn show() {
-    REASONS.iter().for_each(|reason| lost(reason, 0));
+    for reason in &REASONS {
+        lost(reason, 0);
+    }
 }
 
 fn lost(reason: &'static str, spans: usize) {

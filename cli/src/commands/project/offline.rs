@@ -89,7 +89,7 @@ pub(super) async fn plan(
         (PlanFormat::Dot, _) => screen.result(&picture::dot(&as_steps(&planned))),
         (PlanFormat::Json, _) => {
             for ((task, plan), planned) in read.tasks.iter().zip(&plans).zip(&planned) {
-                screen.result(&output::json::project::planned(planned));
+                screen.result(&json::project::planned(planned));
                 task.screen.result(&json::line("header", &plan.header));
                 plan.steps.iter().for_each(|step| task.screen.result(&json::line("step", step)));
             }

@@ -66,7 +66,7 @@ impl Contents {
             for file in files.filter(|entry| entry.file_type().is_file()) {
                 let path =
                     Path::new("chart").join(file.path().strip_prefix(chart).unwrap_or(file.path()));
-                if let Ok(mut content) = fs::File::open(file.path()) {
+                if let Ok(mut content) = File::open(file.path()) {
                     contents.add(&path.to_string_lossy(), &mut content, 0);
                 }
             }

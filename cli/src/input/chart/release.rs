@@ -1,6 +1,7 @@
 //! What a cluster has of a release: Helm's record, which is one Secret or ConfigMap for each
 //! revision, or objects of a deployment.
 
+use kube::Client;
 use std::{env, io::Read as _, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -32,7 +33,7 @@ pub(crate) enum Error {
 }
 
 pub(crate) struct ReleaseRecord {
-    client: kube::Client,
+    client: Client,
     collection: String,
     /// The oldest first.
     revisions: Vec<Revision>,
@@ -128,7 +129,7 @@ impl ReleaseRecord {
     /// Returns `None` if there is no such release, or it was uninstalled. The planner must have
     /// accepted both names, since they go into a URL.
     pub(crate) async fn read(
-        client: &kube::Client,
+        client: &Client,
         namespace: &str,
         name: &str,
     ) -> Result<Option<Self>, Error> {
@@ -210,11 +211,7 @@ impl ReleaseRecord {
 
 /// Reports whether a namespace has an object of a design, among the kinds that nearly every chart
 /// has; `None` if that is not known.
-pub(crate) async fn has_labelled(
-    client: &kube::Client,
-    namespace: &str,
-    design: &str,
-) -> Option<bool> {
+pub(crate) async fn has_labelled(client: &Client, namespace: &str, design: &str) -> Option<bool> {
     let query = format!("labelSelector=design.meshery.io/id%3D{design}&resourceVersion=0");
     let requests = ["configmaps", "secrets", "serviceaccounts", "services"].map(|kind| {
         let path = format!("/api/v1/namespaces/{namespace}/{kind}?{query}");
@@ -226,11 +223,7 @@ pub(crate) async fn has_labelled(
 
 /// Reports whether a workload in the files exists and has no owner, as after
 /// `helm template | kubectl apply`.
-pub(crate) async fn has_unowned_workload(
-    client: &kube::Client,
-    namespace: &str,
-    files: &[File],
-) -> bool {
+pub(crate) async fn has_unowned_workload(client: &Client, namespace: &str, files: &[File]) -> bool {
     let paths = workloads(files, namespace).into_iter().map(|workload| workload.path());
     join_all(paths.map(|path| send(client, Method::GET, METADATA, path)))
         .await
@@ -296,12 +289,7 @@ fn items(list: &Value) -> Result<&[Value], Error> {
 }
 
 /// Sends a request. Deleting an object that is gone already is not an error.
-async fn send(
-    client: &kube::Client,
-    method: Method,
-    accept: &str,
-    path: String,
-) -> Result<Value, Error> {
+async fn send(client: &Client, method: Method, accept: &str, path: String) -> Result<Value, Error> {
     let deletes = method == Method::DELETE;
     let request =
         Request::builder().method(method).uri(path).header(ACCEPT, accept).body(Vec::new());

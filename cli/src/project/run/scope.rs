@@ -42,7 +42,9 @@ impl ProjectCommand<'_> {
         tasks.extend(pruned.into_iter().map(|removed| self.task_of_removed(removed, width, mode)));
 
         if self.project.deletes_data() {
-            tasks.iter_mut().for_each(|task| permit_deleting_data(task, ownership));
+            for task in tasks.iter_mut() {
+                permit_deleting_data(task, ownership);
+            }
         }
         Ok(left_over)
     }

@@ -70,11 +70,10 @@ impl ChartTask<'_> {
         let stays: BTreeSet<_> = self.rendered(chart, release).await?.iter().map(named).collect();
         let goes =
             objects.iter().filter(|object| !object.is_kept && !stays.contains(&named(object)));
-        let what = match release.version_of(&chart.about.name) == Some(&chart.about.version) {
-            true => format!("{} is not upgraded", self.place(release)),
-            false => {
-                format!("{} is not changed to version {}", self.place(release), chart.about.version)
-            }
+        let what = if release.version_of(&chart.about.name) == Some(&chart.about.version) {
+            format!("{} is not upgraded", self.place(release))
+        } else {
+            format!("{} is not changed to version {}", self.place(release), chart.about.version)
         };
         self.check_removal(release, goes, &what).await
     }

@@ -388,7 +388,7 @@ impl HookRun<'_> {
         applied: &AppliedObject,
         deadline: Instant,
     ) -> Result<(), Verdict> {
-        let HookRunner { direct, plan, state, at, .. } = self.runner;
+        let HookRunner { direct, plan, state, at } = self.runner;
         let cluster = self.cluster();
         let secrets = || {
             let recorded = state

@@ -40,7 +40,9 @@ impl HookRunner<'_> {
         let is_certain = record.as_ref().is_some_and(|record| record.installed)
             && direct.inventory.design_history(at) != Some(&DesignHistory::Nothing);
         let is_there = is_certain || plan.tests() || self.is_there().await?;
-        record.iter_mut().for_each(|record| record.installed &= is_there);
+        if let Some(record) = &mut record {
+            record.installed &= is_there;
+        }
         let mut decision = hooks::decide(HookDecisionFacts {
             operation: plan.operation,
             hooks: plan.options.hooks(),

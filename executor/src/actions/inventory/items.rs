@@ -129,7 +129,7 @@ impl<'a> InventoryItemReader<'a> {
         // Items are parsed one at a time and dropped after the check, because they may hold
         // secrets.
         let object: Value = serde_json::from_str(text).ok()?;
-        let IdentityMetadata { name, namespace, uid, resource_version, .. } =
+        let IdentityMetadata { name, namespace, uid, resource_version } =
             wire::IdentityItem::deserialize(&object).ok()?.metadata;
         // Whatever the selector made of the design's id.
         if object["metadata"]["labels"][DESIGN_LABEL] != cx.plan.design.id {
@@ -174,9 +174,10 @@ impl<'a> InventoryItemReader<'a> {
             ..InventoryObject::default()
         };
         let has_memory = || self.memory.lock().take(text.len()).is_ok();
-        let seen = match cx.plan.undeploys() {
-            true => InventoryObject { labelled: Some(labelled()), ..seen },
-            false => self.prover.check(step, (object, is_hashed), seen, has_memory),
+        let seen = if cx.plan.undeploys() {
+            InventoryObject { labelled: Some(labelled()), ..seen }
+        } else {
+            self.prover.check(step, (object, is_hashed), seen, has_memory)
         };
         Some(InventoryItem::Planned(step.0, seen.into()))
     }

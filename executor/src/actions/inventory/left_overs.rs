@@ -284,7 +284,9 @@ impl LeftOverSearch<'_> {
     /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.
     async fn unrecorded_kinds(&mut self, lists: &ClusterListings) -> Vec<(String, String)> {
         let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
-        unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why.to_string()));
+        for why in &unknown {
+            self.dropped.gap("unknown kinds", why.to_string());
+        }
         let listed: HashSet<_> =
             lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
         let rest =

@@ -89,14 +89,8 @@ async fn add_take_over(
     result: &mut DryRunApplied,
     warnings: &mut Vec<UserMessage>,
 ) -> Result<(), Verdict> {
-    let DryRunApplied {
-        applied,
-        diff,
-        diff_left_out,
-        before: Some(before),
-        after: Some(after),
-        ..
-    } = result
+    let DryRunApplied { applied, diff, diff_left_out, before: Some(before), after: Some(after) } =
+        result
     else {
         return Ok(());
     };
@@ -110,7 +104,9 @@ async fn add_take_over(
     warnings.extend(other_managers::warnings(task, after, &stay, ForeignFieldOutcome::Stay));
     warnings.extend(fields::is_paused(before).then(pause_unseen).map(Into::into));
     if !go.is_empty() {
-        go.iter().for_each(|field| field.remove_from(after));
+        for field in &go {
+            field.remove_from(after);
+        }
         let secrets = || Secrets::around(&task.object.manifest, &task.cx.secrets);
         (*diff, *diff_left_out) = changes::diff(Some(before), after, secrets);
         applied.change = Change::Configured;

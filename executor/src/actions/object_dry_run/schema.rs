@@ -117,11 +117,12 @@ impl CrdSchemas {
         let schema = timeout_at(deadline, self.schema(&crd, version)).await.ok()?.ok()?;
         let causes = judge(schema, task.object, deadline).await?;
         let owner = &crd.owner;
-        Some(match causes.is_empty() {
-            true => Ok(format!(
+        Some(if causes.is_empty() {
+            Ok(format!(
                 "as checked against the schema of {owner}, which the run changes; {NOT_CHECKED}"
-            )),
-            false => Err(does_not_match(&task.subject, owner, causes)),
+            ))
+        } else {
+            Err(does_not_match(&task.subject, owner, causes))
         })
     }
 

@@ -61,7 +61,9 @@ pub(crate) fn unordered_digest(plan: &Whole, cluster: &str) -> Option<String> {
             .insert(ring::digest::digest(&SHA256, &unordered.encode_to_vec()).as_ref().to_vec());
     }
     let mut digest = digest_of(&header_of(plan, cluster));
-    of_steps.iter().for_each(|of_step| digest.update(of_step));
+    for of_step in &of_steps {
+        digest.update(of_step);
+    }
     Some(hex::encode(&digest.finish().as_ref()[..SHORT_DIGEST]))
 }
 

@@ -257,7 +257,7 @@ impl Intake {
         steps: &[Bytes],
     ) -> Result<Accepted, Error> {
         let mut digest = PlanDigest::new(&header);
-        for step in steps.iter() {
+        for step in steps {
             digest.encoded_step(step);
         }
         header.plan_id = digest.plan_id();
@@ -388,7 +388,7 @@ pub(crate) fn of_rollout(
         &steps,
     )?;
     if let Some(parts) = &mut accepted.parts {
-        parts.steps = shared.clone();
+        parts.steps = shared;
     }
     Ok(accepted)
 }

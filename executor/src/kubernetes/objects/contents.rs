@@ -282,7 +282,9 @@ async fn look_into_crds(
     let per_crd: Vec<_> = per_crd.buffered(AT_ONCE).try_collect().await?;
 
     let mut all = Foreign::default();
-    per_crd.into_iter().for_each(|foreign| all.merge(foreign));
+    for foreign in per_crd {
+        all.merge(foreign);
+    }
     Ok(all)
 }
 
@@ -342,11 +344,15 @@ async fn of_crd(
         .items
         .into_iter()
         .partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
-    free.iter().for_each(|item| foreign.note(item));
+    for item in &free {
+        foreign.note(item);
+    }
 
     foreign.orphaned =
         foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
-    held.iter().for_each(|item| foreign.add(item));
+    for item in &held {
+        foreign.add(item);
+    }
     Ok(foreign)
 }
 

@@ -200,9 +200,10 @@ async fn list(
         if holds_data(kind) { deadline } else { deadline.min(Instant::now() + LONGEST_LIST) };
     let keep = |metadata: Metadata| ListedObject {
         uid: metadata.uid.clone(),
-        owned: match metadata.owner_references.is_empty() {
-            true => None,
-            false => Some(metadata.without_long_annotations().into()),
+        owned: if metadata.owner_references.is_empty() {
+            None
+        } else {
+            Some(metadata.without_long_annotations().into())
         },
     };
 

@@ -277,7 +277,9 @@ impl LeaseClaim {
             annotations[LAST_RUN] = run.to_string().into();
             annotations[KINDS] = kinds.to_string().into();
             for (key, text) in [(HOOKS, hooks), (DEPLOYMENTS, deployments)] {
-                text.iter().for_each(|text| annotations[key] = text.as_str().into());
+                if let Some(text) = text {
+                    annotations[key] = text.as_str().into();
+                }
             }
             if *is_beside {
                 labels[BESIDE_OBJECTS] = "true".into();

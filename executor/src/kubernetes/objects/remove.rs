@@ -369,9 +369,12 @@ async fn permit(
     log: &mut RemovalProgress,
 ) -> Result<Result<Checked, Removed>, Verdict> {
     let Removal { subject, resource, judge, first_seen, purpose, .. } = what;
-    let decide = |metadata| match purpose.needs_ownership() {
-        true => judge.decide(what.live(metadata)),
-        false => DeletionDecision::Delete,
+    let decide = |metadata| {
+        if purpose.needs_ownership() {
+            judge.decide(what.live(metadata))
+        } else {
+            DeletionDecision::Delete
+        }
     };
 
     // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a

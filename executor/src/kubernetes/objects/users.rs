@@ -301,9 +301,10 @@ impl Candidates {
 impl Candidate {
     fn of(kind: &Kind, object: &Value) -> Self {
         let metadata = Metadata::of(object).without_long_annotations();
-        let uses = match has_ended(&kind.kind, object) {
-            true => Vec::new(),
-            false => Relations::of(&kind.api_version, &kind.kind, &metadata.namespace, object).uses,
+        let uses = if has_ended(&kind.kind, object) {
+            Vec::new()
+        } else {
+            Relations::of(&kind.api_version, &kind.kind, &metadata.namespace, object).uses
         };
         Self { metadata, uses, claim_prefixes: claim_prefixes(object) }
     }

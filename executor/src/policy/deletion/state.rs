@@ -311,9 +311,10 @@ impl DeletionState {
         objects: &[ObjectRef],
         owner: Option<&str>,
     ) {
-        match self.only_predicts() {
-            true => self.deletes_data(at, objects),
-            false => self.add_losses(at, objects, Some(owner.unwrap_or_default())),
+        if self.only_predicts() {
+            self.deletes_data(at, objects)
+        } else {
+            self.add_losses(at, objects, Some(owner.unwrap_or_default()))
         }
     }
 

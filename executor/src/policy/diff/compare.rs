@@ -170,7 +170,7 @@ impl<'a> Difference<'a> {
 
 /// Position of the walk.
 struct DiffPosition<'p> {
-    parent: Option<&'p DiffPosition<'p>>,
+    parent: Option<&'p Self>,
     step: DiffPathSegment<'p>,
     /// The nearest key, which determines how the items of a list are compared.
     field: &'p str,

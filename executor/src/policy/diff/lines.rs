@@ -80,9 +80,10 @@ impl Lines {
                             shown.push_str("\\ No newline at end of file\n");
                         }
                         is_full |= text.len() + shown.len() > room;
-                        match is_full {
-                            true => left_out += u32::from(sign != ' '),
-                            false => text.push_str(&shown),
+                        if is_full {
+                            left_out += u32::from(sign != ' ');
+                        } else {
+                            text.push_str(&shown);
                         }
                     }
                 }

@@ -235,12 +235,12 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
                 complete(&schema["items"], item, path, found);
                 path.truncate(length);
             }
-            let keys: Vec<_> = match schema["x-kubernetes-list-type"] == "map" {
-                true => {
-                    schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().collect()
-                }
-                false => return,
-            };
+            if schema["x-kubernetes-list-type"] != "map" {
+                return;
+            }
+
+            let keys: Vec<_> =
+                schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().collect();
             let key_of = |item: &Value| {
                 let values = keys.iter().map(|key| item.get(key.as_str()?).map(Value::to_string));
                 values.collect::<Option<Vec<_>>>()

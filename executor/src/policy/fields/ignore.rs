@@ -112,9 +112,10 @@ fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<St
             Some(Item::Value(value)) => value == *declared,
             Some(Item::Position(_)) | None => false,
         };
-        let member = match members.is_empty() {
-            true => member::of_position(token),
-            false => members.iter().find(stands_for_it)?.to_string(),
+        let member = if members.is_empty() {
+            member::of_position(token)
+        } else {
+            members.iter().find(stands_for_it)?.to_string()
         };
         path::child(found, &member)?;
         path.push(member);

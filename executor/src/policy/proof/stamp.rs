@@ -124,7 +124,7 @@ impl Stamp {
     #[must_use]
     pub fn after(mut self, components: &[&str]) -> Self {
         if !components.is_empty() {
-            let list = serde_json::Value::from(components.join(","));
+            let list = Value::from(components.join(","));
             self.depends_on = format!("\"{DEPENDS_ON}\":{list}");
             self.digest.update(b"\n");
             self.digest.update(self.depends_on.as_bytes());

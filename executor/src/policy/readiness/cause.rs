@@ -73,7 +73,9 @@ impl PodProblem {
             // follows from that.
             cause.add(describe(&pod["status"]), None);
         } else {
-            container.into_iter().for_each(|container| cause.add_container(container));
+            if let Some(container) = container {
+                cause.add_container(container);
+            }
             cause.add_events(container, events);
         }
 

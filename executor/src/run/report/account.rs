@@ -476,7 +476,9 @@ impl RunReport {
         };
         let mut open = self.open.remove(&ix);
         // In the order of the plan, not of arrival.
-        open.iter_mut().for_each(|open| open.targets.sort_by_key(|(at, _)| *at));
+        if let Some(open) = &mut open {
+            open.targets.sort_by_key(|(at, _)| *at);
+        }
         let targets = open.as_ref().map_or(&[][..], |open| &open.targets);
         if !plan.dry_run {
             self.applied.step_ended(ix, targets);

@@ -173,7 +173,9 @@ impl Rollback {
                 "component was not rolled back",
             );
             problem.mark_call(call.as_ref());
-            span.iter().for_each(|span| problem.mark(span, ""));
+            if let Some(span) = &span {
+                problem.mark(span, "");
+            }
         }
         self.targets.entry(step).or_default().insert(target, result);
     }
@@ -202,7 +204,9 @@ impl Rollback {
                 result,
                 "component is not ready after the rollback",
             );
-            span.iter().for_each(|span| problem.mark(span, ""));
+            if let Some(span) = &span {
+                problem.mark(span, "");
+            }
         }
     }
 
@@ -221,9 +225,9 @@ impl Rollback {
     /// Gives a result to each of the `changed` targets of a step whose rollback has never begun.
     pub(super) fn complete(&mut self, ix: StepIx, ending: StepOutcome, changed: &[Target]) {
         if ending == StepOutcome::Cancelled && !self.earlier.reverted.contains_key(&ix) {
-            changed
-                .iter()
-                .for_each(|&target| self.unit_reverted(ix, target, UnitOutcome::Cancelled, None));
+            for &target in changed {
+                self.unit_reverted(ix, target, UnitOutcome::Cancelled, None);
+            }
         }
     }
 

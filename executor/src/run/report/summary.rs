@@ -213,7 +213,9 @@ fn critical_path(plan: &Plan, ended: &Steps<StepSummary>) -> Vec<String> {
 /// too many, failures come first.
 fn briefly_needed(needs: &[v1::PrerequisiteResult]) -> Vec<v1::PrerequisiteResult> {
     let mut needs = needs.to_vec();
-    needs.iter_mut().for_each(|need| shorten(&mut need.error, MAX_BECAUSE));
+    for need in &mut needs {
+        shorten(&mut need.error, MAX_BECAUSE);
+    }
     if needs.iter().map(Message::encoded_len).sum::<usize>() > MAX_NEEDED {
         needs.sort_by_key(|need| need.outcome() == Outcome::Succeeded);
         keep_within(&mut needs, MAX_NEEDED);

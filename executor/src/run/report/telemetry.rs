@@ -89,7 +89,9 @@ impl Problem {
 
     /// Marks the span of the call that was refused, which has its own attributes.
     pub(super) fn mark_call(&self, span: Option<&Span>) {
-        span.into_iter().for_each(|span| errors::mark(span, &self.message));
+        if let Some(span) = span {
+            errors::mark(span, &self.message);
+        }
     }
 
     /// Logs a warning. `what` describes the event.

@@ -84,15 +84,14 @@ pub(super) async fn follow(
             () = at(due) => {
                 if caller.run_continues() {
                     caller.detach();
-                    let text = format!("run {} continues; use WatchRun to read it", run_id);
+                    let text = format!("run {run_id} continues; use WatchRun to read it");
                     return Err(refuse::late(&text));
                 }
                 if late {
                     caller.detach();
                     let text = format!(
-                        "run {} was stopped and waits for writes in flight; use WatchRun to read \
+                        "run {run_id} was stopped and waits for writes in flight; use WatchRun to read \
                          it",
-                        run_id,
                     );
                     return Err(refuse::late(&text));
                 }

@@ -204,7 +204,9 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
     let items = lists.into_iter().flat_map(|list| list.items);
     let (held, free): (Vec<_>, Vec<_>) =
         items.partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
-    free.iter().for_each(|item| foreign.note(item));
+    for item in &free {
+        foreign.note(item);
+    }
 
     if foreign.more {
         // The lists are incomplete, so owners may be missing. The objects found so far are enough
@@ -213,7 +215,9 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
     }
 
     let mut rooted = RootedObjects::default();
-    free.iter().for_each(|item| rooted.add(item));
+    for item in &free {
+        rooted.add(item);
+    }
     let mut held: Vec<_> = held.iter().collect();
     for _ in 0..CHAIN {
         let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) = held
@@ -223,7 +227,9 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
         if now.is_empty() {
             break;
         }
-        now.into_iter().for_each(|item| rooted.add(item));
+        for item in now {
+            rooted.add(item);
+        }
         held = later;
     }
 
@@ -233,7 +239,9 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
         && held.iter().all(|item| {
             item.holders().iter().all(|holder| rooted.has(holder) || is_gone(holder, &kinds))
         });
-    held.into_iter().for_each(|item| foreign.add(item));
+    for item in held {
+        foreign.add(item);
+    }
     foreign
 }
 

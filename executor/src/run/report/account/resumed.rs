@@ -62,9 +62,10 @@ impl RunReport {
             let began = Instant::now()
                 .checked_sub(before.saturating_sub(since))
                 .unwrap_or_else(Instant::now);
-            let span = match earlier.steps.contains_key(&step) {
-                true => tracing::Span::none(),
-                false => self.spans.of_step(&self.plan.steps[step]),
+            let span = if earlier.steps.contains_key(&step) {
+                tracing::Span::none()
+            } else {
+                self.spans.of_step(&self.plan.steps[step])
             };
             self.open.insert(step, RunningStep::new(began, span));
         }
