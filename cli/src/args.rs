@@ -53,7 +53,7 @@ pub(crate) use self::{
 use crate::{client::token::TokenFile, view::names::DIRECT};
 
 /// Deploys manifests, Helm charts and more to one or many Kubernetes clusters.
-#[derive(Debug, clap::Parser)]
+#[derive(clap::Parser)]
 #[command(name = "switchyard", version = env!("VERSION_AND_COMMIT"), max_term_width = 120)]
 pub(crate) struct Args {
     #[command(subcommand)]

@@ -129,7 +129,6 @@ pub(crate) struct AttemptRequest {
 }
 
 /// Progress report of an attempt.
-#[derive(Debug)]
 pub(crate) enum Update {
     /// The write is done.
     Written { step: StepIx, target: Target },
@@ -146,7 +145,6 @@ pub(crate) enum Update {
 }
 
 /// An object that was ready, and is not any more.
-#[derive(Debug)]
 pub(crate) struct LostReadiness {
     pub(crate) step: StepIx,
     pub(crate) cluster: ClusterIx,
@@ -184,7 +182,7 @@ impl ProgressReporter {
 }
 
 /// The place of a unit in a rollback.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reversal {
     /// It decides whether other writes are admitted, and may refuse them all while it is as the run
     /// has left it.
@@ -227,7 +225,7 @@ pub(crate) struct ClusterCheckResult {
 }
 
 /// State of an object that a dry run or a comparison is based on.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Observed {
     /// Token for the state, with which a later run can check that the object has not changed. Empty
     /// if there is none.
@@ -324,7 +322,7 @@ impl AttemptResult {
 }
 
 /// Proven success.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(crate) struct UnitSuccess {
     /// Unspecified if unknown.
     pub(crate) change: v1::Change,
@@ -374,7 +372,7 @@ impl From<&ManifestHead> for ObjectRef {
 }
 
 /// Object of the design that the plan has no step for.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct LeftOver {
     pub(crate) cluster: ClusterIx,
     pub(crate) object: ObjectRef,
@@ -386,7 +384,7 @@ pub(crate) struct LeftOver {
 }
 
 /// Result of the search for left-overs.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(crate) struct LeftOverResults {
     pub(crate) found: Vec<LeftOver>,
     /// Whether there was a search.
@@ -407,7 +405,7 @@ pub(crate) struct LeftOverResults {
 }
 
 /// Result for a left-over.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum LeftOverResult {
     /// It is reported and stays.
     Left,
@@ -418,7 +416,6 @@ pub(crate) enum LeftOverResult {
 }
 
 /// Result of a wait for readiness.
-#[derive(Clone, Debug)]
 pub(crate) struct Ready {
     pub(crate) readiness: v1::Readiness,
     /// Explanation for people.
@@ -465,7 +462,7 @@ impl Ready {
 }
 
 /// Result for the chart that a unit needs on one cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct PrerequisiteOutcome {
     pub(crate) cluster: ClusterIx,
     /// Namespace that the chart is for.
@@ -476,14 +473,14 @@ pub(crate) struct PrerequisiteOutcome {
 }
 
 /// The chart is installed or removed, as it should be.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct NeedDone {
     pub(crate) change: v1::Change,
     pub(crate) note: UserMessage,
 }
 
 /// The work on the chart failed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct NeedFailed {
     pub(crate) outcome: UnitOutcome,
     pub(crate) failure: Failure,

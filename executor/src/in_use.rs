@@ -8,7 +8,6 @@ use std::{
 use parking_lot::Mutex;
 
 /// Map of shared values that does not keep them alive.
-#[derive(Debug)]
 pub(crate) struct InUse<K, V> {
     values: Mutex<BTreeMap<K, Weak<V>>>,
 }

@@ -133,7 +133,7 @@ pub(crate) struct DirectObject {
 }
 
 /// Reference to an object by name, with the step that creates it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Reference {
     pub(crate) by: StepIx,
     /// Whether pods start without the object.

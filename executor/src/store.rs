@@ -47,7 +47,6 @@ pub(crate) const COMMAND: &str = "command:";
 pub(crate) type Subscriber = [u8; 16];
 
 /// An open store. Clones share its connections.
-#[derive(Clone)]
 pub(crate) struct Store {
     database: Arc<Database>,
     keys: Arc<Keys>,
@@ -75,7 +74,7 @@ pub(crate) enum Error {
 }
 
 /// The right to append to a run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct RunClaim {
     pub(crate) run_id: String,
     pub(crate) epoch: u32,
@@ -143,7 +142,7 @@ pub(crate) struct Claimed {
 }
 
 /// What became of the earlier owners of a run. Those that gave it up are not counted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) struct FormerOwnerCounts {
     /// Executors that were lost while they had the run.
     pub(crate) lost: u32,

@@ -21,7 +21,7 @@ pub(crate) use self::status::{ApiStatus, Confirmation, Details};
 use crate::mask::Unmasked;
 
 /// Metadata of an object (`ObjectMeta`).
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Metadata {
     pub(crate) name: String,
@@ -67,7 +67,7 @@ pub(crate) struct ManagedFields<S = String> {
 }
 
 /// A condition in the status of an object.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Condition {
     #[serde(rename = "type")]

@@ -455,7 +455,7 @@ fn encoded(part: v1::plan_response::Part) -> v1::plan_response::Part {
 }
 
 /// The mistakes in a request, in the order of its fields.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Mistakes(Vec<Mistake>);
 
 impl Mistakes {

@@ -102,7 +102,7 @@ pub(crate) struct Component<'t> {
 }
 
 /// Keys whose spaces were removed: the first few, and the total number.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Renamed {
     /// The new paths of the first few, and the keys as they were written.
     pub first: Vec<(Path, String)>,
@@ -122,7 +122,7 @@ impl Renamed {
 }
 
 /// One entry of a `dependsOn`.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct Dependency<'t> {
     /// The name of the component that it refers to.
     pub name: Cow<'t, str>,

@@ -38,7 +38,7 @@ use crate::budget::Budget;
 use crate::problem::{Problem, ProblemCode};
 
 /// A value that may have been meant differently from how it was read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Doubt {
     /// The position.
     pub at: At,

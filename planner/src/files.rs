@@ -38,7 +38,7 @@ pub(crate) struct Handling {
 }
 
 /// The files that a text consists of. Empty if the text did not come from files.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Origins(Vec<Origin>, Vec<Arc<FleetFile>>);
 
 /// The file of a fleet, or one with patches.
@@ -64,7 +64,7 @@ impl FleetFile {
 }
 
 /// One file in a text.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) name: String,
     pub(crate) range: Range<usize>,

@@ -14,7 +14,6 @@ pub(crate) use implicit::{Candidate, accept};
 pub(crate) use names::{Names, Resolution, Slips};
 
 /// For every component, the components before it, sorted and without duplicates.
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Graph {
     /// The components before component `n` are `before[starts[n]..starts[n + 1]]`.
     starts: Vec<usize>,
@@ -22,7 +21,7 @@ pub(crate) struct Graph {
 }
 
 /// A cycle of declared dependencies.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Cycle {
     /// The components on the cycle, each depending on the next and the last on the first. For a
     /// long cycle, only the first few and the last few.

@@ -81,7 +81,6 @@ pub(crate) struct Endpoint {
 }
 
 /// The status and the text of a response other than a plain success.
-#[derive(Debug, PartialEq, Eq)]
 struct Declined(StatusCode, String);
 
 struct Registrar {

@@ -31,7 +31,7 @@ use crate::document::Limits;
 use crate::registry::watch::Shared;
 
 /// Limits for requests.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) struct Bounds {
     /// Limits for the size and depth of a document.
     pub limits: Limits,

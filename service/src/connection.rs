@@ -69,13 +69,13 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 pub(crate) type Services = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Marks a call as open on its connection until dropped. Stored in the extensions of the request.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct OpenCall {
     _token: TaskTrackerToken,
 }
 
 /// Limits for connections.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Bounds {
     peers: Peers,
     places: Places,
@@ -281,7 +281,7 @@ pub(crate) async fn after(time: Option<Duration>) {
 }
 
 /// Open calls of one connection.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 struct Calls {
     open: TaskTracker,
     opened: Arc<AtomicU64>,

@@ -56,7 +56,7 @@ pub(crate) struct GuardState {
     pub(crate) budget: Budget,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct GuardService<S> {
     pub(crate) inner: S,
     pub(crate) watch: Arc<GuardState>,

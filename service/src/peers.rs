@@ -23,7 +23,7 @@ pub enum Peers {
 }
 
 /// The refusal of a connection that is not from the server's own user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("this server accepts only the user who started it (uid {own}), but {}", describe(*.peer))]
 pub(crate) struct OtherUser {
     own: u32,

@@ -13,21 +13,20 @@ use rustix::process::{Resource, getrlimit};
 const MOST: usize = 4096;
 
 /// Places for connections. Clones share the same places.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Places {
     most: usize,
     most_per_peer: usize,
     taken: Arc<Mutex<ConnectionCounts>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct ConnectionCounts {
     all: usize,
     by_peer: HashMap<IpAddr, usize>,
 }
 
 /// Place of one connection; free again when dropped.
-#[derive(Debug)]
 pub(crate) struct ConnectionSlot {
     places: Places,
     peer: IpAddr,

@@ -27,7 +27,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// A client certificate, in DER, that the handshake has verified. Stored in the extensions of each
 /// request of its connection.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct PeerCertificate(pub(crate) Arc<[u8]>);
 
 /// Installs the cryptography provider of the process, unless there is one.
@@ -110,20 +110,17 @@ pub(crate) fn expiry() -> Option<i64> {
 }
 
 /// TLS configuration of the server, reloaded when its files change.
-#[derive(Debug)]
 pub(crate) struct Tls {
     files: Files,
     current: Mutex<Current>,
 }
 
-#[derive(Debug, Clone)]
 struct Files {
     certificate: PathBuf,
     key: PathBuf,
     client_authority: Option<PathBuf>,
 }
 
-#[derive(Debug)]
 struct Current {
     config: Arc<ServerConfig>,
     stamp: Stamp,

@@ -21,7 +21,7 @@ use tracing::{Instrument, Span, field::Empty};
 
 use crate::{attributes, guard::GuardState, metrics, rpc, telemetry};
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Trace<S> {
     pub(crate) inner: S,
     pub(crate) watch: Arc<GuardState>,

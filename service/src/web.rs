@@ -31,7 +31,7 @@ const REMEMBERED: HeaderValue = HeaderValue::from_static("600");
 const REFUSED: &str = "this origin is not permitted; add it to --grpc-web-origins.\n";
 
 /// Layer that translates gRPC-Web calls to gRPC.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Web<S> {
     pub(crate) inner: S,
     /// The origins of the web pages that may call.

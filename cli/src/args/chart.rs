@@ -89,7 +89,7 @@ pub(crate) struct ChartArgs {
 }
 
 /// How the server of a chart or of a URL is reached.
-#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Tls {
     /// PEM file with the authorities that the servers of charts and URLs are verified with
     /// [default: those of the system]

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[group(id = "deployment-name")]
 pub(crate) struct Name {
     /// Name of the deployment; like that of a Helm release. Without files, it can also be the id of

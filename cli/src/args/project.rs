@@ -42,7 +42,7 @@ pub(crate) struct ProjectArgs {
 }
 
 /// The project from which a command for one deployment takes its namespace and its clusters.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[group(id = "project-flags")]
 pub(crate) struct ProjectPlace {
     /// File of the project that has the deployment [default: switchyard.yaml, with -e]

@@ -126,7 +126,7 @@ pub(crate) struct Steering {
     pub(crate) output: RunOutput,
 }
 
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct Webhooks {
     /// URLs that are told when a rollout waits for a person, goes back or ends [env:
     /// SWITCHYARD_WEBHOOKS]

@@ -8,9 +8,8 @@ use crate::view::{names::target_name, run::Run};
 
 /// What a run tells the executor of its preview. The executor refuses the run if it would do
 /// anything else.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) enum Hold {
-    #[default]
     Nothing,
     Digest(String),
     /// For a preview that has no digest, or after which the command itself changes something.

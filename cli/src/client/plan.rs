@@ -23,7 +23,7 @@ use super::{
 use crate::error::Error;
 
 /// A plan, for the executor and for people.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Plan {
     /// The parts as the planner sent them.
     pub(crate) parts: Arc<Vec<EncodedPart>>,
@@ -88,7 +88,6 @@ impl Plan {
     }
 }
 
-#[derive(Debug)]
 pub(crate) enum Refusal {
     Problems(Vec<Problem>),
     Status(Status),

@@ -34,7 +34,7 @@ pub(super) struct DeploymentHistory {
     pub(super) has_lost_namespace: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum InstallStage {
     /// There is no record of a working deployment, and none of its objects. Another tool may have
     /// deployed the chart.

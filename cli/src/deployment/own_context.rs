@@ -20,7 +20,7 @@ pub(super) enum OwnContextNeed {
 }
 
 /// What one side sees of the cluster behind a context.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct ClusterSighting {
     server: String,
     version: String,

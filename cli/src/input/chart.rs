@@ -97,7 +97,7 @@ pub(crate) struct Questions {
 }
 
 /// The manifests and hooks of a chart, with one file for each template.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct Manifests {
     pub(crate) crds: Vec<File>,
     pub(crate) templates: Vec<File>,

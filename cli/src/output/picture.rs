@@ -38,7 +38,7 @@ pub(crate) fn dot(steps: &[PlanStep]) -> String {
 }
 
 /// The order of two steps, by their positions in the plan. `from` is the earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Edge {
     pub(crate) from: usize,
     pub(crate) to: usize,

@@ -20,7 +20,7 @@ use crate::error::Exit;
 
 /// What would happen to an object. The variants are in the order of display: deletions come last,
 /// right above the request for approval.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Action {
     Unchanged,
     Create,
@@ -57,7 +57,7 @@ impl Action {
 }
 
 /// One finding, and the clusters that have it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct ChangeEntry {
     pub(crate) action: Action,
     pub(crate) label: String,
@@ -82,13 +82,11 @@ pub(crate) struct ContentLines<'a> {
 
 /// An object's changes as they are shown. `common` has the fields that change on all of the
 /// object's clusters, and `parts` the fields that change on only some.
-#[derive(Debug)]
 pub(crate) struct Shown {
     pub(crate) common: ChangeEntry,
     pub(crate) parts: Vec<ChangeEntry>,
 }
 
-#[derive(Debug)]
 pub(crate) struct MergedChanges {
     pub(crate) entries: Vec<ChangeEntry>,
     /// The position of each cluster in a list of clusters.

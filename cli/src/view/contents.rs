@@ -8,7 +8,7 @@ use super::lines::Sign;
 const LONGEST_LINE: usize = 400;
 
 /// The first lines of an object that would be created, as masked YAML.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NewContent {
     text: String,
     lines_left_out: u32,

@@ -10,7 +10,7 @@ use super::{
 /// Number of objects, and of clusters for each, that the sentence names.
 const NAMED: usize = 5;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct DataLoss {
     /// The clusters, by the label of each object and by whether its loss is unconfirmed.
     objects: BTreeMap<(String, bool), Vec<String>>,

@@ -26,7 +26,7 @@ pub(crate) enum DriftResult {
 }
 
 /// The verdicts from best to worst. The worst verdict decides the exit code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DriftVerdict {
     Unchanged,
     Drifted,

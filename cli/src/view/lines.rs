@@ -6,7 +6,7 @@ use switchyard_proto::v1::FieldDiff;
 /// Stands for two values that are equal once they are masked.
 pub(crate) const SECRET: &str = "a secret value differs";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Sign {
     Same,
     Removed,

@@ -25,7 +25,7 @@ pub(crate) const LOG: &str = "ContainerLog";
 pub(crate) const LOG_WITHHELD: &str = "ContainerLogWithheld";
 
 /// The kind, namespace and name of an object or a component. The name alone is often not unique.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Label {
     pub(crate) kind: String,
     pub(crate) namespace: String,

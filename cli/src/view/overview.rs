@@ -20,7 +20,7 @@ use super::{
 use crate::labels::{DEPTH_LABEL, ENVIRONMENT_LABEL};
 
 /// What the overview needs of the record of a deployment on one cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Record {
     pub(crate) id: String,
     /// The name, with the instance if there is one.
@@ -39,7 +39,7 @@ pub(crate) struct Record {
 }
 
 /// What has to be equal for two clusters to have the same of a deployment.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Deployed {
     pub(crate) version: String,
     pub(crate) images: Vec<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Deployed {
 }
 
 /// The deployments of a cluster that has answered.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Listing {
     pub(crate) records: Vec<Record>,
     /// Why some deployments may be missing; empty if none is.
@@ -55,7 +55,6 @@ pub(crate) struct Listing {
 }
 
 /// A cluster's deployments, or the reason why they could not be listed.
-#[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) name: String,
     /// The error says why nothing is known of the cluster.
@@ -63,12 +62,11 @@ pub(crate) struct Cluster {
 }
 
 /// A deployment with its records, each by the position of its cluster and in their order.
-#[derive(Debug)]
 pub(crate) struct Row<'a> {
     pub(crate) records: Vec<(usize, &'a Record)>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ColumnKind {
     /// Its clusters have the same of every row.
     Equal,
@@ -78,7 +76,6 @@ pub(crate) enum ColumnKind {
     Unknown,
 }
 
-#[derive(Debug)]
 pub(crate) struct Column {
     pub(crate) kind: ColumnKind,
     /// The positions of its clusters.
@@ -86,7 +83,6 @@ pub(crate) struct Column {
 }
 
 /// The clusters of a column that have the same of a deployment.
-#[derive(Debug)]
 pub(crate) struct Variant<'a> {
     pub(crate) clusters: Vec<usize>,
     /// The newest of their records; `None` if they do not have the deployment.

@@ -33,7 +33,6 @@ pub(crate) struct ClusterHistory {
 }
 
 /// A period in which a cluster has one run, or soaks.
-#[derive(Debug, PartialEq)]
 pub(crate) struct ClusterPhase {
     /// The state of the cluster during the phase, which says what the phase is for.
     pub(crate) purpose: RolloutClusterState,

@@ -5,7 +5,7 @@ use switchyard_proto::v1::{Change, RolloutCluster, RolloutClusterState, StageSta
 use super::{counts::values_by_key, names::object_label, rollout::View, run::Run};
 
 /// The objects of one cluster, each with its kind and name.
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Reversal {
     pub(crate) reverted: Vec<String>,
     pub(crate) deleted: Vec<String>,

@@ -30,7 +30,7 @@ pub(crate) struct View {
 }
 
 /// The state of a rollout, a stage or a cluster in words. What needs attention is sorted first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Badge {
     pub(crate) tone: Tone,
     pub(crate) text: String,

@@ -26,7 +26,7 @@ pub(crate) enum Tone {
 }
 
 /// How a run, a component or a result has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StateLabel {
     pub(crate) tone: Tone,
     pub(crate) text: &'static str,

@@ -69,7 +69,7 @@ const BUDGET: Duration = Duration::from_secs(300);
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// One chart in one namespace of one cluster.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct ChartKey {
     cluster: ClusterIx,
     /// May hold credentials.
@@ -122,7 +122,7 @@ struct ChartTask<'a> {
 }
 
 /// Whether the work on a chart may change anything on the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum ChartWorkMode {
     Look,
     /// Only one run at a time may do this: two would race for the chart's cluster-scoped objects.

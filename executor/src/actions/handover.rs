@@ -14,7 +14,7 @@ use crate::{
 
 /// Adapter that would be handed the executor's own credentials, although the installation does not
 /// allow it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct NotAllowed {
     /// `host:port`.
     pub(crate) address: String,

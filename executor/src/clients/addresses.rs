@@ -21,7 +21,7 @@ use hyper_util::client::legacy::connect::{
 use tower::Service;
 
 /// Addresses that requests may lead to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default)]
 pub(crate) enum Reach {
     /// All addresses.
     #[default]

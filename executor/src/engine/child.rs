@@ -18,7 +18,6 @@ pub(super) const STAGE: &str = "switchyard.dev/stage";
 pub(super) const FOLLOWED_BY: &str = "switchyard.dev/followed-by";
 
 /// A run of a rollout, on one cluster.
-#[derive(Clone)]
 pub(super) struct Child {
     pub(super) task: StoredTask,
     pub(super) rollout_id: String,

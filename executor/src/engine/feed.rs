@@ -23,7 +23,6 @@ pub(crate) struct Feed {
 }
 
 /// Why a feed has no further events.
-#[derive(Debug)]
 pub(crate) enum FeedEnd {
     /// The summary was read.
     Complete,

@@ -50,7 +50,7 @@ pub(super) struct Renewed {
 }
 
 /// What kind of program the executor is part of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProgramKind {
     /// It stores all runs, and continues those of other executors.
     Server,

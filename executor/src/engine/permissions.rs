@@ -94,7 +94,7 @@ pub(super) fn request_key(caller: &str, request_id: &str) -> String {
 }
 
 /// Whose rights a run has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Rights {
     /// The executor's rights, for anybody.
     Unchecked,

@@ -71,7 +71,6 @@ pub(crate) struct RunParameters<'a> {
 }
 
 /// The API server of one of a run's clusters.
-#[derive(Clone)]
 pub(crate) struct RunApiServer {
     pub(crate) url: String,
     /// Whether the run holds the design's Lease there.
@@ -87,7 +86,6 @@ impl RunApiServer {
 }
 
 /// What the store has of a run when this executor gets it.
-#[derive(Default)]
 pub(crate) struct StoredRunLog {
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
     pub(crate) checkpoints: u64,

@@ -144,7 +144,7 @@ pub(crate) struct RequestTarget<'a> {
 }
 
 /// The purpose of a request in its run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum RequestRole {
     /// The write of a step, whose response decides its outcome.
     OfStep,

@@ -123,7 +123,7 @@ pub(crate) enum Error {
 }
 
 /// Settings for the Leases.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Locking {
     pub(crate) namespace: String,
     /// Tasks that release Leases in the background.
@@ -161,7 +161,7 @@ pub(crate) struct ForCluster {
 }
 
 /// History of a design on a cluster, as far as it is known.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) enum DesignHistory {
     /// It has no Lease there: it was never there, or the Lease was lost, or format version 1
     /// deployed it.

@@ -103,7 +103,7 @@ pub(crate) struct DeploymentRecord {
 }
 
 /// Whether the API server stores the result of a request. `No` is a dry run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Storing {
     Yes,
     No,
@@ -120,7 +120,7 @@ impl Storing {
 }
 
 /// Change to an object; in a dry run, the change that would be made.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Change {
     Created,
     Configured,

@@ -20,7 +20,7 @@ pub(super) const PIECE: usize = 128;
 const OVERLAP: usize = PIECE / 2;
 
 /// Where a value of fewer than [`ANYWHERE`] bytes is masked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ShortValues {
     /// Wherever it is not part of a longer word. This suits a text that may quote the value.
     AsWords,
@@ -42,7 +42,7 @@ pub(super) struct Dictionary {
 }
 
 /// A secret value in a text, or the beginning of one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SecretMatch {
     pub(super) length: usize,
     /// False if the text has only the beginning of the value.

@@ -8,7 +8,7 @@ const DEPTH: usize = 3;
 const SHORTEST: usize = 6;
 
 /// One view of a text.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(super) struct View {
     pub(super) bytes: Vec<u8>,
     /// For each byte, the range in the original text that it stands for.

@@ -11,7 +11,7 @@ const KINDS: [(&str, &str); 3] =
     [("PersistentVolumeClaim", "pvc"), ("PersistentVolume", "pv"), (CRD, "crd")];
 
 /// The default permits nothing.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct DataPermission {
     pub(crate) all_volumes: bool,
     /// Each as `Kind/name`.

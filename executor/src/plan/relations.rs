@@ -6,7 +6,7 @@ use switchyard_proto::references::{self, Kind, Subject, Tree as _};
 use super::kind::group;
 
 /// An object that others refer to by name.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Name {
     pub(crate) kind: Kind,
     /// Empty if the kind is cluster-scoped.
@@ -15,7 +15,7 @@ pub(crate) struct Name {
 }
 
 /// The relations of a manifest or a live object.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Relations {
     pub(crate) uses: Vec<Name>,
     /// The users and groups that a binding gives rights to, by the names that authentication gives

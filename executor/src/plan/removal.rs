@@ -47,7 +47,7 @@ pub(crate) struct RemovalTarget<'a> {
 }
 
 /// Who the run is to an API server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[derive(Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct KubernetesUser {
     pub(crate) username: String,
@@ -55,7 +55,7 @@ pub(crate) struct KubernetesUser {
 }
 
 /// The objects that give the run its rights: its ServiceAccount, its bindings and their roles.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct OwnRights {
     /// By kind, namespace and name.
     objects: HashSet<[String; 3]>,

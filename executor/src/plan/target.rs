@@ -61,7 +61,6 @@ impl Target {
 }
 
 /// One value per target.
-#[derive(Clone, Debug)]
 pub(crate) struct Targets<T> {
     pub(crate) clusters: Clusters<T>,
     pub(crate) adapters: PerAdapter<T>,

@@ -37,7 +37,7 @@ struct PlannedWorkload {
 }
 
 /// The steps whose objects make up one webhook.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(crate) struct WebhookParts {
     /// Its configurations and Services, and the workloads that these select.
     pub(crate) certain: Vec<StepIx>,

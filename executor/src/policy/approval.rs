@@ -35,7 +35,7 @@ const MOST_BYTES: usize = 2048;
 pub(crate) type Sha256Hash = [u8; 32];
 
 /// All that decides what a run writes and deletes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ApprovalBasis {
     /// Hash of the plan's clusters, step ids and options.
     pub(crate) outline: Sha256Hash,
@@ -50,7 +50,7 @@ pub(crate) struct ApprovalBasis {
 }
 
 /// An object that the run may delete: a left-over, or an object of an undeploy.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DeletableObject {
     pub(crate) cluster: String,
     /// Its kind, namespace and name, as messages have them.
@@ -61,7 +61,7 @@ pub(crate) struct DeletableObject {
 }
 
 /// A digest as a caller has sent it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ApprovalDigest {
     text: String,
     checksums: [u8; CHECKSUM_BYTES],

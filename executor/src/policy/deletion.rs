@@ -53,7 +53,7 @@ use crate::{
 };
 
 /// An object in a cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Live<'a> {
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
@@ -62,7 +62,7 @@ pub(crate) struct Live<'a> {
 }
 
 /// Why an object is deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// An undeploy, a prune or a rollback.
     Remove,
@@ -77,7 +77,6 @@ pub(crate) enum Purpose {
 }
 
 /// Everything that the decision depends on, beside the object.
-#[derive(Clone, Debug)]
 struct DeletionFacts<'a> {
     instance: &'a Instance,
     /// Other default namespaces with which this same deployment was made.
@@ -96,7 +95,6 @@ struct DeletionFacts<'a> {
 }
 
 /// Relation of the object to the plan.
-#[derive(Clone, Debug)]
 enum PlanRelation<'a> {
     Planned {
         /// The keep annotation in the design.
@@ -119,7 +117,7 @@ enum PlanRelation<'a> {
 }
 
 /// Whether the plan is a version of what the cluster has.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 enum Plausible<'a> {
     Yes,
     /// The plan has no steps.
@@ -130,7 +128,7 @@ enum Plausible<'a> {
 }
 
 /// An object that stays and needs another one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 struct DependentObject {
     /// The object and why it stays, for a message.
     by: UserMessage,
@@ -159,7 +157,7 @@ enum Stay {
 }
 
 /// The objects in a Namespace or CRD that may not be deleted with it, each group as text.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) kept: Option<String>,
     /// Volumes with data that the run may not delete.
@@ -188,7 +186,7 @@ pub(crate) enum DeletionDecision {
 }
 
 /// How an instance stops using an object that stays.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// The owner's record is replaced by one without the run's default namespace.
     Owner(Tracking),

@@ -42,7 +42,7 @@ const NO_BUNDLE: [&str; 2] = ["", "Cg=="];
 pub(crate) type Pointer = Vec<String>;
 
 /// What a manifest asks for, beside its values.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Policy {
     /// Fields that are set at creation, and then left to others.
     pub(crate) ignored: Vec<Pointer>,

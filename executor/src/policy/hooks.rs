@@ -45,7 +45,7 @@ pub(crate) enum HookCause {
     Repair = 9,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) struct HookDecision {
     pub(crate) trigger: HookTrigger,
     pub(crate) cause: HookCause,

@@ -37,7 +37,7 @@ pub(crate) const COMPONENT_ID: &str = "component.meshery.io/id";
 const FIRST_MANAGER: &str = "switchyard";
 
 /// The copy of a design that a run works on.
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Instance {
     /// Value of the ownership label.
     pub(crate) id: String,

@@ -39,7 +39,7 @@ use crate::plan::kind::group;
 pub(crate) use crate::plan::relations::is_custom;
 
 /// State of readiness of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ReadinessState {
     Ready,
     /// All that the status says is good, but nothing in it is about the object as a whole. The

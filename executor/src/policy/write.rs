@@ -9,7 +9,7 @@ use super::ownership::Owner;
 use crate::plan::ManifestHead;
 
 /// What a write does with an existing object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteTreatment<'a> {
     /// The object already belongs to the design.
     Update,

@@ -43,7 +43,7 @@ pub(crate) struct DueCheck {
     pub(crate) needs_sample_age: bool,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct CheckEvaluation {
     pub(crate) due: DueCheck,
     pub(crate) result: CheckResult,
@@ -52,7 +52,7 @@ pub(crate) struct CheckEvaluation {
     pub(crate) sample_age: Option<Duration>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CheckNews {
     #[default]
     None,
@@ -61,7 +61,7 @@ pub(crate) enum CheckNews {
 }
 
 /// What the results of one evaluation say of a cluster, ordered from best to worst.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CheckVerdict {
     Passed,
     /// A check passes, and its range still covers the former version.

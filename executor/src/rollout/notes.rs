@@ -14,7 +14,7 @@ const MAX_NOTE: usize = 384;
 const NAMED: usize = 5;
 const MORE: &str = "its runs name more";
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Notes {
     pub(super) warnings: Vec<String>,
     /// The new objects that a rollback has kept.

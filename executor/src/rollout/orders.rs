@@ -8,7 +8,7 @@ use super::state::{
     Machine, RolloutClusterEntry, RolloutConsent, RolloutLogEntry, RolloutPhase, only,
 };
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum RolloutCommand {
     Approve {
         digest: String,
@@ -31,7 +31,7 @@ pub(crate) enum RolloutCommand {
 }
 
 /// Reason why a rollout refuses a command.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum OrderError {
     #[error("the rollout has ended; start a new one")]
     Ended,

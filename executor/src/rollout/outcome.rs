@@ -20,7 +20,7 @@ pub(crate) const CONTAINER_LOG: &str = "ContainerLog";
 /// The reason with which a rollout cancels its runs. A cancel by anybody else fails the cluster.
 pub(crate) const STOPPED: &str = "its rollout has failed or was aborted";
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum TaskOutcome {
     /// The run is in progress. `waits_for` is empty unless a step is slow.
     Running {
@@ -58,7 +58,7 @@ pub(crate) enum TaskOutcome {
 }
 
 /// What a run has left on its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClusterChangeState {
     Untouched,
     RolledBack,
@@ -67,7 +67,7 @@ pub(crate) enum ClusterChangeState {
 }
 
 /// The result of a dry run.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Preview {
     pub(super) diff_id: String,
     pub(super) digest: String,

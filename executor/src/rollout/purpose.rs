@@ -3,7 +3,7 @@
 use switchyard_proto::v1::RolloutClusterState;
 
 /// What a task does on its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     DryRun,
     Deploy,

@@ -24,7 +24,7 @@ const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster ha
 
 /// What a task says of its work. A report can be repeated, and has no effect once the task has
 /// ended.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct TaskReport {
     pub(crate) cluster: usize,
     /// Number of the task.

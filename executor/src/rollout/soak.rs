@@ -88,7 +88,7 @@ pub(crate) struct HealthTimeout {
 }
 
 /// Why a cluster does not pass.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SoakFailure {
     Regression(String),
     Unknown(String),

@@ -14,7 +14,7 @@ use switchyard_proto::v1::{self, RolloutClusterState, StageState, watch_rollout_
 use super::{purpose::Purpose, soak::Counters};
 
 /// The new state of one part of a rollout.
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Message)]
 pub(crate) struct RolloutLogEntry {
     #[prost(message, required, tag = "1")]
     pub(crate) time: Timestamp,
@@ -30,7 +30,7 @@ pub(crate) struct RolloutLogEntry {
 }
 
 /// Somebody has let the rollout go on.
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Message)]
 pub(crate) struct RolloutConsent {
     /// Whether it is an approval. Otherwise it is a resume.
     #[prost(bool, tag = "1")]
@@ -160,7 +160,7 @@ pub(crate) struct RolloutClusterEntry {
 }
 
 /// The work that a cluster has now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClusterTask {
     /// Counts the tasks of the cluster, so that a late report is not taken for that of a later
     /// task.

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Something that has ended.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Period {
     pub(crate) key: PeriodKey,
     /// `None` for the rollout.
@@ -22,7 +22,7 @@ pub(crate) struct Period {
 }
 
 /// Tells the periods of one rollout apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PeriodKey {
     Rollout,
     /// Known to whoever has claimed the task, without the log.
@@ -34,7 +34,7 @@ pub(crate) enum PeriodKey {
     Other(u32),
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) enum PeriodSubject {
     Rollout,
     Section(RolloutSection),
@@ -59,7 +59,7 @@ pub(crate) enum PeriodSubject {
 }
 
 /// A rollout is in at most one of these at a time. A stage can have several turns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RolloutSection {
     DryRuns,
     Stage(usize),

@@ -71,7 +71,6 @@ use crate::{
 };
 
 /// A command to a run from outside.
-#[derive(Debug)]
 pub(crate) enum Control {
     /// Start no further units.
     Cancel { by: v1::CancelledBy, reason: String },

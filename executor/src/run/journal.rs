@@ -43,7 +43,6 @@ const ORDINARY: usize = 1024;
 const MAX_DETAIL: usize = 32 * 1024 * 1024;
 
 /// The events of one run.
-#[derive(Debug)]
 pub(crate) struct Journal {
     events: Mutex<JournalEvents>,
     /// Notifies readers of new events and of the end.
@@ -54,7 +53,6 @@ pub(crate) struct Journal {
     awaited: Notify,
 }
 
-#[derive(Debug)]
 struct JournalEvents {
     kept: Vec<Kept<ExecuteResponse>>,
     /// Their share of the memory budget.
@@ -71,7 +69,7 @@ struct JournalEvents {
     pending: Option<Pending>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default)]
 struct JournalProgress {
     length: usize,
     closed: bool,
@@ -82,7 +80,6 @@ struct JournalProgress {
 }
 
 /// Reads a journal from a position to its end.
-#[derive(Debug)]
 pub(crate) struct JournalReader {
     journal: Arc<Journal>,
     next: usize,

@@ -40,7 +40,7 @@ const PACE: usize = 8;
 const TOO_LONG: u32 = 3;
 
 /// A response, as far as it matters for the bound.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum ResponseSample {
     /// The server reported overload for a request sent at `asked`.
     Overloaded { asked: Instant },
@@ -49,14 +49,13 @@ pub(crate) enum ResponseSample {
 }
 
 /// Bounds of all API servers in use.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ServerLimits {
     servers: InUse<String, Mutex<ServerLimit>>,
     /// Shared with each server, to count them.
     counted: Arc<()>,
 }
 
-#[derive(Debug)]
 struct ServerLimit {
     adaptive: Adaptive,
     /// Number of runs with writes in flight.
@@ -73,14 +72,12 @@ impl ServerLimit {
 }
 
 /// Bound of one run for one lane. At least one.
-#[derive(Debug)]
 pub(crate) enum Limit {
     Fixed(usize),
     Shared(Share),
 }
 
 /// A run's share of the bound of an API server, capped at `most`.
-#[derive(Debug)]
 pub(crate) struct Share {
     server: Arc<Mutex<ServerLimit>>,
     most: Option<usize>,
@@ -163,7 +160,6 @@ impl Drop for Share {
 }
 
 /// Slow start, then small steps up and down, and multiplicative decrease.
-#[derive(Debug)]
 struct Adaptive {
     bound: usize,
     /// Whether the bound still grows fast: no round has had a queue or an overload yet.

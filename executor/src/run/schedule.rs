@@ -45,7 +45,7 @@ use crate::plan::{
 };
 
 /// Something that happened in the run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum ScheduleEvent {
     /// A unit ended under an earlier owner of the run. These events are sent before `Begin`, in the
     /// order in which the units ended.
@@ -70,7 +70,7 @@ pub(crate) enum ScheduleEvent {
 }
 
 /// Result of an attempt.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum AttemptOutcome {
     Succeeded,
     /// Applied, but not ready in time although the plan requires that.
@@ -89,7 +89,7 @@ pub(crate) enum AttemptOutcome {
 }
 
 /// An instruction to the driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     /// Prepare the unit. Sent once per unit, before its first attempt.
     Prepare { step: StepIx, target: Target },
@@ -155,7 +155,7 @@ impl From<UnitOutcome> for StepOutcome {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum UnitState {
     Blocked,
     Preparing,
@@ -168,7 +168,6 @@ enum UnitState {
     Ended(Option<UnitOutcome>),
 }
 
-#[derive(Debug)]
 struct ScheduledUnit {
     step: StepIx,
     target: Target,
@@ -196,7 +195,7 @@ struct ScheduledUnit {
 }
 
 /// What a unit waits for in an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Edge {
     /// The earlier unit has written its object, or has ended.
     Write,
@@ -207,7 +206,7 @@ enum Edge {
 }
 
 /// Consecutive attempts that ended the same way.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 struct RetryStreak {
     retry_policy: RetryPolicy,
     /// Start of the first attempt.
@@ -215,7 +214,6 @@ struct RetryStreak {
     tries: u32,
 }
 
-#[derive(Debug)]
 struct ScheduledStep {
     units: std::ops::Range<u32>,
     /// Number of dependencies that have not succeeded yet, and of used steps that are not written
@@ -242,7 +240,6 @@ struct ScheduledStep {
     height: u32,
 }
 
-#[derive(Debug)]
 struct Lane {
     limit: usize,
     /// Time a unit may take from its first start to its end.
@@ -257,7 +254,6 @@ struct Lane {
 }
 
 /// Order and outcomes of a run.
-#[derive(Debug)]
 pub(crate) struct Schedule {
     mode: RunMode,
     steps: Steps<ScheduledStep>,

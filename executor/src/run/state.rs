@@ -6,7 +6,7 @@ use switchyard_proto::v1::{self, Change, DeploymentState, Outcome};
 use crate::policy::responses::failure::{Failure, Reason};
 
 /// What remains of one piece of work on a cluster: a step, a chart, or the deletion of a left-over.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WorkResult {
     /// Whether the cluster is as the plan asks, as far as this piece goes.
     pub(crate) is_reached: bool,
@@ -24,7 +24,7 @@ pub(crate) enum ClusterEffect {
 }
 
 /// What the states depend on, beside the [`WorkResult`]s.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct RunFacts {
     pub(crate) undeploys: bool,
     pub(crate) has_succeeded: bool,

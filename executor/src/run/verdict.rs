@@ -39,7 +39,7 @@ pub(crate) enum PruneStatus {
 }
 
 /// Number of steps by outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) succeeded: u32,
     pub(crate) failed: u32,

@@ -21,7 +21,7 @@ const MOST_LISTED: usize = 50;
 pub(crate) type ReceiverKey = [u8; 16];
 
 /// The time between a failed attempt and the next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiverPause {
     /// Number of failures in a row.
     pub(crate) failures: u32,
@@ -31,7 +31,7 @@ pub(crate) struct ReceiverPause {
 }
 
 /// What a pause holds up. The numbers are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PauseScope {
     /// The rollouts whose events have failed. The receiver may accept others.
     FailedEvents = 0,

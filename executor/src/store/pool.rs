@@ -25,7 +25,7 @@ const PING: Duration = Duration::from_secs(2);
 const IDLE: Duration = Duration::from_secs(40);
 
 /// Kinds of work. Each has connections of its own, so that none waits for another.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum ConnectionPurpose {
     Read,
     Write,

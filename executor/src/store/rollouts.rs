@@ -35,7 +35,7 @@ const CHUNK: usize = 1024 * 1024;
 const ROWS: usize = 500;
 
 /// A rollout, by its row and by its id.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RolloutKey {
     pub(crate) number: i64,
     pub(crate) id: String,

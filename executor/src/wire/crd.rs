@@ -46,7 +46,7 @@ pub(crate) struct CrdNames {
 }
 
 /// A version of the kind.
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 pub(crate) struct CrdVersionEntry {
     pub(crate) name: String,
     #[serde(default)]

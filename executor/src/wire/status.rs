@@ -6,7 +6,7 @@ use serde::Deserialize;
 use crate::mask::Unmasked;
 
 /// The result of a request, as an API server reports it.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ApiStatus {
     kind: String,
@@ -16,7 +16,7 @@ pub(crate) struct ApiStatus {
 }
 
 /// The object that a `Status` is about, and what is wrong with it.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Details {
     pub(crate) name: String,
@@ -27,7 +27,7 @@ pub(crate) struct Details {
 }
 
 /// One cause in a `Status`.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StatusCause {
     pub(crate) field: Unmasked,

@@ -16,7 +16,7 @@ use crate::problem::{Problem, ProblemCode, Problems, Subject, quoted};
 pub(crate) type Keys = &'static [&'static str];
 
 /// Where a field is: its keys, and its position in the document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) struct Location {
     /// Its keys in the component.
     pub keys: Keys,

@@ -9,7 +9,7 @@ use super::Component;
 
 /// Identity of an object. It does not include the API version, nor the namespace of kinds known to
 /// be cluster-scoped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Identity<'a> {
     /// The API group; empty for the core group.
     pub group: &'a str,

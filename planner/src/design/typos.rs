@@ -235,7 +235,7 @@ const WHOLE: Keys = &["configuration", "settings"];
 const MOST: usize = 20;
 
 /// The format of a component.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum ComponentFormat {
     Current,
     Legacy,

@@ -24,7 +24,7 @@ pub(super) struct StageCheck {
 }
 
 /// A number of clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Amount {
     Number(u32),
     Percent(u32),

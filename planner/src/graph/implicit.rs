@@ -8,7 +8,7 @@
 use super::Graph;
 
 /// An undeclared edge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 pub(crate) struct Candidate {
     /// The component that defines something.
     pub before: u32,

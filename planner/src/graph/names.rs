@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use switchyard_service::spelling;
 
 /// The components with a name. It is nearly always one, which then needs no list.
-#[derive(Debug)]
 enum NamedComponents {
     Drawing,
     One(u32),
@@ -26,7 +25,7 @@ pub(crate) enum Resolution<'n> {
 }
 
 /// The names of a design's components.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Names<'n> {
     keys: HashMap<&'n str, NamedComponents>,
     names: HashMap<&'n str, NamedComponents>,

@@ -12,7 +12,6 @@ pub(super) const DESIGN_VERSION: &str = "design.meshery.io/version";
 pub(super) const COMPONENT_ID: &str = "component.meshery.io/id";
 
 /// The ownership metadata of a design.
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Marks {
     /// The design's id.
     pub design: String,

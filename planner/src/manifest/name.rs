@@ -24,7 +24,7 @@ impl<'a> Chosen<'a> {
 }
 
 /// Rule for the names of objects of a kind. Its text describes a valid name for a person.
-#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[derive(derive_more::Display)]
 pub(crate) enum Rule {
     /// A DNS-1123 subdomain, for most kinds.
     #[display("lower-case letters, digits, `-` and `.`")]

@@ -12,7 +12,6 @@ use crate::document::{At, LazyPath, Map, Node, Path, Value};
 const MOST: usize = 100;
 
 /// An invalid value.
-#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wrong {
     /// Path relative to the configuration.
     pub(super) path: Path,

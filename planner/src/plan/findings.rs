@@ -8,7 +8,7 @@ use crate::files::Origins;
 use crate::problem::{Problem, ProblemCode, Problems};
 
 /// How serious a finding is.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Severity {
     /// The run would succeed with a wrong result.
     Mistake,

@@ -15,7 +15,6 @@ const MAX_TEXT: usize = 253;
 
 /// All that is kept of a registration. Its chart is not, since the executor would install that with
 /// its own credentials.
-#[derive(Debug)]
 pub(super) struct Sent {
     pub(super) model: String,
     pub(super) version: String,

@@ -59,7 +59,7 @@ impl PartialEq for FileName {
 }
 
 /// The model, version and kind that a component names. Each text may be empty.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Wanted<'a> {
     pub(crate) model: &'a str,
     pub(crate) version: &'a str,
@@ -68,7 +68,7 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// Why the entry that a component gets may not be the entry that its author meant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ModelWarning<'r> {
     OtherVersion,
     /// The entry belongs to an adapter that has registered only other kinds.

@@ -8,7 +8,7 @@ use super::Conflict;
 /// handful of contrary edges; hostile ones could take hours.
 const MOST_VISITED: usize = 5_000_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Edge {
     DependsOn,
     /// An inferred edge, which is dropped if it closes a cycle.

@@ -12,7 +12,7 @@ use super::Identity;
 const AUTHENTICATED: &str = "system:authenticated";
 
 /// A client certificate that the TLS handshake has verified.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct ClientCertificate {
     identity: Option<Arc<Identity>>,
     /// In seconds since 1970.

@@ -29,7 +29,7 @@ use crate::{
 const HEALTH: &str = tonic_health::pb::health_server::SERVICE_NAME;
 
 /// Without an [`Auth`], the layer refuses only the calls of an [`OtherUser`].
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Authenticate<S> {
     pub(crate) inner: S,
     pub(crate) auth: Option<Arc<Auth>>,

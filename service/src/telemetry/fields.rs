@@ -24,7 +24,6 @@ thread_local! {
 
 /// Formats fields as a JSON object, and appends later ones at its end. A field that is recorded
 /// twice appears twice; JSON parsers use the last value.
-#[derive(Debug, Default)]
 pub(super) struct Appended;
 
 impl<'writer> FormatFields<'writer> for Appended {

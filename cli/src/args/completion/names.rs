@@ -22,7 +22,7 @@ const TIMEOUT_VARIABLE: &str = "SWITCHYARD_COMPLETION_TIMEOUT";
 /// Time for the requests and login plugins that are still running to be ended.
 const CLEANUP: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(super) enum NameKind {
     Context,
     Namespace,

@@ -14,7 +14,7 @@ use crate::{
     error::{Error, Exit},
     input::deployment_source::DeploymentSource,
     interrupt::interruptible,
-    output::{self, Screen, json, picture, text},
+    output::{Screen, json, picture, text},
     project::{
         file::{Extent, Project, ProjectFiles},
         run::{

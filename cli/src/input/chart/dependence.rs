@@ -32,7 +32,7 @@ pub(super) struct ChartUses {
     of_files: Uses,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct ChartRequirements {
     #[serde(default, rename = "kubeVersion")]
     kube_version: Option<Value>,

@@ -18,7 +18,7 @@ use crate::input::{error::ReadError, program::Pipes};
 /// What helm writes in a chart's folder.
 const WRITTEN: [&str; 4] = ["charts", "Chart.lock", "requirements.lock", "tmpcharts"];
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct ChartDependencies {
     #[serde(default)]
     dependencies: Vec<Dependency>,

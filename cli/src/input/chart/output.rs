@@ -14,7 +14,7 @@ use crate::{
 const SOURCE: &str = "---\n# Source: ";
 
 /// A kind that a CRD defines, in one version.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Api {
     pub(crate) group: String,
     pub(crate) version: String,

@@ -1,7 +1,7 @@
 //! Splits a Go template into its actions, and those into tokens. Pure.
 
 /// A part of an action.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(super) enum Token<'a> {
     /// A function, a keyword, `true`, `false` or `nil`.
     Word(&'a str),

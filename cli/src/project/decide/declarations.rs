@@ -24,14 +24,13 @@ pub(crate) struct Declarer {
 }
 
 /// A deployment that has no plan, so that its objects are not known.
-#[derive(Clone, Debug)]
 pub(crate) struct Unplanned {
     pub(crate) declarer: Declarer,
     pub(crate) namespace: String,
     pub(crate) clusters: Vec<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Declarations {
     declarers: Vec<Declarer>,
     /// By cluster, group, kind and name: each namespace, with a position in `declarers`.

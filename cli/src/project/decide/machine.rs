@@ -49,7 +49,6 @@ pub(crate) enum Order {
     Keep(usize, KeepCause),
 }
 
-#[derive(Debug)]
 pub(crate) enum MachineEvent {
     Began,
     Interrupted,
@@ -68,7 +67,7 @@ pub(crate) enum MachineEvent {
     },
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Deployed {
     pub(crate) progress: Progress,
     pub(crate) has_written: bool,
@@ -78,7 +77,7 @@ pub(crate) struct Deployed {
     pub(crate) missed: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Progress {
     Ready,
     /// It has succeeded without waiting until its objects are ready.
@@ -90,7 +89,7 @@ pub(crate) enum Progress {
     Failed,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     Deploy,
     LastLook,

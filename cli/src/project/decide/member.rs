@@ -1,7 +1,7 @@
 //! A deployment as the decisions of a project's command know it.
 
 /// A deployment that the command deploys or undeploys. Events and orders name its position.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Member {
     pub(crate) clusters: Vec<String>,
     /// The members that are deployed before it, and undeployed after it.
@@ -15,7 +15,7 @@ pub(crate) struct Member {
     pub(crate) is_resumed: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Deploy,
     Undeploy,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 /// The deployments of a project that a command is about.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Selection {
     pub(crate) only: Vec<String>,
     pub(crate) except: Vec<String>,

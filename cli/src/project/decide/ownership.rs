@@ -22,7 +22,7 @@ pub(crate) const NO_VALUES: &str = "none";
 const ANY_VALUES: &str = "any";
 
 /// A project in one environment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) struct Owner<'a> {
     pub(crate) project: &'a str,
     pub(crate) environment: &'a str,
@@ -32,7 +32,7 @@ pub(crate) struct Owner<'a> {
 }
 
 /// A deployment as another environment may declare it on one cluster.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Counterpart {
     pub(crate) environment: String,
     pub(crate) name: String,
@@ -40,7 +40,7 @@ pub(crate) struct Counterpart {
     pub(crate) cluster: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Likeness {
     Same,
     /// It has other objects, or they cannot be read.
@@ -57,7 +57,7 @@ pub(crate) struct Ownership<'a> {
 }
 
 /// Who has a deployment in place of the command's environment. The message follows "it belongs to".
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Holder {
     #[error("project {project} in environment {environment}")]
     Project { project: String, environment: String },
@@ -69,7 +69,7 @@ pub(crate) enum Holder {
 }
 
 /// What an undeploy does on one cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 pub(crate) enum Departure {
     Remove,
     /// Other environments have it too. The record gets these labels, which name only them.
@@ -80,7 +80,6 @@ pub(crate) enum Departure {
 }
 
 /// A deployment of the project that its file no longer has on these clusters.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Removed {
     pub(crate) name: String,
     pub(crate) namespace: String,

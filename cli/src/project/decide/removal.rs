@@ -28,7 +28,6 @@ pub(crate) struct Findings<'a> {
     pub(crate) prune_at_most: Option<u32>,
 }
 
-#[derive(Debug)]
 pub(crate) enum Decision {
     Remove(Removal),
     Keep(KeepCause),
@@ -53,7 +52,7 @@ pub(crate) enum SpareCause {
     Unsettled,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum KeepCause {
     NotAllSucceeded,
     /// A removal that has to come first has failed, or the command was stopped.

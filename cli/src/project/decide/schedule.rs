@@ -24,7 +24,7 @@ pub(crate) enum ProjectFailurePolicy {
     Stop,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
     Began,
     Succeeded(usize),
@@ -33,7 +33,7 @@ pub(crate) enum Event {
     Interrupted,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum ScheduleCommand {
     Start(usize),
     /// The deployment ends without having started.

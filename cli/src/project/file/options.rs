@@ -26,7 +26,7 @@ const EXISTING: [(&str, Existing); 5] = [
     ("refuse-unmarked", Existing::RefuseUnmarked),
 ];
 
-#[derive(Clone, Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Options {
     timeout: Option<Duration>,
     hooks: Option<Hooks>,

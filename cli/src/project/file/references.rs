@@ -7,7 +7,7 @@ pub(super) const CLOSE: &str = "}}";
 /// Maximum length of the text between these delimiters.
 pub(super) const LONGEST: usize = 400;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Reference<'t> {
     Var(&'t str),
     Env(&'t str),
@@ -16,7 +16,6 @@ pub(super) enum Reference<'t> {
     ClusterLabel(&'t str),
 }
 
-#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Piece<'t> {
     Text(&'t str),
     Variable { reference: Reference<'t>, written: &'t str },

@@ -42,7 +42,7 @@ pub(super) struct Variables {
 }
 
 /// The variables that some values have used.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Trace {
     /// Their names, without the keys within them. Those of the process begin with `env.`.
     pub(super) used: BTreeSet<String>,
@@ -64,7 +64,6 @@ pub(super) enum ClusterVariables<'a> {
 }
 
 /// A variable that cannot be replaced.
-#[derive(Debug)]
 pub(super) struct Mistake {
     /// The position of its scalar, and how it is written there.
     pub(super) at: At,

@@ -69,7 +69,7 @@ struct CrdSpecVersion {
 }
 
 /// An object on a cluster.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, Hash)]
 struct ClusterObjectKey {
     cluster: String,
     group: String,
@@ -77,7 +77,6 @@ struct ClusterObjectKey {
 }
 
 /// Which deployment holds each object.
-#[derive(Default)]
 pub(crate) struct ObjectOwners {
     by_object: HashMap<ClusterObjectKey, usize>,
     /// Group and kind of the custom resources that have no namespace.

@@ -33,7 +33,6 @@ use crate::{
 };
 
 /// Previous owner of an object that becomes the design's.
-#[derive(Clone)]
 pub(super) enum PreviousOwner {
     /// The object had no ownership label.
     Unowned,

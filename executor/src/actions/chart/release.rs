@@ -31,7 +31,7 @@ const MEMORY: u64 = 1024 * 1024 * 1024;
 const PINS: [&str; 2] = ["--skip-schema-validation", "--hide-notes"];
 
 /// Way in which a chart is put onto a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Put {
     Install,
     /// Replaces a release that never worked. An upgrade would skip what the chart does before it is
@@ -45,7 +45,7 @@ pub(super) enum Put {
 }
 
 /// Filter for releases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum ReleaseFilter {
     /// Those that Switchyard installed from this chart.
     OfChart,
@@ -57,7 +57,7 @@ pub(super) enum ReleaseFilter {
 }
 
 /// Line of `helm list`: the last revision of a release.
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 pub(super) struct ListedRelease {
     pub(super) name: String,
     pub(super) namespace: String,

@@ -42,7 +42,6 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A point in a run at which recorded hooks may have to run.
-#[derive(Debug)]
 pub(crate) enum Moment {
     Start,
     /// Everything has succeeded so far, and only Namespaces in which hooks run may still have to be

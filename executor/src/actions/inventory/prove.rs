@@ -48,7 +48,7 @@ pub(in crate::actions) struct InventoryObject {
 }
 
 /// What an object looked like before the write, as far as the write depends on it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(in crate::actions) struct Signs {
     pub(in crate::actions) is_paused: bool,
     /// Whether somebody has made it create-only, and it may differ from its manifest.

@@ -25,7 +25,7 @@ use crate::{
 const CONTROLLER_MANAGER: &str = "kube-controller-manager";
 
 /// Why a run may adopt an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::actions) enum Permission {
     /// The options ask for it, or the object is nobody else's.
     Granted,
@@ -37,7 +37,7 @@ pub(in crate::actions) enum Permission {
 }
 
 /// The state of an object in an approved preview.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::actions) enum Previewed {
     Absent,
     Existing,

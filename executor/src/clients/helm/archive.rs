@@ -27,7 +27,7 @@ const MAX_ABOUT: u64 = 1024 * 1024;
 const MAX_NAME: usize = 53;
 
 /// Metadata of a chart, from its `Chart.yaml`.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(crate) struct ChartMetadata {
     /// Also the name of its release.
     pub(crate) name: String,

@@ -45,7 +45,6 @@ struct Sender<'a> {
     stop: &'a CancellationToken,
 }
 
-#[derive(PartialEq, Eq)]
 enum Delivered {
     All,
     /// Somebody else has the claim, or has just sent the last event.

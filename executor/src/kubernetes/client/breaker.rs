@@ -12,12 +12,12 @@ const FAILURES: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Counts consecutive connections that failed.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Breaker {
     state: Mutex<BreakerState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct BreakerState {
     /// The failures so far, as they are reported during a pause.
     error: BreakerOpenError,

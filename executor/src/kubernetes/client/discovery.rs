@@ -31,7 +31,7 @@ use super::{Connection, Reply, RequestTarget, read_error::ReadError};
 use crate::{plan::kind::group, policy::responses::classify::NoResponse, wire::discovery::Served};
 
 /// A kind that a cluster serves.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Resource {
     /// Name in paths, such as `configmaps`.
     pub(crate) plural: String,
@@ -67,7 +67,6 @@ pub(crate) enum Error {
 
 /// Result of a search in all versions of a group for a kind that the requested version does not
 /// serve.
-#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
     /// No version of the group serves the kind, or there is no such group. So there are no objects
     /// of it.
@@ -76,7 +75,6 @@ pub(crate) enum Absence {
     Elsewhere(String, Resource),
 }
 
-#[derive(Debug)]
 struct CachedGroupVersion {
     asked: Instant,
     /// Whether the group version is served. A 404 alone does not prove that it is not: it may come
@@ -111,7 +109,7 @@ const KEPT_FOR: Duration = Duration::from_secs(300);
 const KEPT: usize = 256;
 
 /// The kinds of a cluster that are known so far.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Discovery {
     known: Mutex<BTreeMap<String, Cell>>,
     /// Number of group versions that were read one by one.
@@ -122,7 +120,7 @@ pub(crate) struct Discovery {
 
 /// Cached discovery of the clusters of earlier runs, by access: a cluster may show different kinds
 /// to different users.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct DiscoveryCache {
     clusters: Mutex<BTreeMap<Asker, (Instant, Arc<Discovery>)>>,
 }

@@ -55,7 +55,7 @@ const LASTING: Duration = Duration::from_secs(300);
 static TERMINAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// For whom plugins are run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum PluginUser {
     /// A client of the server, who must learn nothing of the operator's kubeconfig.
     #[default]

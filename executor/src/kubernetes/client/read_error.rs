@@ -56,7 +56,7 @@ pub(crate) enum ReadError {
 }
 
 /// What is wrong with the response to a list request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum ListFailure {
     #[error("failed with {0}")]
     Status(StatusCode),

@@ -16,7 +16,7 @@ use crate::wire::discovery::{Document, OpenApi};
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Hashes by group version. Empty if the API server returned none.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct SchemaHashes(OnceCell<BTreeMap<String, String>>);
 
 impl Connection {

@@ -56,7 +56,7 @@ type Connections = Spread<HyperClient<Dial, Body>>;
 type Layered = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
 
 /// Extension of a request that is sent as the executor, even if all others act as a caller.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(super) struct AsExecutor;
 
 impl Client {

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Why a run must not be continued on a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Closed {
     /// The run has ended, with this verdict and at this time.
     Ended { verdict: String, at: String },

@@ -45,7 +45,7 @@ pub(crate) struct Patch<'a> {
 }
 
 /// The object in the cluster after the request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub(crate) struct AppliedObject {
     pub(crate) change: Change,
     pub(crate) namespace: String,
@@ -81,7 +81,7 @@ pub(crate) struct DryRunApplied {
 }
 
 /// Whether the design's ownership metadata counts as a difference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum OwnershipDiff {
     Count,
     Aside,

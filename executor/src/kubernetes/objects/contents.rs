@@ -51,7 +51,7 @@ pub(crate) struct ContentDeletionRules<'a> {
 }
 
 /// Objects that do not belong to the caller.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Foreign {
     pub(crate) count: usize,
     /// The first few of them, such as `configmaps shop/settings`.

@@ -42,14 +42,14 @@ const SHORT_LIVED: [&str; 7] =
     ["Event", "Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice", "Lease"];
 
 /// What is searched for the objects that an owner may have.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct DependentSearch {
     /// Empty for all namespaces.
     namespace: String,
     kinds: SearchedKinds,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum SearchedKinds {
     Claims,
     WithData,

@@ -88,7 +88,7 @@ pub(crate) enum Error {
 }
 
 /// A Lease to acquire, and its holder.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct LeaseClaim {
     pub(crate) namespace: String,
     pub(crate) name: String,
@@ -103,7 +103,7 @@ pub(crate) struct LeaseClaim {
 }
 
 /// Data that a Lease keeps between runs.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct LeaseRecord {
     pub(crate) run: LastRun,
     /// Kinds that the run may create, without those that it only removes.
@@ -117,7 +117,7 @@ pub(crate) struct LeaseRecord {
 }
 
 /// State of the run when its Lease is released.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum ReleaseReason {
     /// The run has done nothing.
     NotBegun,
@@ -131,7 +131,7 @@ pub(crate) enum ReleaseReason {
 
 /// Holders that have ended in this executor but could not release their Leases. These Leases may be
 /// taken over at once.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct LeftBehind(Arc<Mutex<BTreeMap<String, Instant>>>);
 
 impl LeftBehind {
@@ -148,7 +148,7 @@ impl LeftBehind {
 }
 
 /// A Lease that was acquired, as last seen by its holder.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct HeldLease {
     uid: String,

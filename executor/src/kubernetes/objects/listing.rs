@@ -42,7 +42,7 @@ const MEASUREMENTS: [&str; 3] =
     ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
 
 /// A kind, with the version in which it is listed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Kind {
     pub(crate) api_version: String,
     pub(crate) kind: String,
@@ -73,7 +73,6 @@ impl Kind {
 }
 
 /// Result of a list.
-#[derive(Debug)]
 pub(super) struct ListResult<T> {
     pub(super) items: Vec<T>,
     /// Whether objects were left unlisted because the caller had enough.

@@ -31,7 +31,6 @@ impl<'a> ObjectLocation<'a> {
 }
 
 /// Reason why an object could not be read.
-#[derive(Clone, Debug)]
 pub(crate) enum Unseen {
     /// The cluster does not serve the kind.
     NotServed,

@@ -23,7 +23,6 @@ use crate::{
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of the check.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LookBack {
     /// The write was carried out.
     Done(AppliedObject),

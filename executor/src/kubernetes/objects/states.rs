@@ -25,7 +25,7 @@ const NAMESPACES: usize = 10;
 const MOST: usize = 90;
 
 /// Last known state of an object.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum WatchedObjectState {
     /// Nothing is known yet.
     Nothing,

@@ -83,7 +83,6 @@ pub(crate) struct UserSearch<'a> {
 struct Candidates(Vec<(UserKind, Arc<Option<Vec<Candidate>>>)>);
 
 /// What is known of the owner of a user.
-#[derive(Clone)]
 enum KnownOwner {
     Gone,
     There(Box<Metadata>),

@@ -22,7 +22,6 @@ pub(crate) struct Impact<'a> {
 }
 
 /// Permission to delete an object in the state in which it was checked.
-#[derive(Debug)]
 pub(crate) struct Permit {
     uid: String,
     /// `None` if the object is terminating already, so that a DELETE changes nothing.

@@ -25,7 +25,7 @@ pub(crate) const REVISION_OF: &str = "switchyard.dev/revision-of";
 pub(crate) const BESIDE_OBJECTS: &str = "switchyard.dev/beside-objects";
 
 /// What is known of a hook.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct HookDeletionFacts {
     pub(crate) kind: HookKind,
     pub(crate) deletes_before: bool,
@@ -53,7 +53,7 @@ pub(crate) enum HookKind {
 }
 
 /// The object that has the hook's name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Present {
     pub(crate) whose: HookObjectOwner,
     /// Whether the object is paused or create-only.

@@ -15,7 +15,7 @@ const ARGO_CD: &str = "argocd.argoproj.io/sync-options";
 
 /// The reasons to delete an object. An undeploy can have both, if the design no longer contains the
 /// object.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct DeletionTrigger {
     /// The wanted version of the design does not have the object, as in a prune or a rollback.
     pub(crate) is_dropped: bool,

@@ -23,7 +23,6 @@ pub(crate) struct Dependents {
 }
 
 /// An object that has owners.
-#[derive(Debug)]
 pub(crate) struct OwnedObject {
     pub(crate) api_version: String,
     pub(crate) kind: String,
@@ -33,7 +32,7 @@ pub(crate) struct OwnedObject {
 }
 
 /// The owners of an object, their owners, and so on.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct OwnerChain {
     pub(crate) uids: Vec<String>,
     /// Whether some link has several owners. The garbage collector then waits for all of them.

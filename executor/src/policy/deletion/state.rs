@@ -87,7 +87,7 @@ pub(super) struct ClusterDeletionState {
 }
 
 /// A way to refer to an object.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum DeletionKey {
     Uid(String),
     Namespace(String),

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The result of a search for users.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) users: Vec<User>,
     /// Whether the credentials may not list pods.
@@ -25,7 +25,6 @@ pub(crate) struct Usage {
 }
 
 /// An object that stays and uses another one.
-#[derive(Debug)]
 pub(crate) struct User {
     pub(crate) uses: Name,
     /// Such as `pod shop/web-1`.
@@ -37,7 +36,7 @@ pub(crate) struct User {
 }
 
 /// Why a user stays. A user with owners stays for the same reason as one of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum Staying {
     /// The plan deploys it in this step.
     Planned(StepIx),

@@ -51,7 +51,7 @@ pub(crate) struct StoredRevisionSource {
 }
 
 /// The Secrets that hold the steps of a revision, or its source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RevisionLocation<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) digest: &'a str,

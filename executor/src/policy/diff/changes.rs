@@ -31,7 +31,7 @@ const OF_THE_SERVER: [&str; 6] =
     [managed_fields::KEY, "resourceVersion", "generation", "uid", "creationTimestamp", "selfLink"];
 
 /// A field that would change. Values are JSON, and empty if absent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct FieldDiff {
     pub(crate) path: String,
     pub(crate) before: DisplayValue,
@@ -48,7 +48,6 @@ pub(crate) struct FieldDiff {
 }
 
 /// A field that differs, before it is masked.
-#[derive(Clone)]
 pub(crate) struct FieldChange<'a> {
     pub(crate) path: String,
     pub(crate) before: Option<&'a Value>,
@@ -250,7 +249,7 @@ pub(crate) fn join(path: &str, key: &str) -> String {
 }
 
 /// Part of a path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Segment {
     Key(String),
     Item(usize),

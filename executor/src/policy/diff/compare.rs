@@ -104,7 +104,6 @@ const TEXT: [&str; 10] = [
 ];
 
 /// A declared field that the object does not hold as declared.
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Difference<'a> {
     pub(crate) path: String,
     pub(crate) declared: &'a Value,

@@ -16,7 +16,7 @@ pub(super) const MAX_VALUE: usize = 1024;
 const MAX_IN_SENTENCE: usize = 120;
 
 /// A value for output.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct DisplayValue {
     pub(crate) text: String,
     /// Whether `text` is only the beginning of the value.

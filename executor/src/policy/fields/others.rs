@@ -50,7 +50,6 @@ pub(crate) struct TakeoverManagers<'a> {
 }
 
 /// A field that another manager owns and the design does not have.
-#[derive(Debug)]
 pub(crate) struct ForeignField {
     manager: String,
     path: Vec<String>,

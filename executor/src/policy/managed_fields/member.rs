@@ -9,7 +9,6 @@ const FIELD: &str = "f:";
 pub(crate) const ITSELF: &str = ".";
 
 /// The item that a member of a list's fields stands for.
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Item {
     /// `k:`, the item with these key fields.
     Key(Map<String, Value>),

@@ -9,7 +9,7 @@ const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 /// The field managers of the helm program and of Flux.
 pub(crate) const MANAGERS: [&str; 2] = ["helm", "helm-controller"];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[derive(Clone, Copy, derive_more::Display)]
 #[display("the Helm release {namespace}/{name}")]
 pub(crate) struct Release<'a> {
     name: &'a str,

@@ -35,7 +35,7 @@ pub(crate) struct Tracking {
 
 /// A design that uses an object without owning it, with the annotations that the object gets if it
 /// passes to that design.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct SharingDesign {
     pub(crate) tracking: Tracking,

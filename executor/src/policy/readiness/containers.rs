@@ -19,7 +19,7 @@ pub(crate) struct Container<'a> {
 }
 
 /// The state of a container, ordered by how much it tells about a pod that is not ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ContainerState {
     /// The container has done its work, or is a sidecar that is ready.
     Done,

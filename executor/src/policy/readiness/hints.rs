@@ -9,7 +9,7 @@ use super::{
 };
 
 /// What a CRD tells about the status of its objects.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(crate) struct Hints {
     /// The schema leaves no room for a status.
     pub(super) stores_no_status: bool,

@@ -15,7 +15,7 @@ pub(crate) const MOST_OF_RUN: usize = 8 * 1024 * 1024;
 const EVENT: usize = 256;
 
 /// The place up to which a log has been read: the time of its newest line.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct LogPosition(Option<SystemTime>);
 
 impl LogPosition {
@@ -48,7 +48,7 @@ impl LogPosition {
 }
 
 /// The bytes of output that have been shown.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct OutputByteCount(AtomicUsize);
 
 impl OutputByteCount {

@@ -29,7 +29,7 @@ pub(crate) struct Culprit<'a> {
 }
 
 /// Ordered by how much such a pod tells about its workload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PodRole {
     /// The workload waits until the pod is gone.
     ShuttingDown,

@@ -32,7 +32,7 @@ pub(crate) enum Stability {
 }
 
 /// When a run has changed a workload and has found it ready, by the cluster's clock.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Waited {
     pub(crate) changed: SystemTime,
     pub(crate) ready: SystemTime,

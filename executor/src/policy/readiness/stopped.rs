@@ -10,7 +10,7 @@ use crate::policy::managed_fields::entries;
 const AUTOSCALERS: [&str; 2] = ["keda", "kube-controller-manager"];
 
 /// How an object is kept from running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
     Suspended,
     ScaledToZero,

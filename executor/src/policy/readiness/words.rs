@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 
 /// What a phase or a condition states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// The object works.
     Good,

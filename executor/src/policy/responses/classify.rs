@@ -90,7 +90,7 @@ impl Verdict {
 }
 
 /// The object that a request is about. Used in messages, and to choose the retry policy.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Subject<'a> {
     pub(crate) cluster: &'a str,
     pub(crate) api_version: &'a str,

@@ -15,7 +15,7 @@ use crate::{
     policy::responses::failure::{Failure, Reason},
 };
 
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Message)]
 pub(super) struct Envelope {
     #[prost(
         oneof = "Checkpoint",

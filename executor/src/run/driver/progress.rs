@@ -28,7 +28,6 @@ pub(super) fn checks() -> Interval {
 }
 
 /// Current activity of a unit.
-#[derive(Clone, Debug)]
 pub(super) enum UnitActivity {
     /// Waits for the response to an attempt.
     Asked,

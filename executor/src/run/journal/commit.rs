@@ -23,7 +23,7 @@ use crate::policy::resume::{Recorder, checkpoint::Sink};
 pub(crate) struct Lost(pub(crate) String);
 
 /// What waits for its commit, besides the newest events.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Pending {
     /// Number of events that the run has published.
     pub(super) published: usize,
@@ -36,7 +36,6 @@ pub(super) struct Pending {
 }
 
 /// What is to be committed in one transaction.
-#[derive(Debug)]
 pub(crate) struct Uncommitted {
     pub(crate) first_sequence: u64,
     pub(crate) events: Vec<Kept<ExecuteResponse>>,

@@ -59,14 +59,13 @@ use crate::{
 const MAX_PROGRESS_BYTES: usize = 4 * 1024 * 1024;
 
 /// Ids of a run.
-#[derive(Clone, Debug)]
 pub(crate) struct RunIds {
     pub(crate) run_id: String,
     pub(crate) trace_id: String,
 }
 
 /// Result of a run.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Finished {
     pub(crate) verdict: v1::Verdict,
     pub(crate) state: v1::DeploymentState,

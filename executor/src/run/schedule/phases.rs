@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::plan::removal::DeletionPhase;
 
 /// The phases of a lane that are not over. The first of them has begun.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Phases(BTreeMap<DeletionPhase, PhaseUnits>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct PhaseUnits {
     units: Vec<u32>,
     /// Number of units that have not ended.

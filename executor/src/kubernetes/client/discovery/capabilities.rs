@@ -10,7 +10,7 @@ use crate::{
     wire::discovery::ApiGroupDiscovery,
 };
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ServedApis {
     /// Versions such as `apps/v1`, and kinds such as `apps/v1/Deployment`.
     pub(crate) names: BTreeSet<String>,

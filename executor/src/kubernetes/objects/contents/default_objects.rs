@@ -12,7 +12,7 @@ pub(crate) struct Place {
 }
 
 /// Error for a text that is not a valid [`Place`].
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[error("`{0}` is not RESOURCE/NAME or RESOURCE.GROUP/NAME, such as `configmaps/kube-root-ca.crt`")]
 pub(crate) struct NotAPlace(String);
 
@@ -30,7 +30,6 @@ impl FromStr for Place {
 }
 
 /// The set of these objects, as configured.
-#[derive(Debug, Default)]
 pub(crate) struct DefaultObjects(BTreeSet<Place>);
 
 impl DefaultObjects {

@@ -15,7 +15,6 @@ use crate::{
 const CHAIN: usize = 32;
 
 /// A listed object.
-#[derive(Debug, PartialEq, Eq)]
 pub(super) struct ContainedObject {
     /// Name in messages; empty if the object is not reported.
     pub(super) label: String,

@@ -23,7 +23,6 @@ use crate::{
 };
 
 /// What the Leases record of one deployment.
-#[derive(Default)]
 pub(crate) struct RecordedDeployment {
     pub(crate) deployment: Deployment,
     /// The kinds of all copies of the design.

@@ -35,7 +35,7 @@ const GOING_ON: &str = "GOING_ON";
 pub(crate) struct Kinds(BTreeSet<(String, String)>);
 
 /// The kinds that a design has had in a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct KindInventory {
     pub(crate) kinds: Kinds,
     /// Whether `kinds` is complete; `None` if that was never checked. A Lease that was lost and

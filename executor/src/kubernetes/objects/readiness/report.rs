@@ -11,7 +11,6 @@ use crate::{
 const RULE_HINT: &str = "a health rule (--health-rules) can say when this kind is ready";
 
 /// The readiness of an object.
-#[derive(Clone)]
 pub(crate) struct ReadinessReport {
     pub(crate) readiness: Readiness,
     /// Explanation for the user.
@@ -25,7 +24,7 @@ pub(crate) struct ReadinessReport {
 }
 
 /// What an object is expected to reach.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Goal {
     Ready,
     Completed,

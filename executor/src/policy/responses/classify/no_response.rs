@@ -50,7 +50,7 @@ impl Obstacle {
 }
 
 /// A request without a response.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum NoResponse {
     /// Nothing was sent, because the run cannot prove that it still holds its lock on the cluster.
     #[error("nothing was sent: the run can no longer prove that it holds its lock there")]
@@ -79,7 +79,7 @@ impl NoResponse {
 }
 
 /// What a request does to its object if it arrives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum RequestEffect {
     Writes,
     Deletes,

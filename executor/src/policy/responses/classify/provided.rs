@@ -10,14 +10,13 @@ use crate::{
 
 /// A component of the design that another component needs, because it defines the kind, creates the
 /// namespace, or is referred to by name.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Provider<'a> {
     pub(crate) component: &'a str,
     pub(crate) state: PredecessorState,
 }
 
 /// An object that a component refers to by name, and the component that creates it.
-#[derive(Clone, Debug)]
 pub(crate) struct Referred<'a> {
     pub(crate) kind: String,
     pub(crate) name: String,
@@ -41,7 +40,7 @@ impl Referred<'_> {
 }
 
 /// What the design itself provides for a component.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Provided<'a> {
     pub(crate) kind: Option<Provider<'a>>,
     pub(crate) namespace: Option<Provider<'a>>,

@@ -20,7 +20,6 @@ use switchyard_service::{
 };
 
 /// A response other than the object that was sent.
-#[derive(Clone, Debug)]
 pub(crate) struct ErrorResponse<'a> {
     pub(crate) status: StatusCode,
     pub(crate) retry_after: Option<Duration>,

@@ -10,7 +10,7 @@ use crate::plan::{
 };
 
 /// The units that have succeeded or written their object, and were not reverted.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct AppliedUnits(HashSet<(StepIx, ClusterIx)>);
 
 impl AppliedUnits {
