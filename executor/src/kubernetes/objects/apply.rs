@@ -306,7 +306,7 @@ async fn send(
     deadline: Instant,
 ) -> Result<Reply, Verdict> {
     let subject = &what.subject;
-    let request = patch(what, storing).map_err(|error| classify::no_path(&error))?;
+    let request = patch(what, storing)?;
     let target = object::target("PATCH", subject, what.resource, what.attempt);
     let reply = cluster.send_once(request, &target, deadline).await;
     let reply = reply.map_err(|why| {

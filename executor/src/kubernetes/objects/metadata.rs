@@ -206,8 +206,7 @@ impl MetadataPatcher<'_> {
     pub(super) async fn merge(&self, manager: &str, patch: &Value) -> Result<Reply, Verdict> {
         let Self { cluster, subject, resource, deadline, .. } = *self;
         let path = format!("{}?fieldManager={manager}", object::path(subject, resource));
-        let request = with_json(Request::patch(path), "application/merge-patch+json", patch)
-            .map_err(|error| classify::no_path(&error))?;
+        let request = with_json(Request::patch(path), "application/merge-patch+json", patch)?;
 
         let target = object::target("PATCH", subject, resource, 1);
         cluster

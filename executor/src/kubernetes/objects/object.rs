@@ -96,8 +96,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
     deadline: Instant,
 ) -> Result<ReadResult<T>, Verdict> {
     let request =
-        Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
-    let request = request.map_err(|error| classify::no_path(&error))?;
+        Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty())?;
     fetch(cluster, subject, request, &target("GET", subject, resource, 1), deadline).await
 }
 
@@ -145,8 +144,7 @@ pub(crate) async fn read_by_dry_run(
 ) -> Result<Option<serde_json::Value>, Verdict> {
     let request = Request::patch(format!("{}?dryRun=All", path(subject, resource)))
         .header(header::CONTENT_TYPE, "application/merge-patch+json")
-        .body(Body::from(b"{}".to_vec()));
-    let request = request.map_err(|error| classify::no_path(&error))?;
+        .body(Body::from(b"{}".to_vec()))?;
 
     let target = target("PATCH", subject, resource, 1);
     fetch(cluster, subject, request, &target, deadline).await.map(ReadResult::found)

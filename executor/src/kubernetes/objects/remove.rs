@@ -501,8 +501,7 @@ async fn delete(
     }
 
     let request = Request::delete(path).header(header::ACCEPT, METADATA_ONLY);
-    let request = with_json(request, "application/json", &options)
-        .map_err(|error| classify::no_path(&error))?;
+    let request = with_json(request, "application/json", &options)?;
 
     let target = object::target("DELETE", subject, what.resource, what.attempt);
     log.sent += 1;

@@ -254,7 +254,7 @@ impl RevisionStore<'_> {
     ) -> Result<(), Failure> {
         let request = request.header(header::ACCEPT, METADATA_ONLY);
         let request = with_json(request, "application/json", body);
-        let request = request.map_err(|error| failure(classify::no_path(&error)))?;
+        let request = request.map_err(|error| failure(error.into()))?;
 
         let resource = secrets();
         let reply = self

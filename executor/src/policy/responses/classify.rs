@@ -187,12 +187,14 @@ pub(crate) fn indeterminate(refused: Failure) -> Verdict {
     Verdict::Unknown(Failure { message, retryable: true, ..refused })
 }
 
-/// Returns the verdict on an object whose name does not form a URL path.
-pub(crate) fn no_path(error: &http::Error) -> Verdict {
-    Verdict::refused(
-        Reason::ManifestInvalid,
-        format!("cannot build a URL path for the object: {error}"),
-    )
+impl From<http::Error> for Verdict {
+    /// Returns the verdict on an object whose name does not form a URL path.
+    fn from(error: http::Error) -> Self {
+        Self::refused(
+            Reason::ManifestInvalid,
+            format!("cannot build a URL path for the object: {error}"),
+        )
+    }
 }
 
 /// Returns the verdict on a successful response with something other than the object.

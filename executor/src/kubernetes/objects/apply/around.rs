@@ -32,8 +32,7 @@ pub(crate) async fn validate_as_new(
     ))
     .header(header::CONTENT_TYPE, "application/json")
     .header(header::ACCEPT, "application/json")
-    .body(Body::from(Bytes::clone(&what.manifest)))
-    .map_err(|error| classify::no_path(&error))?;
+    .body(Body::from(Bytes::clone(&what.manifest)))?;
 
     let target = object::target("POST", subject, what.resource, what.attempt);
     let reply = cluster
@@ -61,7 +60,7 @@ pub(crate) async fn autoscalers(
     let resource = Resource::namespaced("horizontalpodautoscalers");
     let request =
         Request::get(object::collection(subject.api_version, &resource, subject.namespace));
-    let request = request.body(Body::empty()).map_err(|error| classify::no_path(&error))?;
+    let request = request.body(Body::empty())?;
 
     let target = object::target("LIST", &subject, &resource, 1);
     let reply =
