@@ -177,7 +177,7 @@ impl Inputs {
     }
 
     /// Returns the digest of all but a chart and the paths of the files.
-    pub(crate) fn digest(&self) -> Digest {
+    fn digest(&self) -> Digest {
         let request = digest::of([self.request.encode_to_vec()]);
         digest::of([request].into_iter().chain(self.groups.iter().map(ClusterGroup::digest)))
     }

@@ -99,7 +99,7 @@ pub(crate) struct ClusterHandle {
 impl ClusterHandle {
     /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is
     /// none, that from the start of the run may still be valid.
-    pub(crate) async fn for_adapter_call(&self) -> String {
+    async fn for_adapter_call(&self) -> String {
         self.cluster
             .cluster_config()
             .kubeconfig(KubeconfigRecipient::Adapter)
@@ -162,21 +162,21 @@ pub(crate) struct ProgressReporter {
 impl ProgressReporter {
     /// Reports that the write is done and only waiting is left. This frees the attempt's place
     /// among the writes in flight, and releases the steps that wait only for the write.
-    pub(crate) fn written(&self) {
+    fn written(&self) {
         self.updates.send(Update::Written { step: self.step, target: self.target }).ok();
     }
 
     /// Reports that these later steps may start although the write has not succeeded.
-    pub(crate) fn lets_pass(&self, passing: Vec<StepIx>) {
+    fn lets_pass(&self, passing: Vec<StepIx>) {
         self.updates.send(Update::LetsPass { step: self.step, target: self.target, passing }).ok();
     }
 
     /// Reports the state of what the attempt waits for.
-    pub(crate) fn waiting(&self, ready: Ready) {
+    fn waiting(&self, ready: Ready) {
         self.updates.send(Update::Waiting { step: self.step, target: self.target, ready }).ok();
     }
 
-    pub(crate) fn output(&self, output: v1::ContainerOutput) {
+    fn output(&self, output: v1::ContainerOutput) {
         self.updates.send(Update::Output(Box::new(output))).ok();
     }
 }
@@ -268,7 +268,7 @@ impl AttemptResult {
     }
 
     /// Returns an attempt with proven success.
-    pub(crate) fn done(done: UnitSuccess, sent: u32) -> Self {
+    fn done(done: UnitSuccess, sent: u32) -> Self {
         Self::new(Ok(done), sent, Vec::new())
     }
 
@@ -339,7 +339,7 @@ pub(crate) struct UnitSuccess {
     /// Design that the object belongs to, if the object was left as it is.
     pub(crate) shared_with: Option<Box<str>>,
     /// Whether the object is unchanged but for the record of who uses it or owns its fields.
-    pub(crate) recorded_use: bool,
+    recorded_use: bool,
     /// Whether the object was deleted and created again, or would be.
     pub(crate) recreated: bool,
     /// Evidence for the success.
@@ -433,7 +433,7 @@ impl Ready {
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
-    pub(crate) fn masked(
+    fn masked(
         ReadinessReport { readiness, note, cause, .. }: ReadinessReport,
         secrets: &Secrets,
     ) -> Self {

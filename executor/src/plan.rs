@@ -137,7 +137,7 @@ pub(crate) struct DirectObject {
 pub(crate) struct Reference {
     pub(crate) by: StepIx,
     /// Whether pods start without the object.
-    pub(crate) is_optional: bool,
+    is_optional: bool,
 }
 
 /// Identifying fields of an object.

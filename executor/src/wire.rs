@@ -133,7 +133,7 @@ pub(crate) struct List<T> {
 pub(crate) struct ListMetadata {
     pub(crate) resource_version: String,
     /// Token for the next page; empty on the last one.
-    pub(crate) r#continue: String,
+    r#continue: String,
 }
 
 /// An item of a list, or of a watch, of which only the identity is read.

@@ -232,7 +232,7 @@ impl Position<'_> {
     }
 
     /// Returns the path of one of its fields.
-    pub(crate) fn field(&self, keys: Keys) -> Path {
+    fn field(&self, keys: Keys) -> Path {
         self.path().keys(keys)
     }
 

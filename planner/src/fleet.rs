@@ -32,7 +32,7 @@ type Pattern = WildMatchPattern<'*', '\0'>;
 
 /// The clusters, overrides and stages of a fleet file.
 pub struct Fleet {
-    pub(crate) file: Arc<FleetFile>,
+    file: Arc<FleetFile>,
     entries: Vec<ClusterEntry>,
     /// Positions in `entries`. No earlier pattern matches one of these names.
     by_name: HashMap<String, usize>,

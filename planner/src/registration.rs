@@ -54,7 +54,7 @@ pub struct RegisterArgs {
         value_name = "ADDRESS",
         requires = "register_allow"
     )]
-    pub(crate) register_listen: Option<SocketAddr>,
+    register_listen: Option<SocketAddr>,
 
     /// Addresses that adapters may register, such as *.meshery.svc:*, separated by commas. Default:
     /// none.
@@ -64,7 +64,7 @@ pub struct RegisterArgs {
         value_name = "HOST:PORT",
         value_delimiter = ','
     )]
-    pub(crate) register_allow: Vec<AddressPattern>,
+    register_allow: Vec<AddressPattern>,
 
     /// Folder in which registrations are kept, and which is read as a part of the registry.
     /// Replicas must share it. Default: `registrations` in the folder of --registry.

@@ -282,7 +282,7 @@ impl Registry {
 
     /// Reports whether the registry has neither a model nor a default registrant, so that no
     /// component can be routed by it.
-    pub(crate) fn routes_nothing(&self) -> bool {
+    fn routes_nothing(&self) -> bool {
         self.models.is_empty() && self.default.is_none()
     }
 

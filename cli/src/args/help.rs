@@ -114,7 +114,7 @@ pub(super) fn short(command: Command) -> Command {
 }
 
 /// Returns what a help text says before its details.
-pub(crate) fn summary(text: Option<&StyledStr>) -> String {
+fn summary(text: Option<&StyledStr>) -> String {
     let text = text.map(StyledStr::to_string).unwrap_or_default();
     let end = ["; ", ": ", " ["].iter().filter_map(|separator| text.find(separator)).min();
     text[..end.unwrap_or(text.len())].to_owned()

@@ -207,7 +207,7 @@ pub(crate) struct Remove {
         conflicts_with_all = ["delete_data", "delete_foreign", "remove_dependencies", "hooks"],
         help_heading = DELETION,
     )]
-    pub(crate) keep_objects: bool,
+    keep_objects: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]

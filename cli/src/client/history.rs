@@ -35,7 +35,7 @@ pub(crate) async fn resolve_name(executor: &Executor, name: &str) -> Result<Stri
 
 /// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the
 /// executor to refuse.
-pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
+async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
     if prefix.is_empty() {
         return Err(Error::Usage(
             "the id of the run is empty; `switchyard runs` lists the runs".into(),

@@ -268,7 +268,7 @@ impl<'a> ObjectTask<'a> {
 
     /// Returns the object as it is sent. It has no digest annotation if the schema of its kind on
     /// the cluster is unknown.
-    pub(super) async fn manifest(&self) -> Bytes {
+    async fn manifest(&self) -> Bytes {
         let Self { cx, object, order, cluster, .. } = self;
         if let Some(manifest) = self.without_nulls.lock().clone() {
             return manifest;

@@ -122,7 +122,7 @@ pub(crate) struct Accepted {
     pub(crate) expected: ExpectedTokens,
     /// The digest of the preview that the run is held to.
     pub(crate) approval: Option<ApprovalDigest>,
-    pub(in crate::engine) follows: Option<FollowedRun>,
+    pub(super) follows: Option<FollowedRun>,
     /// The clusters that a stored plan was run on. Other API servers are refused, so that the plan
     /// and its secrets go nowhere else.
     pub(crate) earlier_clusters: Vec<v1::ClusterInfo>,

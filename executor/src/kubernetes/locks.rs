@@ -54,7 +54,7 @@ pub(crate) struct Times {
     /// Time after which others may take over.
     pub(crate) term: Duration,
     pub(crate) held_for: Duration,
-    pub(crate) renewal: Duration,
+    renewal: Duration,
 }
 
 /// Tests set these by variables, in seconds, so as not to wait for the real times. Only builds with

@@ -12,7 +12,7 @@ const SHORTEST: usize = 6;
 pub(super) struct View {
     pub(super) bytes: Vec<u8>,
     /// For each byte, the range in the original text that it stands for.
-    pub(super) places: Vec<(u32, u32)>,
+    places: Vec<(u32, u32)>,
 }
 
 impl View {

@@ -13,7 +13,7 @@ const KINDS: [(&str, &str); 3] =
 /// The default permits nothing.
 #[derive(Debug, Default)]
 pub(crate) struct DataPermission {
-    pub(crate) all_volumes: bool,
+    all_volumes: bool,
     /// Each as `Kind/name`.
     pub(crate) named: BTreeSet<String>,
 }

@@ -51,7 +51,7 @@ pub(crate) struct RemovalTarget<'a> {
 #[serde(default)]
 pub(crate) struct KubernetesUser {
     pub(crate) username: String,
-    pub(crate) groups: Vec<String>,
+    groups: Vec<String>,
 }
 
 /// The objects that give the run its rights: its ServiceAccount, its bindings and their roles.

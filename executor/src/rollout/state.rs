@@ -152,7 +152,7 @@ pub(crate) struct RolloutClusterEntry {
     pub(super) has_failed_only_to_go_back: bool,
     /// The cause of the first failure, while the cause that is shown also has that of a later one.
     #[prost(string, tag = "18")]
-    pub(super) first_cause: String,
+    first_cause: String,
     /// Whether the last dry run has found no proof that the version has passed the soak and the
     /// tests of the stage there.
     #[prost(bool, tag = "19")]

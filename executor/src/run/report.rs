@@ -115,7 +115,7 @@ fn first_within<M: Message + Clone>(messages: &[M], bytes: usize) -> Vec<M> {
 
 /// Returns a chart without its values, and without the credentials and signatures that its URL may
 /// contain.
-pub(crate) fn chart(chart: &v1::Chart) -> v1::Chart {
+fn chart(chart: &v1::Chart) -> v1::Chart {
     let v1::Chart { url, version, namespace, values: _ } = chart;
     let url = switchyard_proto::presentable(url);
     v1::Chart { url, version: version.clone(), namespace: namespace.clone(), values: String::new() }

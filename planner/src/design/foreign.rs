@@ -40,7 +40,7 @@ pub(super) fn is_compose(node: &Node<'_>) -> bool {
     !any_has("type") && (any_has("image") || any_has("build"))
 }
 
-pub(super) fn is_kustomization(node: &Node<'_>) -> bool {
+fn is_kustomization(node: &Node<'_>) -> bool {
     match node.str_at(&["apiVersion"]) {
         Some(version) => version.starts_with("kustomize.config.k8s.io/"),
         None => node.str_at(&["kind"]) == Some("Kustomization"),

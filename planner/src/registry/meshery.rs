@@ -17,7 +17,7 @@ use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::problem::quoted;
 
 /// The key under which a model that Switchyard has written records its [`EntrySource`].
-pub(crate) const SOURCE: &str = "switchyard.dev/source";
+const SOURCE: &str = "switchyard.dev/source";
 
 /// Entries read so far. Connections and models refer to each other by id, so all are collected
 /// before any is resolved.

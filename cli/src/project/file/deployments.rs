@@ -15,8 +15,7 @@ use super::{
 };
 use crate::project::decide::order;
 
-pub(super) const KEYS: &[&str] =
-    &["name", "needs", "environments", "enabled", "select", "patches", "images"];
+const KEYS: &[&str] = &["name", "needs", "environments", "enabled", "select", "patches", "images"];
 const KEYS_OF_A_NEED: &[&str] = &["name", "until"];
 const UNTIL: [(&str, Until); 2] = [("ready", Until::Ready), ("applied", Until::Applied)];
 const MAX_DEPLOYMENTS: usize = 1_000;

@@ -105,7 +105,7 @@ pub(super) struct Assumed {
 }
 
 impl<'a> Preparation<'a> {
-    pub(super) fn ready(&self) -> Option<&Prepared<'a>> {
+    fn ready(&self) -> Option<&Prepared<'a>> {
         if let Self::Ready(prepared) = self { Some(prepared) } else { None }
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct Incoming {
     /// Bytes that one plan may hold.
     pub(crate) max_plan_bytes: usize,
     /// Time limit for receiving a plan, up to its trailer.
-    pub(crate) timeout: Duration,
+    timeout: Duration,
     number: AtomicUsize,
     of_callers: InUse<String, Semaphore>,
 }

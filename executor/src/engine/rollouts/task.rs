@@ -50,7 +50,7 @@ pub(super) struct RolloutWork<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) history: &'a History,
     pub(super) rollout: &'a Arc<Rollout>,
-    pub(super) task: StoredTask,
+    task: StoredTask,
     pub(super) purpose: Purpose,
     pub(super) target: &'a RolloutTarget,
     pub(super) head: RolloutHead,

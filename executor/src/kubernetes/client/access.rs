@@ -93,7 +93,7 @@ pub(crate) struct ClusterConfig {
     /// Addresses that may be connected to.
     pub(crate) reach: Reach,
     /// Credentials, to redact them.
-    pub(crate) credentials: Secrets,
+    credentials: Secrets,
     /// Context of the executor's own kubeconfig; `None` for a kubeconfig in a request, where names
     /// are arbitrary.
     pub(crate) known_as: Option<String>,

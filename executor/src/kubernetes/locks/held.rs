@@ -29,7 +29,7 @@ pub(super) struct Held {
     pub(super) fence: Arc<Fence>,
     pub(super) lease: Mutex<LeaseState>,
     /// Whether the run has the Lease in the lock namespace too, and relies on that one.
-    pub(super) is_second: bool,
+    is_second: bool,
     /// What the Lease records once the run has ended.
     pub(super) deployments: OnceLock<Vec<Deployment>>,
 }

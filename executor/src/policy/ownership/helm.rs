@@ -4,7 +4,7 @@ use super::{Instance, is_of_a_design};
 use crate::wire::Metadata;
 
 /// The annotations with which Helm names the release.
-pub(crate) const RELEASE_NAME: &str = "meta.helm.sh/release-name";
+const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 /// The field managers of the helm program and of Flux.
 pub(crate) const MANAGERS: [&str; 2] = ["helm", "helm-controller"];

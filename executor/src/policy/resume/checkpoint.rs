@@ -21,7 +21,7 @@ pub(super) struct Envelope {
         oneof = "Checkpoint",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
-    pub(super) checkpoint: Option<Checkpoint>,
+    checkpoint: Option<Checkpoint>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]

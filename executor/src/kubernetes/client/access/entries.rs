@@ -7,7 +7,7 @@ use super::{Error, error::unusable_kubeconfig};
 
 /// The entries of a kubeconfig that one context selects.
 pub(super) struct Selected<'a> {
-    pub(super) context: &'a NamedContext,
+    context: &'a NamedContext,
     pub(super) cluster: &'a NamedCluster,
     pub(super) user: &'a NamedAuthInfo,
 }
