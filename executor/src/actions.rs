@@ -73,17 +73,15 @@ use crate::{
     },
     mask::{Secrets, Unmasked},
     plan::{
-        ManifestHead, Plan,
-        outcome::{PredecessorState, UnitOutcome},
+        ClusterIx, Clusters, ManifestHead, Plan, PredecessorState, StepIx, Target, UnitOutcome,
         removal::OwnRights,
-        target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
         deletion::{KeepDecision, Live},
         diff::{changes::FieldDiff, content::ObjectContent},
         responses::{
+            Failure, FailureCause,
             classify::{Subject, Verdict},
-            failure::{Failure, FailureCause},
         },
     },
 };

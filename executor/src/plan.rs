@@ -6,13 +6,13 @@ pub(crate) mod kind;
 mod links;
 mod of_cluster;
 mod order;
-pub(crate) mod outcome;
+mod outcome;
 pub(crate) mod quantity;
 pub(crate) mod relations;
 pub(crate) mod removal;
 mod source;
 mod step;
-pub(crate) mod target;
+mod target;
 mod waiting;
 pub(crate) mod webhooks;
 
@@ -27,15 +27,16 @@ use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::{DEFAULT_STEP_TIMEOUT, references, v1};
 
+use self::relations::{Name, Relations};
 pub(crate) use self::{
     of_cluster::DeployedVersion,
     order::Node,
+    outcome::{PredecessorState, RetryPolicy, UnitOutcome},
     source::Sources,
     step::{Hook, Step, Variants, Work},
-};
-use self::{
-    relations::{Name, Relations},
-    target::{AdapterIx, ClusterIx, Clusters, PerAdapter, StepIx, Steps, Target},
+    target::{
+        AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps, Target, Targets,
+    },
 };
 use crate::mask::OfDesign;
 

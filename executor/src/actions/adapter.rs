@@ -30,7 +30,7 @@ use crate::{
         readiness::{self, ReadinessTarget},
     },
     mask::{Secrets, Unmasked},
-    plan::{self, outcome::UnitOutcome, target::ClusterIx},
+    plan::{self, ClusterIx, UnitOutcome},
     policy::{
         deletion::Live,
         readiness::{AwaitedWrite, restarts},

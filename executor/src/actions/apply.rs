@@ -30,7 +30,7 @@ use crate::{
     kubernetes::objects::apply::PatchOutcome,
     policy::{
         ownership::FieldConflict,
-        responses::{classify::Verdict, failure::Reason},
+        responses::{Reason, classify::Verdict},
     },
 };
 

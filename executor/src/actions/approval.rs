@@ -19,15 +19,12 @@ use super::{
 };
 use crate::{
     kubernetes::client::read_error::ReadError,
-    plan::{
-        ExpectedTokens, Work,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, ExpectedTokens, Work},
     policy::{
         approval::{
             self, ApprovalBasis, ApprovalDigest, BasisDifference, DeletableObject, content,
         },
-        responses::{classify, failure::Reason},
+        responses::{Reason, classify},
     },
 };
 

@@ -39,24 +39,19 @@ use super::{
     shared_map::{self, SharedMap},
 };
 use crate::{
-    clients::addresses::Reach,
-    clients::helm::{Bounds, Helm, Places},
+    clients::{
+        addresses::Reach,
+        helm::{Bounds, Helm, Places},
+    },
     kubernetes::{
         locks::Locking,
         objects::{Cluster, contents::DefaultObjects},
     },
     mask::OfDesign,
-    plan::{
-        Plan, RunMode,
-        outcome::UnitOutcome,
-        target::{ClusterIx, Clusters, StepIx, Target},
-    },
+    plan::{ClusterIx, Clusters, Plan, RunMode, StepIx, Target, UnitOutcome},
     policy::{
         deletion::DeletionState,
-        responses::{
-            classify,
-            failure::{Failure, Reason},
-        },
+        responses::{Failure, Reason, classify},
         resume::ResumeState,
     },
     telemetry::{attributes, errors},

@@ -38,17 +38,14 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery::Absence,
-    plan::{
-        AdapterWork, DirectObject, Work,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::{AdapterWork, ClusterIx, DirectObject, StepIx, Target, Work},
     policy::{
         diff::{changes::FieldDiff, owners},
         ownership::{Owner, is_of_a_design},
         proof::DESIGN_VERSION,
         responses::{
+            Failure, Reason, capped,
             classify::{self, Verdict, lacks_rights},
-            failure::{Failure, Reason, capped},
         },
         write::{self, Resolution},
     },

@@ -7,10 +7,7 @@ use switchyard_proto::v1::{Change, Standing};
 
 use super::{AttemptRequest, AttemptResult, direct::DirectActions, inventory::deadline_of};
 use crate::{
-    plan::{
-        DirectObject,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, DirectObject, StepIx},
     policy::diff::content::{self, ObjectContent},
 };
 

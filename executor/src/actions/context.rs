@@ -22,10 +22,9 @@ use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
     plan::{
-        self, DirectObject, Plan, Work,
-        outcome::{PredecessorState, RetryPolicy},
+        self, ClusterIx, Clusters, DirectObject, Plan, PredecessorState, RetryPolicy, StepIx,
+        Steps, Work,
         relations::is_custom,
-        target::{ClusterIx, Clusters, StepIx, Steps},
         webhooks::{PlannedWebhooks, WebhookParts},
     },
     policy::{
@@ -35,8 +34,8 @@ use crate::{
         ownership::{self, meshery},
         readiness::output::OutputByteCount,
         responses::{
+            Failure, Reason,
             classify::{self, Provided, Provider, Referred, Subject, Verdict},
-            failure::{Failure, Reason},
         },
         resume::{Recorder, ResumeState},
     },

@@ -18,7 +18,7 @@ use crate::{
         look_back,
         remove::{self, RemovalOutcome, Removed},
     },
-    plan::target::{ClusterIx, StepIx},
+    plan::{ClusterIx, StepIx},
     policy::{responses::classify::Verdict, resume::ResumeState},
     wire::Metadata,
 };

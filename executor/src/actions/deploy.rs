@@ -29,16 +29,13 @@ use super::{
 };
 use crate::{
     kubernetes::objects::{Change, apply::AppliedObject, look_back},
-    plan::{
-        Work,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, StepIx, Work},
     policy::{
         diff::changes::FieldDiff,
         proof::DESIGN_VERSION,
         responses::{
+            Reason,
             classify::{self, Verdict},
-            failure::Reason,
         },
     },
 };

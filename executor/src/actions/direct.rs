@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use switchyard_proto::v1;
 use switchyard_service::{budget::Budget, message};
-use tokio::sync::mpsc;
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::{
+    sync::{OnceCell, mpsc},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -33,9 +35,7 @@ use crate::{
         objects::{look::ObjectLocation, readiness},
     },
     plan::{
-        DirectObject, ManifestHead, Plan, Work,
-        kind::is_stateful_set,
-        target::{ClusterIx, Clusters, StepIx},
+        ClusterIx, Clusters, DirectObject, ManifestHead, Plan, StepIx, Work, kind::is_stateful_set,
     },
     policy::{
         fields::Policy,

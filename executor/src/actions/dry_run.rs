@@ -18,16 +18,10 @@ use super::{
     prune::Pruner,
 };
 use crate::{
-    plan::{
-        AdapterWork, Work,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::{AdapterWork, ClusterIx, StepIx, Target, Work},
     policy::{
         deletion::KeepDecision,
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason},
-        },
+        responses::{Failure, Reason, classify::Verdict},
     },
 };
 

@@ -25,14 +25,10 @@ use super::{
 };
 use crate::{
     clients::adapter::Adapters,
-    plan::{
-        DirectObject, Work, kind,
-        removal::OwnRights,
-        target::{ClusterIx, Clusters, StepIx, Target},
-    },
+    plan::{ClusterIx, Clusters, DirectObject, StepIx, Target, Work, kind, removal::OwnRights},
     policy::{
         deletion::KeepDecision,
-        responses::failure::{Failure, Reason},
+        responses::{Failure, Reason},
     },
 };
 

@@ -9,7 +9,7 @@ use super::{
     task::{ObjectTask, adoption::Previewed},
 };
 use crate::{
-    plan::target::Target,
+    plan::Target,
     policy::{
         responses::classify::{self, Verdict},
         resume::{Checkpoint, Recorder, ResumeState, checkpoint},

@@ -18,19 +18,21 @@ use super::{
     inventory::{Inventory, Labelled},
 };
 use crate::{
-    kubernetes::client::read_error::ReadError,
-    kubernetes::objects::{
-        dependents::DependentSearch,
-        finalizing::{self, CustomResources},
-        listing::ListError,
-        pods::{FRESH, ListedPod},
+    kubernetes::{
+        client::read_error::ReadError,
+        objects::{
+            dependents::DependentSearch,
+            finalizing::{self, CustomResources},
+            listing::ListError,
+            pods::{FRESH, ListedPod},
+        },
     },
     pauses,
     plan::{
+        ClusterIx, StepIx,
         kind::{self, group},
         relations::{Name, is_custom, may_serve_an_operator},
         removal::RemovalTarget,
-        target::{ClusterIx, StepIx},
     },
     policy::deletion::Live,
     wire::OwnerReference,

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     clients::adapter::{self, allow::AddressPattern},
     kubernetes::client::access::AccessSource,
-    plan::{Plan, Work, target::Clusters},
+    plan::{Clusters, Plan, Work},
 };
 
 /// Adapter that would be handed the executor's own credentials, although the installation does not

@@ -8,13 +8,10 @@ use tokio::sync::OnceCell;
 
 use super::namespaces::Namespaces;
 use crate::{
-    plan::{
-        Plan,
-        target::{ClusterIx, Clusters, StepIx},
-    },
+    plan::{ClusterIx, Clusters, Plan, StepIx},
     policy::{
         hooks::{HookDecision, HookRecord},
-        responses::failure::Failure,
+        responses::Failure,
         resume::{ResumeState, checkpoint::HookDone},
     },
 };

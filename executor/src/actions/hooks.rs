@@ -25,16 +25,10 @@ use super::{
 };
 use crate::{
     kubernetes::{locks::DesignHistory, objects::Cluster},
-    plan::{
-        Hook, Plan, Step,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Hook, Plan, Step},
     policy::{
         hooks::{HookDecision, HookRecord, HookTrigger},
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason, capped},
-        },
+        responses::{Failure, Reason, capped, classify::Verdict},
         resume::{Checkpoint, checkpoint},
     },
 };

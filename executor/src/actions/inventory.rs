@@ -45,10 +45,9 @@ use crate::{
         objects::{holdings::KindListing, listing::ListError},
     },
     plan::{
-        self, Plan, Work,
+        self, ClusterIx, Clusters, Plan, StepIx, Work,
         kind::{self, group},
         relations::Relations,
-        target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
         ownership::tracking::{Tracking, address},

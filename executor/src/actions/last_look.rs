@@ -23,12 +23,8 @@ use crate::{
         readiness::{self, ReadinessReport},
     },
     mask::Secrets,
-    plan::{
-        DirectObject,
-        removal::RemovalTarget,
-        target::{ClusterIx, StepIx},
-    },
-    policy::{proof::DESIGN_LABEL, readiness::restarts::Stability, responses::failure::Reason},
+    plan::{ClusterIx, DirectObject, StepIx, removal::RemovalTarget},
+    policy::{proof::DESIGN_LABEL, readiness::restarts::Stability, responses::Reason},
 };
 
 const BETWEEN_LOOKS: Duration = Duration::from_secs(2);

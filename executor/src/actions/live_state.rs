@@ -24,10 +24,7 @@ use crate::{
         },
     },
     mask::Secrets,
-    plan::{
-        DirectObject,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, DirectObject, StepIx},
     policy::{
         deletion::Live,
         diff::{compare, owners},

@@ -13,10 +13,7 @@ use tokio::time::Instant;
 
 use crate::{
     kubernetes::objects::Cluster,
-    plan::{
-        DirectObject, Plan,
-        target::{ClusterIx, StepIx, Steps},
-    },
+    plan::{ClusterIx, DirectObject, Plan, StepIx, Steps},
     policy::{
         fields,
         ownership::tracking::USERS,

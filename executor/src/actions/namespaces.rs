@@ -13,10 +13,10 @@ use crate::{
         task::namespace_of,
     },
     kubernetes::objects::apply::{self, Patch},
-    plan::target::ClusterIx,
+    plan::ClusterIx,
     policy::responses::{
+        Failure,
         classify::{self, Subject, Verdict},
-        failure::Failure,
     },
 };
 

@@ -11,8 +11,8 @@ use super::{
     AttemptRequest, AttemptResult, delete, direct::DirectActions, ports, task::ObjectTask,
 };
 use crate::{
-    plan::{self, target::ClusterIx},
-    policy::responses::{classify::Verdict, failure::Reason},
+    plan::{self, ClusterIx},
+    policy::responses::{Reason, classify::Verdict},
 };
 
 /// Finds out what the run would do to an object on a cluster.

@@ -12,7 +12,7 @@ use crate::{
         readiness::ReadinessReport,
     },
     mask::Secrets,
-    plan::{Hook, target::ClusterIx},
+    plan::{ClusterIx, Hook},
     policy::readiness::{
         output::{MOST_OF_OBJECT, MOST_OF_RUN, OutputByteCount},
         pods,

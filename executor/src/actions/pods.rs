@@ -9,10 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::context::Context;
 use crate::{
     kubernetes::objects::{pods::FRESH, users::UserSearch},
-    plan::{
-        relations::Name,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, StepIx, relations::Name},
     policy::deletion::users::Usage,
 };
 

@@ -18,12 +18,12 @@ use super::{
 };
 use crate::{
     kubernetes::objects::{Change, metadata::MetadataPatcher},
-    plan::{self, target::ClusterIx},
+    plan::{self, ClusterIx},
     policy::{
         fields,
         responses::{
+            Failure, Reason, capped,
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason, capped},
         },
     },
 };

@@ -35,16 +35,15 @@ use super::{
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
     plan::{
-        Plan,
+        ClusterIx, Plan,
         removal::{DeletionPhase, OwnRights},
-        target::ClusterIx,
     },
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live, Purpose},
         ownership::tracking::Tracking,
         responses::{
+            Reason, capped,
             classify::{Subject, Verdict, lacks_rights},
-            failure::{Reason, capped},
         },
         resume::{Checkpoint, checkpoint::Pruning},
     },

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     kubernetes::objects::Cluster,
-    plan::target::{ClusterIx, StepIx},
+    plan::{ClusterIx, StepIx},
     policy::{readiness::restarts::Waited, resume::ResumeState},
 };
 

@@ -11,10 +11,7 @@ use super::{
 };
 use crate::{
     kubernetes::objects::look_back::{self, Dated},
-    plan::{
-        self,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{self, ClusterIx, StepIx},
     policy::deletion::Live,
     wire::Metadata,
 };

@@ -7,10 +7,9 @@ use serde_json::Value;
 
 use super::{context::Context, inventory::Labelled, task::ObjectTask};
 use crate::plan::{
-    Step,
+    ClusterIx, Step, StepIx,
     relations::{Relations, may_give_rights},
     removal::OwnRights,
-    target::{ClusterIx, StepIx},
 };
 
 /// Returns those among the objects of the steps that `is_deleted` accepts, on whichever cluster.

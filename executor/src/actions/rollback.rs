@@ -46,11 +46,7 @@ use crate::{
             remove,
         },
     },
-    plan::{
-        DirectObject,
-        relations::may_have_pods,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::{ClusterIx, DirectObject, StepIx, Target, relations::may_have_pods},
     policy::{
         deletion::KeepDecision,
         fields,
@@ -58,8 +54,8 @@ use crate::{
         ownership::tracking::SharingDesign,
         proof::revert,
         responses::{
+            Failure, Reason,
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason},
         },
         resume::{Checkpoint, checkpoint},
         write::{self, WriteTreatment},

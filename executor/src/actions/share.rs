@@ -4,7 +4,7 @@
 use super::manifests::depends_on;
 use crate::{
     kubernetes::objects::metadata::MetadataPatcher,
-    plan::{DirectObject, Plan, target::StepIx},
+    plan::{DirectObject, Plan, StepIx},
     policy::{
         ownership::tracking::{SharingDesign, Tracking, address, user_key},
         responses::classify::{Subject, Verdict},

@@ -37,10 +37,7 @@ use crate::{
         ownership::{self, Instance},
         proof::DESIGN_LABEL,
         readiness::{Idle, idleness},
-        responses::{
-            classify::Subject,
-            failure::{FailureCause, Reason, capped},
-        },
+        responses::{FailureCause, Reason, capped, classify::Subject},
     },
     wire::Metadata,
 };

@@ -13,11 +13,11 @@ use super::{
     ready_observations::ReadyObservation,
 };
 use crate::{
-    plan::{kind::group, relations::may_have_pods, target::ClusterIx},
+    plan::{ClusterIx, kind::group, relations::may_have_pods},
     policy::{
         deletion::{DeletionDecision, KeepDecision, Live},
         readiness::is_assumed_ready_in,
-        responses::failure::{Reason, capped},
+        responses::{Reason, capped},
     },
 };
 

@@ -33,17 +33,14 @@ use crate::{
         },
     },
     mask::Secrets,
-    plan::{
-        self, kind,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{self, ClusterIx, StepIx, kind},
     policy::{
         deletion::{DeletionJudge, Live, Purpose},
         fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership::{self, Owner, is_of_a_design, tracking::Tracking},
         responses::{
+            Failure,
             classify::{self, Subject, Verdict},
-            failure::Failure,
         },
         write::{self, WriteTreatment},
     },

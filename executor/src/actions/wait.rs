@@ -27,11 +27,11 @@ use crate::{
         readiness::{self, ReadinessReport, ReadinessTarget},
     },
     mask::Secrets,
-    plan::target::{ClusterIx, StepIx},
+    plan::{ClusterIx, StepIx},
     policy::{
         fields::{self, Policy},
         readiness::{AwaitedWrite, Stop, is_assumed_ready_in, is_custom, restarts},
-        responses::{classify::Verdict, failure::Reason},
+        responses::{Reason, classify::Verdict},
     },
 };
 

@@ -9,14 +9,12 @@ use tokio::time::{Duration, Instant};
 use super::{AttemptRequest, AttemptResult, context::Context, inventory::Inventory};
 use crate::{
     plan::{
-        DirectObject,
-        outcome::RetryPolicy,
-        target::{ClusterIx, StepIx, Target},
+        ClusterIx, DirectObject, RetryPolicy, StepIx, Target,
         webhooks::{WebhookParts, is_named_in},
     },
     policy::responses::{
+        Failure, Reason,
         classify::{self, Verdict},
-        failure::{Failure, Reason},
     },
 };
 

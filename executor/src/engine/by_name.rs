@@ -12,7 +12,7 @@ use super::{error::Error, intake::Accepted, preflight::check_deadline, state::En
 use crate::{
     actions::{ClusterHandle, status::StatusReader},
     kubernetes::objects::Cluster,
-    plan::{Plan, target::Clusters},
+    plan::{Clusters, Plan},
     policy::deployment::{self, Deployment},
 };
 

@@ -15,7 +15,7 @@ use crate::{
         client::{self, Connection, discovery::capabilities},
         objects::Cluster,
     },
-    policy::responses::failure::capped,
+    policy::responses::capped,
 };
 
 impl Engine {

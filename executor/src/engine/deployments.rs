@@ -17,9 +17,13 @@ use super::{
 use crate::{
     actions::status::StatusReader,
     clients::user_agent,
-    kubernetes::client::read_error::ReadError,
     kubernetes::{
-        client::{self, Connection, access::AccessSource},
+        client::{
+            Connection,
+            access::AccessSource,
+            read_error::ReadError,
+            {self},
+        },
         objects::{
             Cluster,
             lease::list::{self, RecordedDeployment, RecordedDeployments},
@@ -29,7 +33,7 @@ use crate::{
     },
     policy::{
         deployment::{self, Deployment, revisions::Revision},
-        responses::failure::{Failure, capped},
+        responses::{Failure, capped},
     },
     run::{journal::fit::keep_within, report},
 };

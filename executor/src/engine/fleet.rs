@@ -4,8 +4,8 @@
 use super::error::Error;
 use crate::{
     actions::ClusterHandle,
-    plan::{Plan, target::Clusters},
-    policy::responses::failure::capped,
+    plan::{Clusters, Plan},
+    policy::responses::capped,
 };
 use switchyard_service::{
     message,

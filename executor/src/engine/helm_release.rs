@@ -13,10 +13,7 @@ use super::{
 use crate::{
     actions::ClusterHandle,
     kubernetes::objects::{Cluster, helm_record},
-    plan::{
-        Plan,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Plan},
 };
 
 /// Fails if a release is in the way on any cluster.

@@ -46,9 +46,8 @@ use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
     plan::{
-        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Plan, Step, Variants, Work,
-        data::DataPermission,
-        target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
+        AdapterIx, AdapterWork, ClusterIx, Clusters, DirectObject, ExpectedTokens, MAX_TARGETS,
+        ManifestHead, PerAdapter, Plan, Step, StepIx, Steps, Variants, Work, data::DataPermission,
     },
     policy::{approval::ApprovalDigest, ownership::helm, resume::inherited::InheritedCheckpoints},
     run::report,

@@ -24,10 +24,7 @@ use crate::{
         locks::{ForCluster, ForRun, Locks, MAX_QUOTED, witness::Closed},
         objects::{Cluster, lease::LastRun},
     },
-    plan::{
-        Plan, RunMode, kind,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Plan, RunMode, kind},
     policy::deployment::Deployment,
 };
 

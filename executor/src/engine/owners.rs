@@ -20,11 +20,8 @@ use crate::{
         look::Unseen,
         object::{METADATA_ONLY, ReadResult},
     },
-    plan::{
-        DirectObject, Plan, Work,
-        target::{ClusterIx, Clusters},
-    },
-    policy::responses::{classify::Subject, failure::capped},
+    plan::{ClusterIx, Clusters, DirectObject, Plan, Work},
+    policy::responses::{capped, classify::Subject},
 };
 
 /// Number of owners that are read at once on one cluster.

@@ -43,10 +43,7 @@ use crate::{
         },
     },
     mask::OfDesign,
-    plan::{
-        Plan, RunMode, Work,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Plan, RunMode, Work},
 };
 
 /// Time limit for checking a cluster: 10 s to connect, and the requests.

@@ -28,10 +28,7 @@ use crate::{
         locks::{Locks, record::ClusterDeploymentRecord},
         objects::lease,
     },
-    plan::{
-        Plan,
-        target::{ClusterIx, Clusters, StepIx},
-    },
+    plan::{ClusterIx, Clusters, Plan, StepIx},
     policy::{
         deployment::{
             Deployment, DeploymentResult,
@@ -39,7 +36,7 @@ use crate::{
             objects::{self, CompressedObjectList},
             revisions::Revision,
         },
-        responses::failure::{Failure, Reason, capped},
+        responses::{Failure, Reason, capped},
         resume::ResumeState,
     },
     run::driver::RunEnding,

@@ -10,10 +10,7 @@ use tokio::time::Instant;
 use super::error::Error;
 use crate::{
     kubernetes::objects::{Cluster, rights},
-    plan::{
-        Plan,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Plan},
 };
 
 /// Checks that the lock namespace can take the revision on each cluster that needs it there.

@@ -31,7 +31,7 @@ use crate::{
         Actions, ClusterHandle, Compare, DirectActions, DryRun, Execute, chart::ChartInstaller,
     },
     kubernetes::{locks::Locks, objects::lease::ReleaseReason},
-    plan::{Plan, RunMode, target::Clusters},
+    plan::{Clusters, Plan, RunMode},
     policy::resume::ResumeState,
     run::{
         driver::{self, RunEnding},

@@ -47,7 +47,7 @@ use crate::{
             tracking::{self, SharingDesign, Tracking},
         },
         proof::DEPENDS_ON,
-        responses::failure::{Failure, Reason, capped},
+        responses::{Failure, Reason, capped},
     },
     wire::Metadata,
 };

@@ -26,7 +26,7 @@ use self::{
     objects::CompressedObjectList,
     revisions::Revision,
 };
-use crate::plan::{DeployedVersion, Plan, target::ClusterIx};
+use crate::plan::{ClusterIx, DeployedVersion, Plan};
 
 /// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list
 /// of kinds takes up to half.

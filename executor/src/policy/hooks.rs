@@ -15,7 +15,7 @@ use super::{
     deletion::Live,
     ownership::{Instance, Owner, helm, owner, tracking::Tracking},
 };
-use crate::plan::{Plan, kind::group, target::ClusterIx};
+use crate::plan::{ClusterIx, Plan, kind::group};
 
 /// What a run is to a cluster. The numbers are stored in checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]

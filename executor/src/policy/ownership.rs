@@ -18,7 +18,7 @@ use crate::{
     plan::Plan,
     policy::{
         proof::{APPLIED, DEPENDS_ON, DESIGN_LABEL, DESIGN_VERSION, TRACKING},
-        responses::failure::FailureCause,
+        responses::FailureCause,
     },
     wire::Metadata,
 };

@@ -2,4 +2,6 @@
 //! reasons.
 
 pub(crate) mod classify;
-pub(crate) mod failure;
+mod failure;
+
+pub(crate) use self::failure::{Failure, FailureCause, Reason, capped, first_causes};

@@ -23,11 +23,7 @@ use switchyard_proto::{
 
 pub(crate) use self::checkpoint::{Checkpoint, Recorder};
 use super::{deployment::Deployment, hook_record};
-use crate::plan::{
-    Plan,
-    outcome::UnitOutcome,
-    target::{ClusterIx, StepIx, Target},
-};
+use crate::plan::{ClusterIx, Plan, StepIx, Target, UnitOutcome};
 
 /// Time after which the driver has reported a unit's wait, unless very many units wait.
 const REPORTED_AFTER: Duration = Duration::from_secs(6);

@@ -11,7 +11,7 @@ use switchyard_proto::v1::{
 use switchyard_service::status::capped;
 
 use super::{purpose::Purpose, soak::Counters};
-use crate::policy::responses::failure::Failure;
+use crate::policy::responses::Failure;
 
 /// Longest cause of a failure, in bytes. The run has the whole text.
 pub(crate) const MAX_CAUSE: usize = 512;

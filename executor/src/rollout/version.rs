@@ -11,7 +11,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    plan::{Plan, kind::group, target::StepIx},
+    plan::{Plan, StepIx, kind::group},
     policy::{
         diff::compare::differences,
         fields::{self, Policy, ignore},

@@ -47,17 +47,12 @@ use crate::{
     },
     kubernetes::objects::lease::KindInventory,
     plan::{
-        Plan,
-        outcome::{PredecessorState, UnitOutcome},
+        ClusterIx, Clusters, Plan, PredecessorState, StepIx, Target, Targets, UnitOutcome,
         removal::OwnRights,
-        target::{ClusterIx, Clusters, StepIx, Target, Targets},
     },
     policy::{
         deployment::RemainingObjects,
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason, capped},
-        },
+        responses::{Failure, Reason, capped, classify::Verdict},
         resume::{Checkpoint, checkpoint},
     },
     run::{

@@ -23,14 +23,10 @@ pub(crate) use self::{
 use crate::{
     actions::{NeedDone, NeedFailed, PrerequisiteOutcome},
     kubernetes::objects::Change,
-    plan::{
-        Plan,
-        outcome::UnitOutcome,
-        target::{StepIx, Target},
-    },
+    plan::{Plan, StepIx, Target, UnitOutcome},
     policy::{
         deletion::{KeepDecision, KeepDetail},
-        responses::failure::{Failure, FailureCause},
+        responses::{Failure, FailureCause},
     },
     run::{
         journal::fit::{MAX_LISTED, fitting, listed},

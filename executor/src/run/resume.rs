@@ -21,15 +21,10 @@ use super::{
     verdict::{self, VerdictFacts},
 };
 use crate::{
-    plan::{
-        Plan, RunMode,
-        outcome::UnitOutcome,
-        removal::OwnRights,
-        target::{Target, Targets},
-    },
+    plan::{Plan, RunMode, Target, Targets, UnitOutcome, removal::OwnRights},
     policy::{
         deletion::DeletionState,
-        responses::failure::{Failure, Reason},
+        responses::{Failure, Reason},
         resume::{Error, Recorder, ResumeState, UnitKey},
     },
 };

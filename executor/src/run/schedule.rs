@@ -38,10 +38,8 @@ use std::{
 
 use self::phases::Phases;
 use crate::plan::{
-    RunMode,
-    outcome::{PredecessorState, RetryPolicy, UnitOutcome},
+    PredecessorState, RetryPolicy, RunMode, StepIx, Steps, Target, Targets, UnitOutcome,
     removal::DeletionPhase,
-    target::{StepIx, Steps, Target, Targets},
 };
 
 /// Something that happened in the run.

@@ -3,7 +3,7 @@
 
 use switchyard_proto::v1::{self, Change, DeploymentState, Outcome};
 
-use crate::policy::responses::failure::{Failure, Reason};
+use crate::policy::responses::{Failure, Reason};
 
 /// What remains of one piece of work on a cluster: a step, a chart, or the deletion of a left-over.
 #[derive(Clone, Copy, Debug, Default)]

@@ -17,14 +17,13 @@ use crate::{
         object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
         remove::{self, Removable, Removal, Removed},
     },
-    plan::{DirectObject, outcome::UnitOutcome, target::ClusterIx},
+    plan::{ClusterIx, DirectObject, UnitOutcome},
     policy::{
-        deletion::KeepDecision,
-        deletion::Purpose,
+        deletion::{KeepDecision, Purpose},
         ownership,
         responses::{
+            Failure, Reason,
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason},
         },
         resume::checkpoint::BeforeCall,
         write::{self, WriteTreatment},

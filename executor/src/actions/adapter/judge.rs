@@ -10,10 +10,10 @@ use crate::{
     clients::adapter::Error,
     kubernetes::objects::Change,
     mask::Unmasked,
-    plan::target::ClusterIx,
+    plan::ClusterIx,
     policy::responses::{
+        Failure, Reason,
         classify::{self, Verdict},
-        failure::{Failure, Reason},
     },
 };
 

@@ -16,14 +16,11 @@ use crate::{
     clients::adapter::{Error, oam},
     kubernetes::objects::{Change, Cluster, look::Unseen, object::ReadResult, remove},
     mask::{Secrets, Unmasked},
-    plan::{DirectObject, outcome::UnitOutcome, target::ClusterIx},
+    plan::{ClusterIx, DirectObject, UnitOutcome},
     policy::{
         diff::{changes::FieldDiff, compare},
         ownership::{Owner, owner},
-        responses::{
-            classify::Subject,
-            failure::{Failure, Reason},
-        },
+        responses::{Failure, Reason, classify::Subject},
     },
     wire::{Metadata, Object},
 };

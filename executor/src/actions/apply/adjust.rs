@@ -13,8 +13,8 @@ use crate::{
     policy::{
         fields::{self, Pointer, filled, ignore},
         responses::{
+            Reason,
             classify::{self, Subject, Verdict},
-            failure::Reason,
         },
     },
 };

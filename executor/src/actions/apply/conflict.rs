@@ -14,8 +14,8 @@ use crate::{
             FieldConflict, Owner, is_of_a_design, is_ownership_metadata, manager_in, meshery,
         },
         responses::{
+            Failure,
             classify::{self, Verdict},
-            failure::Failure,
         },
         write::{self, Resolution},
     },

@@ -17,10 +17,7 @@ use crate::{
         deletion::{Live, data},
         fields,
         proof::revert,
-        responses::{
-            classify::Verdict,
-            failure::{Reason, capped},
-        },
+        responses::{Reason, capped, classify::Verdict},
     },
     wire::Metadata,
 };

@@ -19,8 +19,8 @@ use crate::{
         deletion::is_kept_crd,
         ownership::{Owner, helm::Release},
         responses::{
+            Reason, capped,
             classify::{self, Verdict},
-            failure::{Reason, capped},
         },
         write,
     },

@@ -15,8 +15,8 @@ use crate::{
     policy::{
         fields,
         responses::{
+            Failure,
             classify::{self, Verdict},
-            failure::Failure,
         },
         write::WriteTreatment,
     },

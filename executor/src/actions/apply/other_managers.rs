@@ -13,7 +13,7 @@ use crate::{
             self, ignore,
             others::{self, ForeignField, ForeignFieldOutcome},
         },
-        responses::{classify::Verdict, failure::capped},
+        responses::{capped, classify::Verdict},
     },
 };
 

@@ -22,8 +22,8 @@ use crate::{
         fields::{self, filled, refused},
         ownership::{is_of_a_design, manager_in, managers},
         responses::{
+            Failure, FailureCause, Reason, capped,
             classify::{self, Verdict},
-            failure::{Failure, FailureCause, Reason, capped},
         },
     },
     wire::Metadata,

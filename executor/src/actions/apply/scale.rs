@@ -15,8 +15,8 @@ use crate::{
         managed_fields::entries,
         ownership::is_of_a_design,
         responses::{
+            Reason, capped,
             classify::{self, Verdict},
-            failure::{Reason, capped},
         },
     },
     wire::Metadata,

@@ -13,10 +13,7 @@ use crate::{
     clients::helm::{self, Bounds, Folder, Helm, HelmCall, archive},
     mask::Secrets,
     pauses,
-    policy::responses::{
-        classify,
-        failure::{Failure, Reason},
-    },
+    policy::responses::{Failure, Reason, classify},
 };
 
 /// Memory limit for a fetch, in bytes. Helm buffers the whole download, so this also ends an
@@ -168,7 +165,7 @@ fn of_archive(url: &str, host: &str, login: Login) -> HelmChartSource {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::target::ClusterIx;
+    use crate::plan::ClusterIx;
 
     #[test]
     fn what_is_secret_in_a_url_is_in_files_and_the_arguments_only_name_them() {

@@ -22,8 +22,8 @@ use crate::{
     policy::{
         deletion::{ContentClass, DeletionJudge, KeepDecision, Live, Purpose},
         responses::{
+            Failure, Reason, capped,
             classify::{self, Subject},
-            failure::{self, Failure, Reason},
         },
     },
     wire::Metadata,
@@ -91,7 +91,7 @@ impl ChartTask<'_> {
         for object in with_data {
             let checked = self.check_data(release, object).await;
             data.extend(checked.map_err(|failure| Failure {
-                message: message!("{what}: {}", failure.message).map(failure::capped),
+                message: message!("{what}: {}", failure.message).map(capped),
                 ..failure
             })?);
         }
@@ -185,7 +185,7 @@ impl ChartTask<'_> {
                 let text = format!(
                     "{what}: cannot determine whether its definitions and namespaces hold objects \
                      of others: {}",
-                    failure::capped(&why.to_string())
+                    capped(&why.to_string())
                 );
                 Failure::new(Reason::ApiUnavailable, text)
             })?;

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     kubernetes::client::discovery,
-    policy::responses::failure::{Failure, Reason},
+    policy::responses::{Failure, Reason},
 };
 
 impl ChartTask<'_> {

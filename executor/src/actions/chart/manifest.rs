@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Failed;
-use crate::policy::responses::failure::{Failure, Reason};
+use crate::policy::responses::{Failure, Reason};
 
 /// Object of a release, with the fields that matter here.
 #[derive(Debug, PartialEq, Eq)]

@@ -16,11 +16,8 @@ use crate::{
     clients::helm::{self, Action, HelmCall},
     kubernetes::objects::namespace,
     mask::{Secrets, Unmasked},
-    plan::outcome::UnitOutcome,
-    policy::responses::{
-        classify,
-        failure::{Failure, Reason},
-    },
+    plan::UnitOutcome,
+    policy::responses::{Failure, Reason, classify},
 };
 
 /// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of

@@ -11,7 +11,7 @@ use super::{
     ChartResult, ChartTask, ChartWorkMode, Failed,
     release::{ListedRelease, ReleaseFilter},
 };
-use crate::policy::responses::failure::{Failure, Reason};
+use crate::policy::responses::{Failure, Reason};
 
 impl ChartTask<'_> {
     /// Removes the release if the plan asks for that and no component of the design on this cluster

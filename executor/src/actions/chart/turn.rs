@@ -24,7 +24,7 @@ use crate::{
             lease::{self, HeldLease, LeaseClaim, RENEWAL, ReleaseReason},
         },
     },
-    policy::responses::failure::{Failure, Reason},
+    policy::responses::{Failure, Reason},
 };
 
 /// Pause before the next attempt to acquire a Lease that another holder has.

@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 use super::ChartTask;
 use crate::{
     mask::Secrets,
-    plan::target::StepIx,
-    policy::responses::failure::{Failure, Reason},
+    plan::StepIx,
+    policy::responses::{Failure, Reason},
 };
 
 /// Label on releases that have had values from a registry. Without values there, such a release

@@ -28,8 +28,8 @@ use crate::{
         deletion::Purpose,
         fields::filled,
         responses::{
+            Reason,
             classify::{self, Verdict},
-            failure::Reason,
         },
     },
     wire::Metadata,

@@ -22,8 +22,8 @@ use crate::{
         deletion::{Purpose, hook::RECORD_OF},
         hooks::HookRecord,
         responses::{
+            Reason,
             classify::{Subject, Verdict},
-            failure::Reason,
         },
         resume::{Checkpoint, checkpoint::ClusterRecord},
     },

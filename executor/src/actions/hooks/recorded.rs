@@ -24,16 +24,10 @@ use crate::{
         hook_state::{EndOf, StoredHookRecord},
     },
     kubernetes::locks::DesignHistory,
-    plan::{
-        Hook,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Hook},
     policy::{
         hooks::HookRecord,
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason},
-        },
+        responses::{Failure, Reason, classify::Verdict},
     },
     telemetry::attributes,
 };

@@ -46,8 +46,8 @@ use crate::{
         proof::DESIGN_LABEL,
         readiness::AwaitedWrite,
         responses::{
+            Failure, Reason, capped,
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason, capped},
         },
         resume::{Checkpoint, checkpoint::HookDone},
     },

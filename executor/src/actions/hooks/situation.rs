@@ -14,7 +14,7 @@ use crate::{
         locks::DesignHistory,
         objects::{look::Unseen, object::read_metadata_only},
     },
-    plan::{self, DirectObject, Work, target::StepIx},
+    plan::{self, DirectObject, StepIx, Work},
     policy::{
         deletion::{self, Live, hook::HookKind},
         hooks::{self, HookCause, HookDecision, HookDecisionFacts, HookTrigger},

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use super::Labelled;
 use crate::{
-    plan::{Plan, target::ClusterIx},
+    plan::{ClusterIx, Plan},
     policy::ownership::tracking::Tracking,
 };
 

@@ -18,10 +18,9 @@ use super::{
 use crate::{
     kubernetes::objects::{ahead::ListedCrd, listing::Kind},
     plan::{
-        DirectObject,
+        ClusterIx, DirectObject, StepIx,
         kind::{self, group},
         relations::Relations,
-        target::{ClusterIx, StepIx},
     },
     policy::{
         fields::{self, Policy},

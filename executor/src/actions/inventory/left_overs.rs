@@ -45,16 +45,15 @@ use crate::{
         },
     },
     plan::{
-        Plan,
+        ClusterIx, Clusters, Plan,
         kind::{self, group},
         relations::can_be_in_use,
-        target::{ClusterIx, Clusters},
     },
     policy::{
         deletion::{KeepDecision, Live},
         ownership::tracking::{Tracking, user_key},
         proof::DESIGN_LABEL,
-        responses::failure::capped,
+        responses::capped,
     },
 };
 

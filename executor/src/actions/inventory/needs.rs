@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{ClusterListings, list::Labelled, order::waves};
 use crate::{
     actions::context::Context,
-    plan::{relations::is_custom, removal::OwnRights, target::ClusterIx},
+    plan::{ClusterIx, relations::is_custom, removal::OwnRights},
     policy::{
         deletion::{DeletionDecision, ExistingObject, Live},
         ownership::tracking::Tracking,

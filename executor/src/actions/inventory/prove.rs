@@ -11,10 +11,7 @@ use super::list::Labelled;
 use crate::{
     actions::context::Context,
     kubernetes::objects::{Change, apply::AppliedObject, listing::Kind},
-    plan::{
-        DirectObject, kind,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, DirectObject, StepIx, kind},
     policy::{
         fields::{self, Policy, ignore},
         ownership::{managers, tracking::Tracking},

@@ -11,7 +11,7 @@ use crate::{
         client::discovery::Resource,
         objects::object::{self},
     },
-    plan::{Work, target::ClusterIx},
+    plan::{ClusterIx, Work},
 };
 
 impl Inventory {

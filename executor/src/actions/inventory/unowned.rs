@@ -14,7 +14,7 @@ use super::Inventory;
 use crate::{
     actions::{context::Context, kind_of},
     kubernetes::{client::discovery::Resource, objects::listing},
-    plan::{Plan, target::ClusterIx},
+    plan::{ClusterIx, Plan},
     policy::{
         ownership::{Owner, owner},
         responses::classify::Subject,

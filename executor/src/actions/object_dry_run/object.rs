@@ -32,8 +32,8 @@ use crate::{
         apply::{AppliedObject, DryRunApplied, OwnershipDiff, Patch, PatchOutcome, dry_run},
     },
     policy::responses::{
+        Failure, Reason,
         classify::{Subject, Verdict},
-        failure::{Failure, Reason},
     },
     wire::Metadata,
 };

@@ -24,15 +24,13 @@ use crate::{
         task::{ObjectTask, applied_object, done, namespace_of},
     },
     kubernetes::objects::{Change, Cluster, object::read_metadata_only},
-    plan::{
-        DirectObject, Work,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, DirectObject, StepIx, Work},
     policy::{
         diff::schema::{Schema, Unusable},
         responses::{
+            Failure, FailureCause, Reason,
             classify::{self, Subject, Verdict},
-            failure::{Failure, FailureCause, Reason, first_causes},
+            first_causes,
         },
     },
 };

@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 use crate::{
     actions::{inventory::deadline_of, kind_of, task::ObjectTask},
     kubernetes::objects::listing,
-    plan::{kind::group, target::ClusterIx},
+    plan::{ClusterIx, kind::group},
 };
 
 /// Number of reads from which a list is worth it.

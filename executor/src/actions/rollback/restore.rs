@@ -31,8 +31,8 @@ use crate::{
         ownership::{is_of_a_design, managers, meshery},
         proof::revert,
         responses::{
+            Failure, Reason, capped,
             classify::{self, Subject, Verdict},
-            failure::{Failure, Reason, capped},
         },
     },
     wire::Metadata,

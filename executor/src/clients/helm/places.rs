@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::plan::target::{ClusterIx, Clusters};
+use crate::plan::{ClusterIx, Clusters};
 
 /// Places of all runs together. A running helm takes about 100 MiB, and mostly waits.
 pub(super) const ALL: usize = 12;

@@ -11,7 +11,7 @@ use switchyard_proto::{
 };
 
 use super::{Error, invalid};
-use crate::plan::{Step, Work, target::ClusterIx};
+use crate::plan::{ClusterIx, Step, Work};
 
 /// Maximum number of clusters.
 const MAX_CLUSTERS: usize = 10_000;

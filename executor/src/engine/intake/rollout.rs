@@ -20,7 +20,7 @@ use switchyard_service::{
 use super::{
     Accepted, Error, Intake, bounds, checks, decode, invalid, known, narrow::Whole, start, stored,
 };
-use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
+use crate::{plan::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
 const MAX_SOURCE_DIGEST: usize = 64;

@@ -10,7 +10,7 @@ use switchyard_proto::v1;
 use super::{Error, invalid, named};
 use crate::{
     kubernetes::objects::revisions::RevisionContent,
-    plan::{Sources, target::ClusterIx},
+    plan::{ClusterIx, Sources},
     policy::deployment::revisions::StoredRevisionSource,
 };
 

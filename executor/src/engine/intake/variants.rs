@@ -6,10 +6,7 @@ use std::collections::{HashMap, HashSet};
 use switchyard_proto::{MAX_APP_VERSION, v1};
 
 use super::{Error, bounds, invalid, named};
-use crate::plan::{
-    DeployedVersion, Step, Variants, Work,
-    target::{ClusterIx, Clusters},
-};
+use crate::plan::{ClusterIx, Clusters, DeployedVersion, Step, Variants, Work};
 
 /// The further variants of the step that has arrived last.
 #[derive(Default)]

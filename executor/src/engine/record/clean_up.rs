@@ -15,7 +15,7 @@ use crate::{
             Deployment, DeploymentResult,
             revisions::{Revision, RevisionLocation},
         },
-        responses::failure::{Failure, capped},
+        responses::{Failure, capped},
     },
 };
 

@@ -18,16 +18,13 @@ use crate::{
             revisions::{MOST_PARTS, RevisionContent, RevisionStore},
         },
     },
-    plan::{
-        Plan,
-        target::{ClusterIx, Clusters},
-    },
+    plan::{ClusterIx, Clusters, Plan},
     policy::{
         deployment::{
             Deployment,
             revisions::{Revision, RevisionLocation, StoredRevisionSource},
         },
-        responses::failure::{Failure, Reason},
+        responses::{Failure, Reason},
     },
 };
 

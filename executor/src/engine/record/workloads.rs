@@ -2,10 +2,7 @@
 
 use crate::{
     mask::OfDesign,
-    plan::{
-        Plan,
-        target::{ClusterIx, StepIx},
-    },
+    plan::{ClusterIx, Plan, StepIx},
     policy::deployment::images::{WorkloadImages, WorkloadsOfRun},
     run::driver::RunEnding,
 };

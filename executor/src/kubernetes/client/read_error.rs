@@ -3,8 +3,8 @@
 use http::StatusCode;
 
 use crate::policy::responses::{
+    Failure,
     classify::{NoResponse, Verdict},
-    failure::Failure,
 };
 
 /// Reason why something cannot be read from a cluster.

@@ -17,8 +17,8 @@ use crate::{
     mask::Unmasked,
     pauses,
     policy::responses::{
+        Failure, Reason,
         classify::{NoResponse, Verdict},
-        failure::{Failure, Reason},
     },
     wire::crd::{WrittenCrd, WrittenCrdSpec},
 };

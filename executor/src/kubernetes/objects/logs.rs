@@ -18,7 +18,7 @@ use crate::{
             containers::Container,
             log::{self, LogTail},
         },
-        responses::{classify::Subject, failure::FailureCause},
+        responses::{FailureCause, classify::Subject},
     },
     wire::metadata_field,
 };

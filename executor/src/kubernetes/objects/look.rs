@@ -10,8 +10,8 @@ use super::{
 use crate::{
     kubernetes::client::discovery::{self, Absence, Resource},
     policy::responses::{
+        Reason,
         classify::{self, Subject, Verdict},
-        failure::Reason,
     },
 };
 

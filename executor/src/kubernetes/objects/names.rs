@@ -13,7 +13,7 @@ use super::{
     Cluster,
     lease::{self, LeaseClaim},
 };
-use crate::policy::{deployment::describe, responses::failure::capped};
+use crate::policy::{deployment::describe, responses::capped};
 
 /// The names that a run has read.
 #[derive(Default)]

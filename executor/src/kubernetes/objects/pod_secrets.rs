@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{Cluster, object};
 use crate::{
     mask::Secrets,
-    policy::{managed_fields, responses::failure::Reason},
+    policy::{managed_fields, responses::Reason},
     wire::metadata_field,
 };
 

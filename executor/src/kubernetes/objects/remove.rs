@@ -40,8 +40,8 @@ use crate::{
     policy::{
         deletion::{DeletionDecision, DeletionJudge, KeepDecision, Live, Permit, Purpose},
         responses::{
+            Failure, Reason,
             classify::{self, RequestEffect, Subject, Verdict},
-            failure::{Failure, Reason},
         },
     },
     wire::{Metadata, Object},

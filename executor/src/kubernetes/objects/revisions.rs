@@ -27,8 +27,8 @@ use crate::{
             revisions::{Revision, RevisionLocation, StoredRevisionSource},
         },
         responses::{
+            Failure, Reason,
             classify::{self, RequestEffect, Subject, Verdict},
-            failure::{Failure, Reason},
         },
     },
     wire::Metadata,

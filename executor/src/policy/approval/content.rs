@@ -9,10 +9,7 @@ use prost::Message as _;
 use switchyard_proto::options::covered_by_digest;
 
 use super::{ListHasher, Sha256Hash, hash_of};
-use crate::plan::{
-    Plan, Step, Work,
-    target::{ClusterIx, StepIx},
-};
+use crate::plan::{ClusterIx, Plan, Step, StepIx, Work};
 
 /// Returns each step on each of its clusters, in an order that does not depend on the order in
 /// which a request has named the clusters.

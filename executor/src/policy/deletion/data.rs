@@ -16,7 +16,7 @@ use switchyard_service::{
 use super::{DeletionJudge, KeepDecision, Live};
 use crate::{
     plan::{kind, relations::is_custom},
-    policy::responses::failure::Reason,
+    policy::responses::Reason,
 };
 
 /// Number of objects that a message names; the rest is counted.

@@ -21,9 +21,8 @@ use super::{
 };
 use crate::{
     plan::{
-        self,
+        self, ClusterIx, Clusters, StepIx,
         relations::{Name, may_have_pods, may_serve_an_operator},
-        target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
         fields::{self, Policy},

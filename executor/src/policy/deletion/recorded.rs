@@ -14,11 +14,7 @@ use super::{
     state::{DeletionKey, DeletionState},
 };
 use crate::{
-    plan::{
-        outcome::UnitOutcome,
-        relations::Name,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::{ClusterIx, StepIx, Target, UnitOutcome, relations::Name},
     policy::{
         ownership::tracking::address,
         resume::{

@@ -20,11 +20,10 @@ use super::{
 };
 use crate::{
     plan::{
-        self, Plan,
+        self, ClusterIx, Clusters, Plan, StepIx,
         kind::{self, group},
         relations::{Name, is_custom, may_have_pods},
         removal::{self, OwnRights},
-        target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
         ownership::{COMPONENT_ID, Instance, tracking::Tracking},

@@ -10,7 +10,7 @@ use super::{
     state::{DeletionKey, DeletionState},
 };
 use crate::{
-    plan::{relations::Name, target::StepIx},
+    plan::{StepIx, relations::Name},
     policy::ownership::{Owner, owner},
 };
 

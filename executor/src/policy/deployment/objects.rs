@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
-use crate::plan::{Plan, target::ClusterIx};
+use crate::plan::{ClusterIx, Plan};
 
 /// Maximum size of the packed list, and of its JSON, in bytes.
 const MOST_PACKED: usize = 48 * 1024;

@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
 
-use crate::policy::responses::failure::FailureCause;
+use crate::policy::responses::FailureCause;
 
 /// Maximum size of a compiled pattern, in bytes.
 const MAX_PATTERN: usize = 1 << 20;

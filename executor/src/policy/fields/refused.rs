@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::policy::{
     managed_fields::is_empty_collection,
-    responses::{classify, failure::FailureCause},
+    responses::{FailureCause, classify},
 };
 
 /// Removes the nulls that a refusal names, and returns their fields.

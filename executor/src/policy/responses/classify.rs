@@ -32,7 +32,7 @@ pub(crate) use self::{
     response::{ErrorResponse, classify_response},
 };
 use crate::{
-    plan::outcome::RetryPolicy,
+    plan::RetryPolicy,
     policy::responses::failure::{Failure, Reason, capped},
 };
 use switchyard_service::{

@@ -11,8 +11,8 @@ use prost::{Message, Oneof};
 use switchyard_proto::v1;
 
 use crate::{
-    plan::target::{StepIx, Target},
-    policy::responses::failure::{Failure, Reason},
+    plan::{StepIx, Target},
+    policy::responses::{Failure, Reason},
 };
 
 #[derive(Clone, Message)]

@@ -11,7 +11,7 @@ use prost::Message as _;
 use switchyard_proto::v1::{self, execute_response::Event};
 
 use super::checkpoint::{Checkpoint, ClusterRecord, decoded, encoded};
-use crate::{plan::target::StepIx, policy::deployment::Deployment};
+use crate::{plan::StepIx, policy::deployment::Deployment};
 
 /// Encoded checkpoints, which may hold secrets.
 #[derive(derive_more::Debug)]

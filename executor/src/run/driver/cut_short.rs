@@ -6,15 +6,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     actions::{AttemptResult, Needs, PrerequisiteOutcome},
-    plan::{
-        Plan,
-        outcome::UnitOutcome,
-        target::{StepIx, Target},
-    },
-    policy::responses::{
-        classify::Verdict,
-        failure::{Failure, Reason},
-    },
+    plan::{Plan, StepIx, Target, UnitOutcome},
+    policy::responses::{Failure, Reason, classify::Verdict},
 };
 
 /// Work on a unit that can be abandoned at any moment.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Driver, Stage, progress::REPORT_EVERY};
 use crate::{
     actions::{Actions, LostReadiness},
-    plan::target::Target,
+    plan::Target,
     run::report::Waiting,
 };
 

@@ -6,10 +6,7 @@ use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at};
 use super::{Driver, RunningUnit};
 use crate::{
     actions::{Actions, Ready},
-    plan::{
-        Plan, Work,
-        target::{StepIx, Target},
-    },
+    plan::{Plan, StepIx, Target, Work},
     run::report::Waiting,
 };
 

@@ -14,15 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::{Driver, RunningUnit, Stage, UnitWorkKind, Worked, lanes};
 use crate::{
     actions::{Actions, AttemptResult, Reversal},
-    plan::{
-        Node, RunMode,
-        outcome::UnitOutcome,
-        target::{StepIx, Steps, Target},
-    },
-    policy::responses::{
-        classify::Verdict,
-        failure::{Failure, Reason},
-    },
+    plan::{Node, RunMode, StepIx, Steps, Target, UnitOutcome},
+    policy::responses::{Failure, Reason, classify::Verdict},
     run::{
         report::UnitEnd,
         resume,

@@ -16,8 +16,8 @@ use super::*;
 use crate::{
     actions::UnitSuccess,
     plan::{
-        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Step, Variants, Work,
-        outcome::RetryPolicy, target::ClusterIx,
+        ClusterIx, DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, RetryPolicy,
+        Step, Variants, Work,
     },
     run::{journal::JournalReader, report::RunIds},
 };

@@ -34,13 +34,9 @@ use super::{
 };
 use crate::{
     actions::{HookReport, LeftOverResults, Needs, PrerequisiteOutcome},
-    plan::{
-        Plan,
-        outcome::UnitOutcome,
-        target::{ClusterIx, Clusters, StepIx, Steps, Target},
-    },
+    plan::{ClusterIx, Clusters, Plan, StepIx, Steps, Target, UnitOutcome},
     policy::{
-        responses::failure::Reason,
+        responses::Reason,
         resume::{Checkpoint, Recorder, Results, ResumeState, checkpoint},
     },
     run::{

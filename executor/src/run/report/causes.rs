@@ -6,12 +6,9 @@ use switchyard_proto::v1;
 
 use super::is_not_ready;
 use crate::{
-    plan::{
-        Plan,
-        target::{StepIx, Target},
-    },
+    plan::{Plan, StepIx, Target},
     policy::{
-        responses::failure::{Failure, Reason},
+        responses::{Failure, Reason},
         resume::Results,
     },
     run::{journal::fit::repeated, schedule::Hold},

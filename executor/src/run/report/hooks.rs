@@ -10,15 +10,9 @@ use switchyard_service::{message, message::UserMessage};
 use super::{failure, named, unit::UnitEnd};
 use crate::{
     actions::RecordedHook,
-    plan::{
-        Plan,
-        target::{ClusterIx, Target},
-    },
+    plan::{ClusterIx, Plan, Target},
     policy::{
-        responses::{
-            classify::Verdict,
-            failure::{Failure, Reason, capped},
-        },
+        responses::{Failure, Reason, capped, classify::Verdict},
         resume::ResumeState,
     },
     run::{

@@ -12,7 +12,7 @@ use crate::{
     kubernetes::objects::lease::KindInventory,
     plan::Plan,
     policy::{
-        deletion::KeepDecision, deployment::RemainingObjects, responses::failure::Failure,
+        deletion::KeepDecision, deployment::RemainingObjects, responses::Failure,
         resume::ResumeState,
     },
     run::{

@@ -18,14 +18,10 @@ use super::{
     unit::{UnitEnd, set_readiness},
 };
 use crate::{
-    plan::{
-        Plan,
-        outcome::UnitOutcome,
-        target::{ClusterIx, StepIx, Target},
-    },
+    plan::{ClusterIx, Plan, StepIx, Target, UnitOutcome},
     policy::{
         deletion::KeepDecision,
-        responses::failure::{Failure, Reason},
+        responses::{Failure, Reason},
         resume::ResumeState,
     },
     run::{journal::fit::repeated, schedule::StepOutcome},

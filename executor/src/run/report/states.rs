@@ -7,10 +7,7 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use crate::{
-    plan::{
-        Plan, Step,
-        target::{ClusterIx, Clusters, StepIx, Target},
-    },
+    plan::{ClusterIx, Clusters, Plan, Step, StepIx, Target},
     run::{
         journal::fit::keep_within,
         state::{self, ClusterEffect, RunFacts, WorkResult},

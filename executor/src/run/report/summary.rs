@@ -9,10 +9,7 @@ use switchyard_service::status::capped;
 
 use super::{is_not_ready, outcome_name, standing_name};
 use crate::{
-    plan::{
-        Plan, Step, Work,
-        target::{StepIx, Steps},
-    },
+    plan::{Plan, Step, StepIx, Steps, Work},
     run::journal::fit::{MAX_LISTED, keep_within, listed, shorten},
 };
 

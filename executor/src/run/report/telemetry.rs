@@ -18,8 +18,8 @@ use tracing::{Span, field::Empty};
 use super::{is_not_ready, outcome_name};
 use crate::{
     actions::{LeftOver, LeftOverResult},
-    plan::{self, Plan, Step, target::StepIx},
-    policy::responses::failure::{Failure, Reason},
+    plan::{self, Plan, Step, StepIx},
+    policy::responses::{Failure, Reason},
     telemetry::{
         attributes,
         errors::{self, LONGEST},
@@ -199,7 +199,7 @@ impl Spans {
         &self,
         verb: &str,
         step: &Step,
-        target: plan::target::Target,
+        target: plan::Target,
         because: &str,
     ) -> Span {
         let (Target::Cluster(on) | Target::AdapterAddress(on)) = super::named(&self.plan, target);

@@ -9,14 +9,11 @@ use tracing::Span;
 use super::{cause, duration, failure, kept_object, target_result};
 use crate::{
     actions::{ClusterCheckResult, Observed, Ready, UnitSuccess, status::ObjectStatus},
-    plan::{
-        Plan,
-        target::{StepIx, Target},
-    },
+    plan::{Plan, StepIx, Target},
     policy::{
         deletion::KeepDecision,
         diff::{changes::FieldDiff, owners::FieldOwner},
-        responses::failure::Failure,
+        responses::Failure,
         resume::Results,
     },
 };

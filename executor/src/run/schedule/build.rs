@@ -3,11 +3,7 @@
 use std::{collections::BinaryHeap, time::Duration};
 
 use super::{Edge, Lane, Schedule, ScheduledStep, ScheduledUnit, UnitState, find, phases::Phases};
-use crate::plan::{
-    Node, RunMode,
-    outcome::UnitOutcome,
-    target::{StepIx, Steps, Target, Targets},
-};
+use crate::plan::{Node, RunMode, StepIx, Steps, Target, Targets, UnitOutcome};
 
 impl Schedule {
     /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes`

@@ -2,7 +2,7 @@
 //! (`tests/tests/it/benchmarks/instructions.rs`).
 
 use super::*;
-use crate::plan::{Node, target::ClusterIx};
+use crate::plan::{ClusterIx, Node};
 
 /// Layers of ten steps. Each step depends on three steps of the previous layer and has two
 /// clusters.

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::{Command, Edge, Schedule, UnitState, find};
-use crate::plan::target::StepIx;
+use crate::plan::StepIx;
 
 impl Schedule {
     /// Ends the waits of the `passing` steps for `unit`, and for all that waits for `unit`.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::plan::{Node, target::ClusterIx};
+use crate::plan::{ClusterIx, Node};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const EAST: Target = Target::Cluster(ClusterIx(0));

@@ -3,7 +3,7 @@ use switchyard_proto::v1::ObjectRef;
 use super::*;
 use crate::{
     actions::adapter::look::{ObjectPresence, There},
-    plan::target::ClusterIx,
+    plan::ClusterIx,
     policy::diff::changes::{DisplayValue, FieldDiff},
 };
 

@@ -25,7 +25,7 @@ use crate::{
             ReadinessJudge, ReadinessState, SinceWrite, expires, has_ended, pod_counts, pods,
             time_to_recover,
         },
-        responses::{classify::Verdict, failure::Reason},
+        responses::{Reason, classify::Verdict},
     },
 };
 

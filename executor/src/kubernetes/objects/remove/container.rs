@@ -17,8 +17,8 @@ use crate::{
     policy::{
         deletion::{ContentClass, Contents, KeepDecision, Live, check},
         responses::{
+            Reason, capped,
             classify::{self, Verdict},
-            failure::{Reason, capped},
         },
     },
     wire::Metadata,

@@ -3,7 +3,7 @@
 use super::Verdict;
 use crate::{
     clients::adapter::Error,
-    plan::outcome::RetryPolicy,
+    plan::RetryPolicy,
     policy::responses::failure::{Failure, Reason},
 };
 

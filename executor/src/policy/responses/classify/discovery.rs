@@ -4,7 +4,7 @@ use switchyard_service::removed_apis;
 
 use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
 use crate::{
-    plan::outcome::RetryPolicy,
+    plan::RetryPolicy,
     policy::responses::failure::{Failure, Reason, capped},
 };
 

@@ -4,7 +4,7 @@ use switchyard_service::{message, message::UserMessage};
 
 use super::{Subject, Verdict};
 use crate::{
-    plan::outcome::PredecessorState,
+    plan::PredecessorState,
     policy::responses::failure::{Failure, Reason},
 };
 

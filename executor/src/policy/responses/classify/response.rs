@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     mask::{Secrets, Unmasked},
-    plan::outcome::RetryPolicy,
+    plan::RetryPolicy,
     policy::responses::failure::{Failure, FailureCause, Reason, first_causes},
     wire::{ApiStatus, Details},
 };

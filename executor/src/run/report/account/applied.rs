@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use switchyard_proto::v1::{Change, Outcome, TargetResult};
 
-use crate::plan::{
-    Plan,
-    target::{ClusterIx, StepIx, Target},
-};
+use crate::plan::{ClusterIx, Plan, StepIx, Target};
 
 /// The units that have succeeded or written their object, and were not reverted.
 #[derive(Default)]

@@ -5,8 +5,8 @@ use switchyard_proto::v1::{self, execute_response::Event};
 use super::RunReport;
 use crate::{
     actions::LostReadiness,
-    plan::target::{ClusterIx, StepIx, Target},
-    policy::responses::failure::capped,
+    plan::{ClusterIx, StepIx, Target},
+    policy::responses::capped,
     run::report::{target_result, telemetry::Problem, unit::set_readiness},
 };
 

@@ -10,12 +10,9 @@ use tokio::time::Instant;
 use super::{Finished, RunIds, RunReport, RunningStep};
 use crate::{
     actions::PrerequisiteOutcome,
-    plan::{
-        outcome::UnitOutcome,
-        target::{StepIx, Target},
-    },
+    plan::{StepIx, Target, UnitOutcome},
     policy::{
-        responses::failure::Failure,
+        responses::Failure,
         resume::{FinishedUnit, checkpoint},
     },
     run::{
