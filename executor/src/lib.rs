@@ -32,11 +32,13 @@ pub mod transport {
     };
 }
 
-pub use crate::api::config::RunLock;
-pub use crate::api::embedded;
-pub use crate::api::flags::Flags;
-pub use crate::api::server::run;
-pub use crate::api::server::run_with_planner;
-pub use crate::clients::adapter::allow::AddressPattern;
-pub use crate::clients::helm::become_helm;
-pub use crate::policy::proof;
+pub use crate::{
+    api::{
+        config::RunLock,
+        embedded,
+        flags::Flags,
+        server::{run, run_with_planner},
+    },
+    clients::{adapter::allow::AddressPattern, helm::become_helm},
+    policy::proof,
+};

@@ -6,8 +6,7 @@
 
 mod image;
 
-use std::collections::BTreeMap;
-use std::io::Read;
+use std::{collections::BTreeMap, io::Read};
 
 use flate2::bufread::MultiGzDecoder;
 

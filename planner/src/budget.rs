@@ -10,8 +10,10 @@
 //! [`crate::plan`] then returns the reason. Planning ends the same way when its caller has gone.
 //! There is no clock here: a caller with a time limit calls [`Budget::stop`].
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+};
 
 use parking_lot::Mutex;
 use switchyard_service::budget::{self, Exceeded, Share};

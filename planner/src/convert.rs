@@ -15,8 +15,7 @@ pub(crate) use problems::{problems, sentence};
 use std::collections::HashSet;
 
 use prost::Message;
-use switchyard_proto::v1::design::Source;
-use switchyard_proto::{derived, digest::PlanDigest, v1};
+use switchyard_proto::{derived, digest::PlanDigest, v1, v1::design::Source};
 use switchyard_service::{
     message,
     message::{
@@ -29,16 +28,19 @@ use switchyard_service::{
     },
 };
 
-use crate::budget::{Budget, Spent};
-use crate::document::{Doubt, Limits, Node};
-use crate::files::{Handling, Joined, Origins};
-use crate::manifest;
-use crate::plan::{
-    self, Operation, ParsedInput, Payload, Placement, Plan, PlanOptions, Selection, Step, Warning,
+use crate::{
+    budget::{Budget, Spent},
+    document::{Doubt, Limits, Node},
+    files::{Handling, Joined, Origins},
+    manifest,
+    plan::{
+        self, Operation, ParsedInput, Payload, Placement, Plan, PlanOptions, Selection, Step,
+        Warning,
+    },
+    problem::{Problem, quoted, shortened},
+    registry::{Chart, Form, Layers, Protocol},
+    route::Route,
 };
-use crate::problem::{Problem, quoted, shortened};
-use crate::registry::{Chart, Form, Layers, Protocol};
-use crate::route::Route;
 
 /// A mistake in a request outside its design.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,10 +17,7 @@ mod reference;
 pub(crate) mod same;
 mod typos;
 
-use std::borrow::Cow;
-use std::fmt;
-use std::iter::Enumerate;
-use std::vec;
+use std::{borrow::Cow, fmt, iter::Enumerate, vec};
 
 pub(crate) use self::fields::{Field, Keys, Location, wrong_type};
 use switchyard_service::message::UserMessage;
@@ -28,9 +25,11 @@ use switchyard_service::message::UserMessage;
 use self::typos::ComponentFormat;
 pub(crate) use self::typos::{Typo, TypoImpact, resembles};
 
-use crate::budget::Budget;
-use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
-use crate::problem::{Problem, ProblemCode, Problems, Subject};
+use crate::{
+    budget::Budget,
+    document::{At, Entry, Limits, Map, Node, Path, Text, Value},
+    problem::{Problem, ProblemCode, Problems, Subject},
+};
 
 /// A design.
 pub(crate) struct Design<'t> {

@@ -34,8 +34,10 @@ pub(crate) use write::map_to_json;
 pub use write::to_json;
 pub use yaml::Format;
 
-use crate::budget::Budget;
-use crate::problem::{Problem, ProblemCode};
+use crate::{
+    budget::Budget,
+    problem::{Problem, ProblemCode},
+};
 
 /// A value that may have been meant differently from how it was read.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,18 +1,19 @@
 //! The planner inside another program, without a socket.
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use switchyard_proto::v1::PlanRequest;
-use switchyard_service::budget::Budget;
-use switchyard_service::program::Error;
-use tonic::Status;
-use tonic::service::Routes;
+use switchyard_service::{budget::Budget, program::Error};
+use tonic::{Status, service::Routes};
 
-use crate::document::Limits;
-use crate::registry::watch::Shared;
-use crate::registry::{Registry, file};
-use crate::service::{Bounds, Door, Models, PlanStream, Planner};
+use crate::{
+    document::Limits,
+    registry::{Registry, file, watch::Shared},
+    service::{Bounds, Door, Models, PlanStream, Planner},
+};
 
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 /// A user who does not want to wait drops the call, which stops planning.

@@ -1,14 +1,16 @@
 //! Joins the files of a request into one text, and finds the file of a position in it.
 
-use std::ops::Range;
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use switchyard_service::message::UserMessage;
 
-use crate::budget::{Budget, Spent};
-use crate::problem::{Earlier, Problem, ProblemCode, Problems, shortened};
-use crate::text::{At, Place};
-use crate::{archive, encoding};
+use crate::{
+    archive,
+    budget::{Budget, Spent},
+    encoding,
+    problem::{Earlier, Problem, ProblemCode, Problems, shortened},
+    text::{At, Place},
+};
 
 /// The decoded files of a request.
 #[derive(Default)]

@@ -9,21 +9,23 @@ mod read;
 mod selector;
 mod stage;
 
-use std::collections::HashMap;
-use std::hash::Hash;
-use std::sync::Arc;
+use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 use switchyard_proto::v1;
 use switchyard_service::message::UserMessage;
 use wildmatch::WildMatchPattern;
 
-use self::change::{Changes, OverrideChange};
 pub use self::image::{ImageError, parse_image};
-use self::selector::Selector;
-use self::stage::Stage;
-use crate::files::{FleetFile, Origins};
-use crate::problem::{Problem, ProblemCode, quoted};
-use crate::text::At;
+use self::{
+    change::{Changes, OverrideChange},
+    selector::Selector,
+    stage::Stage,
+};
+use crate::{
+    files::{FleetFile, Origins},
+    problem::{Problem, ProblemCode, quoted},
+    text::At,
+};
 
 const MAX_PROBLEMS: usize = 100;
 

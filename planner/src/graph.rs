@@ -7,8 +7,10 @@ mod implicit;
 mod names;
 
 use itertools::Itertools as _;
-use petgraph::algo::{kosaraju_scc, toposort};
-use petgraph::graph::{DiGraph, NodeIndex};
+use petgraph::{
+    algo::{kosaraju_scc, toposort},
+    graph::{DiGraph, NodeIndex},
+};
 
 pub(crate) use implicit::{Candidate, accept};
 pub(crate) use names::{Names, Resolution, Slips};

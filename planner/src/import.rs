@@ -1,11 +1,13 @@
 //! Makes a registry file of Meshery's models and of what clusters serve, for the `switchyard`
 //! command.
 
-use std::io;
-use std::path::Path;
+use std::{io, path::Path};
 
-use crate::registry::export::{self, StoredModel};
-use crate::registry::{EntrySource, KUBERNETES, ModelKind, Registrant, file};
+use crate::registry::{
+    EntrySource, KUBERNETES, ModelKind, Registrant,
+    export::{self, StoredModel},
+    file,
+};
 
 /// The entries so far.
 #[derive(Debug, Default)]

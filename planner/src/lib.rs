@@ -26,24 +26,29 @@ pub mod route;
 mod service;
 mod text;
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Parser;
-use switchyard_service::auth::{Auth, AuthArgs};
-use switchyard_service::config::ServeArgs;
-use switchyard_service::program;
-use switchyard_service::serve::{Drained, Server};
-use switchyard_service::shutdown::Shutdown;
+use switchyard_service::{
+    auth::{Auth, AuthArgs},
+    config::ServeArgs,
+    program,
+    serve::{Drained, Server},
+    shutdown::Shutdown,
+};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-use crate::document::Limits;
-use crate::registration::Endpoint;
 pub(crate) use crate::registration::RegisterArgs;
-use crate::registry::Registry;
-use crate::registry::file::Paths;
-use crate::registry::watch::{Shared, Watch};
+use crate::{
+    document::Limits,
+    registration::Endpoint,
+    registry::{
+        Registry,
+        file::Paths,
+        watch::{Shared, Watch},
+    },
+};
 
 /// The methods that every authenticated caller may call. Planning reads and changes nothing, so it
 /// needs no permission.

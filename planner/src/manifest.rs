@@ -21,11 +21,15 @@ pub(crate) use versions::{instead_of, is_custom};
 
 use std::borrow::Cow;
 
-use crate::budget::{Budget, Spent};
-pub(crate) use crate::design::identity::{Identity, Scopes, group, namespace};
-pub(crate) use crate::design::kinds::{is_cluster_scoped, is_list};
-use crate::design::{Component, Position};
-use crate::document::{At, Entry, Map, Node, Value, entries_to_json};
+pub(crate) use crate::design::{
+    identity::{Identity, Scopes, group, namespace},
+    kinds::{is_cluster_scoped, is_list},
+};
+use crate::{
+    budget::{Budget, Spent},
+    design::{Component, Position},
+    document::{At, Entry, Map, Node, Value, entries_to_json},
+};
 
 /// Returns the object of a component on the direct path as JSON.
 ///

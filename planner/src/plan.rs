@@ -24,19 +24,20 @@ use std::sync::Arc;
 use switchyard_proto::derived;
 pub use switchyard_proto::v1::{ObjectIdentity, SetAside, WarningCode};
 
-use self::input::InputContent;
 pub(crate) use self::input::ParsedInput;
 pub use self::part::{Placement, Selection};
-use self::warnings::Warnings;
-use crate::budget::{Budget, Spent};
-use crate::design::{self, Design, manifests};
-use crate::document::{At, Doubt, Limits, Place, Text};
-use crate::files::Origins;
-use crate::fleet::Variant;
-use crate::manifest::Marks;
-use crate::problem::{self, Problem, ProblemCode, Problems};
-use crate::registry::{Chart, Layers};
-use crate::route::{Route, Unusable};
+use self::{input::InputContent, warnings::Warnings};
+use crate::{
+    budget::{Budget, Spent},
+    design::{self, Design, manifests},
+    document::{At, Doubt, Limits, Place, Text},
+    files::Origins,
+    fleet::Variant,
+    manifest::Marks,
+    problem::{self, Problem, ProblemCode, Problems},
+    registry::{Chart, Layers},
+    route::{Route, Unusable},
+};
 use switchyard_service::{
     message,
     message::{UserMessage, options::INSTANCE},

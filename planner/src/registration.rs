@@ -7,24 +7,26 @@
 mod folder;
 mod request;
 
-use std::collections::HashSet;
-use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashSet,
+    convert::Infallible,
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
-use switchyard_service::address_pattern::AddressPattern;
-use switchyard_service::http1::{self, Request, Response, plain};
-use switchyard_service::peers::Peers;
-use switchyard_service::program;
-use tokio::net::TcpListener;
-use tokio::sync::Mutex;
+use switchyard_service::{
+    address_pattern::AddressPattern,
+    http1::{self, Request, Response, plain},
+    peers::Peers,
+    program,
+};
+use tokio::{net::TcpListener, sync::Mutex};
 
-use crate::problem::quoted;
-use crate::registry::watch::Shared;
+use crate::{problem::quoted, registry::watch::Shared};
 
 /// The route of shipped adapters, that of newer ones, and its deprecated alias.
 const ROUTES: [&str; 3] = [

@@ -15,9 +15,11 @@ pub(crate) mod values;
 mod version;
 pub mod watch;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::ops::Range;
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    ops::Range,
+    sync::Arc,
+};
 
 use itertools::Itertools as _;
 
@@ -27,8 +29,7 @@ pub(crate) use entries::{EntrySource, ModelKind, ModelWarning, Wanted};
 use entries::{FileName, ModelEntries};
 pub use form::Form;
 
-use crate::graph;
-use crate::problem::quoted;
+use crate::{graph, problem::quoted};
 
 /// Name of the model of Kubernetes' own kinds, and of the registrant of the direct path that every
 /// registry knows.

@@ -1,7 +1,9 @@
 //! Chooses how a component is carried out: directly or through an adapter.
 
-use crate::problem::quoted;
-use crate::registry::{Address, NearMisses, Protocol, Registrant};
+use crate::{
+    problem::quoted,
+    registry::{Address, NearMisses, Protocol, Registrant},
+};
 
 /// How a component is carried out.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,24 +11,20 @@ mod plans;
 mod refuse;
 mod weigh;
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, PlanRequest, PlanResponse};
 use switchyard_service::{budget, status, telemetry};
-use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, codegen::BoxStream};
 use tracing::Span;
 
-pub(crate) use self::door::Door;
-use self::lanes::Lanes;
-pub(crate) use self::models::Models;
-use self::plans::{Planning, Refused};
-use crate::budget::Budget;
-use crate::convert;
-use crate::document::Limits;
-use crate::registry::watch::Shared;
+pub(crate) use self::{door::Door, models::Models};
+use self::{
+    lanes::Lanes,
+    plans::{Planning, Refused},
+};
+use crate::{budget::Budget, convert, document::Limits, registry::watch::Shared};
 
 /// Limits for requests.
 #[derive(Clone, Copy)]

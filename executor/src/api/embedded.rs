@@ -9,8 +9,12 @@ use switchyard_service::{Shutdown, budget::Budget, config::MAX_HELD_BYTES, progr
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-pub use crate::api::config::StartError;
-pub use crate::clients::helm::archive::read_yaml as read_as_helm;
+pub use crate::{
+    api::config::StartError,
+    clients::helm::archive::read_yaml as read_as_helm,
+    mask::{is_secret_variable, number_spellings},
+    policy::diff::whole::Masker,
+};
 use crate::{
     api::{
         config::{self, RunLock},
@@ -34,10 +38,6 @@ use crate::{
         kept::ConnectionUse,
         plugin::PluginUser,
     },
-};
-pub use crate::{
-    mask::{is_secret_variable, number_spellings},
-    policy::diff::whole::Masker,
 };
 
 /// Settings of an [`Embedded`] executor. The defaults are those of the flags in

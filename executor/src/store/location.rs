@@ -3,8 +3,10 @@
 
 use std::{fmt, path::PathBuf};
 
-use super::postgres::SettingError;
-use super::{Error, postgres::PostgresServer};
+use super::{
+    Error,
+    postgres::{PostgresServer, SettingError},
+};
 
 /// Where a database is. It is displayed without user and password.
 #[derive(derive_more::Display)]

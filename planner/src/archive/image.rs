@@ -7,8 +7,10 @@
 use itertools::Itertools as _;
 
 use super::{Error, Files, MAX_DEPTH, base_name};
-use crate::document::{self, Limits, Node, Text};
-use crate::problem::quoted;
+use crate::{
+    document::{self, Limits, Node, Text},
+    problem::quoted,
+};
 
 /// Registries accept manifests of up to 4 MiB.
 const LIMITS: Limits = Limits::for_bytes(4 << 20);

@@ -6,8 +6,7 @@ use switchyard_proto::v1;
 use switchyard_service::{message, message::options::CLUSTERS};
 
 use super::{Mistakes, Unfit};
-use crate::fleet::group_by;
-use crate::problem::quoted;
+use crate::{fleet::group_by, problem::quoted};
 
 /// The files of a request that differ between its clusters.
 pub(crate) struct FilesByCluster {

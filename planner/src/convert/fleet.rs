@@ -6,11 +6,13 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source};
 
 use super::problems::problems;
-use crate::budget::Budget;
-use crate::files::Origins;
-use crate::fleet::{Fleet, Invalid};
-use crate::plan::Refusal;
-use crate::problem::shortened;
+use crate::{
+    budget::Budget,
+    files::Origins,
+    fleet::{Fleet, Invalid},
+    plan::Refusal,
+    problem::shortened,
+};
 
 pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, Invalid> {
     let v1::Fleet { clusters, overrides, stages, on_failure, prometheus } = match source {

@@ -2,11 +2,13 @@
 
 use switchyard_proto::v1::{self, Position, ProblemCode};
 
-use crate::document::Place;
-use crate::files::Origins;
-use crate::plan::{BadAddress, Refusal};
-use crate::problem::{Problem, Subject, quoted};
-use crate::route::Unusable;
+use crate::{
+    document::Place,
+    files::Origins,
+    plan::{BadAddress, Refusal},
+    problem::{Problem, Subject, quoted},
+    route::Unusable,
+};
 
 /// Returns the problems of a refusal in document order, then invalid addresses of registrants, and
 /// last the number of problems that are not listed. `origins` names their files.

@@ -4,9 +4,14 @@ use prost_types::value::Kind;
 use switchyard_proto::v1;
 
 use super::Mistakes;
-use crate::budget::Budget;
-use crate::registry::form::{Form, Model};
-use crate::registry::{Address, Chart, Port, Protocol, Registrant, values};
+use crate::{
+    budget::Budget,
+    registry::{
+        Address, Chart, Port, Protocol, Registrant,
+        form::{Form, Model},
+        values,
+    },
+};
 
 pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> Form {
     let v1::Registry { registrants, models, default_registrant } = registry;

@@ -1,11 +1,12 @@
 //! Converts a `google.protobuf.Struct` to a document tree. It has no lines, so its values are
 //! numbered to keep problems in order.
 
-use prost_types::value::Kind as Proto;
-use prost_types::{ListValue, Struct, Value as ProtoValue};
+use prost_types::{ListValue, Struct, Value as ProtoValue, value::Kind as Proto};
 
-use crate::document::{At, Doubt, Entry, LazyPath, Limits, Map, Node, Path, Value};
-use crate::problem::{Problem, ProblemCode};
+use crate::{
+    document::{At, Doubt, Entry, LazyPath, Limits, Map, Node, Path, Value},
+    problem::{Problem, ProblemCode},
+};
 
 /// Returns the tree, and a doubt for each number that a double may not represent exactly.
 pub(super) fn tree(

@@ -3,11 +3,16 @@
 
 use std::borrow::Cow;
 
-use super::fields::{ComponentReader, Context, scalar, wrong_type};
-use super::reference::References;
-use super::{Component, Design, Ignored, Layout, Position, Unread, is_group};
-use crate::document::{Map, Node, Text, Value};
-use crate::problem::{Problem, ProblemCode, Problems};
+use super::{
+    Component, Design, Ignored, Layout, Position, Unread,
+    fields::{ComponentReader, Context, scalar, wrong_type},
+    is_group,
+    reference::References,
+};
+use crate::{
+    document::{Map, Node, Text, Value},
+    problem::{Problem, ProblemCode, Problems},
+};
 
 pub(super) const LAYOUT: Layout = Layout {
     depends_on: &["metadata", "dependsOn"],

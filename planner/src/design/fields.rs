@@ -1,16 +1,18 @@
 //! Reads the fields of a component from untyped maps, and reports values of the wrong type.
 
-use std::borrow::Cow;
-use std::fmt;
-use std::ops::Deref;
+use std::{borrow::Cow, fmt, ops::Deref};
 
 use switchyard_proto::derived;
 
-use super::keys::{self, KeyFinding};
-use super::reference::References;
-use super::{Dependency, MOST_ID, Position, Renamed, is_no_id};
-use crate::document::{At, LazyPath, Map, Node, Path, Text, Value, written};
-use crate::problem::{Problem, ProblemCode, Problems, Subject, quoted};
+use super::{
+    Dependency, MOST_ID, Position, Renamed, is_no_id,
+    keys::{self, KeyFinding},
+    reference::References,
+};
+use crate::{
+    document::{At, LazyPath, Map, Node, Path, Text, Value, written},
+    problem::{Problem, ProblemCode, Problems, Subject, quoted},
+};
 
 /// The keys that lead from a component to one of its fields.
 pub(crate) type Keys = &'static [&'static str];

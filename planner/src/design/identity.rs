@@ -1,7 +1,9 @@
 //! Which Kubernetes object a component is.
 
-use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+};
 
 use itertools::Itertools as _;
 

@@ -9,11 +9,16 @@ use std::borrow::Cow;
 
 use switchyard_proto::derived;
 
-use super::fields::{ComponentReader, Context, Field, scalar, wrong_type};
-use super::reference::References;
-use super::{Component, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
-use crate::document::{At, Entry, Map, Node, Text, Value};
-use crate::problem::{Problem, ProblemCode, Problems, Subject};
+use super::{
+    Component, Design, Ignored, Layout, Position, Unread,
+    fields::{ComponentReader, Context, Field, scalar, wrong_type},
+    is_group, is_no_id,
+    reference::References,
+};
+use crate::{
+    document::{At, Entry, Map, Node, Text, Value},
+    problem::{Problem, ProblemCode, Problems, Subject},
+};
 
 pub(super) const LAYOUT: Layout = Layout {
     depends_on: &["dependsOn"],

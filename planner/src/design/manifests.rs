@@ -1,24 +1,29 @@
 //! Reads Kubernetes manifests as the components of a design. Nothing in them is resolved or
 //! renamed.
 
-use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
-
-use switchyard_proto::MAX_STEPS;
-use switchyard_proto::derived::manifest_id;
-use switchyard_proto::hooks::{self, Role};
-
-use super::fields::{Field, Location, wrong_type};
-use super::identity;
-use super::kinds;
-use super::same::is_same_object;
-use super::{
-    Component, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, foreign,
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
 };
-use crate::budget::{Budget, Spent};
-use crate::document::{At, Map, Node, Text, Value};
-use crate::files::Origins;
-use crate::problem::{Problem, ProblemCode, Problems, quoted};
+
+use switchyard_proto::{
+    MAX_STEPS,
+    derived::manifest_id,
+    hooks::{self, Role},
+};
+
+use super::{
+    Component, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread,
+    fields::{Field, Location, wrong_type},
+    foreign, identity, kinds,
+    same::is_same_object,
+};
+use crate::{
+    budget::{Budget, Spent},
+    document::{At, Map, Node, Text, Value},
+    files::Origins,
+    problem::{Problem, ProblemCode, Problems, quoted},
+};
 
 /// Annotation with the objects that an object depends on, as kpt and Config Sync read it.
 pub(crate) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";

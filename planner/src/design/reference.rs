@@ -8,12 +8,13 @@
 //! The bytes that references add to a document count against the same limit as those that YAML
 //! aliases add.
 
-use std::cell::Cell;
-use std::collections::HashMap;
+use std::{cell::Cell, collections::HashMap};
 
-use crate::budget::Budget;
-use crate::document::{Limits, Map, Node, Text, Value};
-use crate::problem::{ProblemCode, quoted};
+use crate::{
+    budget::Budget,
+    document::{Limits, Map, Node, Text, Value},
+    problem::{ProblemCode, quoted},
+};
 
 const REF: &str = "$(#ref.";
 const USE: &str = "$(#use ";

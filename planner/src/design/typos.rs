@@ -6,10 +6,11 @@
 
 use switchyard_proto::hooks::{ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
 
-use super::manifests::DEPENDS_ON;
-use super::{Keys, current};
-use crate::document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space};
-use crate::problem::quoted;
+use super::{Keys, current, manifests::DEPENDS_ON};
+use crate::{
+    document::{At, Entry, Map, Node, Path, Text, Value, false_space, is_false_space},
+    problem::quoted,
+};
 
 /// A key that is most likely a mistake.
 pub(crate) struct Typo {

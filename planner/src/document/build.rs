@@ -3,13 +3,17 @@
 
 use std::borrow::Cow;
 
-use super::limits::Limits;
-use super::path::Path;
-use super::tree::{Entry, Map, Node, Value};
-use super::write;
-use crate::budget::Budget;
-use crate::problem::{Problem, ProblemCode, quoted};
-use crate::text::At;
+use super::{
+    limits::Limits,
+    path::Path,
+    tree::{Entry, Map, Node, Value},
+    write,
+};
+use crate::{
+    budget::Budget,
+    problem::{Problem, ProblemCode, quoted},
+    text::At,
+};
 
 /// Result of a reader. A problem ends the reading.
 pub(super) type Result<T> = std::result::Result<T, Box<Problem>>;

@@ -1,7 +1,9 @@
 //! Finds causes of YAML syntax errors that the parser's message does not reveal.
 
-use crate::problem::{Problem, ProblemCode};
-use crate::text::At;
+use crate::{
+    problem::{Problem, ProblemCode},
+    text::At,
+};
 
 /// Reports whether a character looks like a space, or like nothing, but is ordinary text to YAML.
 /// Web pages and word processors put such characters into copied text.

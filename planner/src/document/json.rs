@@ -6,12 +6,16 @@
 
 use std::borrow::Cow;
 
-use super::build::{Builder, Result};
-use super::limits::Limits;
-use super::tree::{Node, Value};
-use crate::budget::Budget;
-use crate::problem::Problem;
-use crate::text::{At, Text, printable_except};
+use super::{
+    build::{Builder, Result},
+    limits::Limits,
+    tree::{Node, Value},
+};
+use crate::{
+    budget::Budget,
+    problem::Problem,
+    text::{At, Text, printable_except},
+};
 
 /// Reports whether a byte needs no special handling in a string.
 fn is_plain(byte: u8) -> bool {
@@ -305,8 +309,7 @@ impl<'t> JsonReader<'t, '_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::write::to_json;
-    use super::*;
+    use super::{super::write::to_json, *};
     use crate::problem::{ProblemCode, settle};
 
     fn parse(text: &str) -> std::result::Result<String, Vec<Problem>> {

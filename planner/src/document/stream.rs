@@ -6,11 +6,15 @@
 
 use std::ops::Range;
 
-use super::yaml::{self, Dialect, Format};
-use super::{Doubt, Entry, Limits, Node, Value, dialect, read_within, scalar};
-use crate::budget::{Budget, Spent};
-use crate::problem::{Problem, ProblemCode, Problems};
-use crate::text::{At, Text};
+use super::{
+    Doubt, Entry, Limits, Node, Value, dialect, read_within, scalar,
+    yaml::{self, Dialect, Format},
+};
+use crate::{
+    budget::{Budget, Spent},
+    problem::{Problem, ProblemCode, Problems},
+    text::{At, Text},
+};
 
 /// The documents that were read so far, without the empty ones.
 #[derive(Default)]

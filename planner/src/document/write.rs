@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 
 use super::tree::{Entry, Node, Value};
-use crate::budget::{Budget, Spent};
-use crate::text::printable_except;
+use crate::{
+    budget::{Budget, Spent},
+    text::printable_except,
+};
 
 /// Writes the tree as compact JSON. Numbers and the order of keys stay as they were read.
 pub fn to_json(node: &Node<'_>) -> String {

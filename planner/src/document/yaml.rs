@@ -1,21 +1,23 @@
 //! A YAML reader based on the events of granit-parser. It is iterative, borrows from the text and
 //! records the position of every value.
 
-use std::borrow::Cow;
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::{Engine, engine::general_purpose::STANDARD};
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::build::{Builder, Repeats, Result};
-use super::dialect::{self, Flow};
-use super::limits::Limits;
-use super::scalar;
-use super::tree::{Entry, Map, Node, Value};
-use crate::budget::Budget;
-use crate::problem::{Problem, ProblemCode};
-use crate::text::{At, Text};
+use super::{
+    build::{Builder, Repeats, Result},
+    dialect::{self, Flow},
+    limits::Limits,
+    scalar,
+    tree::{Entry, Map, Node, Value},
+};
+use crate::{
+    budget::Budget,
+    problem::{Problem, ProblemCode},
+    text::{At, Text},
+};
 
 /// What a file is, as far as that changes how its YAML is read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

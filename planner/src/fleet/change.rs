@@ -5,14 +5,19 @@ use std::collections::{HashMap, HashSet};
 
 use switchyard_proto::v1;
 
-use super::image::{self, Reference};
-use super::merge::{MergeSlip, PatchError};
-use super::patch::{Patch, PatchObject};
-use super::{MAX_PROBLEMS, problem};
-use crate::budget::{Budget, Spent};
-use crate::document::{At, Node};
-use crate::manifest;
-use crate::problem::{Problem, Problems, quoted};
+use super::{
+    MAX_PROBLEMS,
+    image::{self, Reference},
+    merge::{MergeSlip, PatchError},
+    patch::{Patch, PatchObject},
+    problem,
+};
+use crate::{
+    budget::{Budget, Spent},
+    document::{At, Node},
+    manifest,
+    problem::{Problem, Problems, quoted},
+};
 
 /// A patch or an image override.
 pub(super) struct OverrideChange {

@@ -2,8 +2,10 @@
 
 use switchyard_proto::v1::Image;
 
-use crate::document::{Map, Node, Value};
-use crate::problem::{quoted, shortened};
+use crate::{
+    document::{Map, Node, Value},
+    problem::{quoted, shortened},
+};
 
 /// The parts of an image, each empty if it has none.
 pub(super) struct Reference<'t> {

@@ -7,9 +7,11 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 
-use crate::document::{At, Entry, Map, Node, Value};
-use crate::manifest::schema::BuiltIn;
-use crate::problem::quoted;
+use crate::{
+    document::{At, Entry, Map, Node, Value},
+    manifest::schema::BuiltIn,
+    problem::quoted,
+};
 
 pub(super) const DIRECTIVE: &str = "$patch";
 pub(super) const RETAIN_KEYS: &str = "$retainKeys";

@@ -5,12 +5,16 @@ use std::collections::HashSet;
 use itertools::Itertools as _;
 use switchyard_proto::hooks;
 
-use super::merge::{self, DIRECTIVE, MergeSlip, PatchError, RETAIN_KEYS};
-use super::selector::Selector;
-use crate::design::{Component, manifests};
-use crate::document::{At, Map, Node, Value};
-use crate::manifest;
-use crate::problem::quoted;
+use super::{
+    merge::{self, DIRECTIVE, MergeSlip, PatchError, RETAIN_KEYS},
+    selector::Selector,
+};
+use crate::{
+    design::{Component, manifests},
+    document::{At, Map, Node, Value},
+    manifest,
+    problem::quoted,
+};
 
 /// The fields that say which object a manifest is. A patch may repeat them, as those for kustomize
 /// do.

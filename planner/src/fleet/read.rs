@@ -7,25 +7,27 @@ mod checks;
 mod selectors;
 mod stages;
 
-use std::collections::HashMap;
-use std::fmt::Display;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
 
 use switchyard_proto::LONGEST_SOAK;
 use switchyard_service::message::UserMessage;
 
 use self::selectors::{Labels, labels_of};
 
-use super::selector::is_word;
-use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
-use crate::budget::Budget;
-use crate::design::foreign;
-use crate::document::form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting};
-use crate::document::{self, At, Format, Limits, Node, Path, Stream, Value};
-use crate::encoding;
-use crate::files::FleetFile;
-use crate::problem::{Problem, ProblemCode, quoted};
+use super::{
+    ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem, selector::is_word,
+};
+use crate::{
+    budget::Budget,
+    design::foreign,
+    document::{
+        self, At, Format, Limits, Node, Path, Stream, Value,
+        form::{self, NEEDS_QUOTES, ONE_DOCUMENT, Setting},
+    },
+    encoding,
+    files::FleetFile,
+    problem::{Problem, ProblemCode, quoted},
+};
 
 const MAX_BYTES: usize = 1 << 20;
 const MAX_CLUSTERS: usize = 10_000;

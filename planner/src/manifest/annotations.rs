@@ -4,9 +4,11 @@
 use switchyard_proto::{ASSUME_READY, hooks::GENERATE_NAME, mask::ALLOW_MASK};
 use switchyard_service::ciphertext::ALLOW_CIPHERTEXT;
 
-use crate::design::resembles;
-use crate::document::{At, Entry, Map, Node};
-use crate::problem::quoted;
+use crate::{
+    design::resembles,
+    document::{At, Entry, Map, Node},
+    problem::quoted,
+};
 
 const PREFIX: &str = "switchyard.dev/";
 const APPLY: &str = "switchyard.dev/apply";

@@ -3,16 +3,19 @@
 //!
 //! Messages contain names of fields and keys, never values.
 
-use std::borrow::Cow;
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::{Engine, engine::general_purpose::STANDARD};
 
-use super::marks::{COMPONENT_ID, DESIGN_ID, DESIGN_VERSION};
-use super::{exported, values};
-use crate::document::{At, Entry, Map, Node, Path, Value};
-use crate::problem::quoted;
+use super::{
+    exported,
+    marks::{COMPONENT_ID, DESIGN_ID, DESIGN_VERSION},
+    values,
+};
+use crate::{
+    document::{At, Entry, Map, Node, Path, Value},
+    problem::quoted,
+};
 
 /// Annotations that record what kubectl or the executor has applied. Copied into a design, they
 /// would describe an earlier apply and not this one.

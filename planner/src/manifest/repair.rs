@@ -6,8 +6,10 @@
 
 use std::collections::HashMap;
 
-use crate::design::kinds::pod_spec;
-use crate::document::{At, LazyPath, Map, Node, Path, Value};
+use crate::{
+    design::kinds::pod_spec,
+    document::{At, LazyPath, Map, Node, Path, Value},
+};
 
 /// Maximum number of findings that are listed for one object. All are corrected.
 const MOST: usize = 100;

@@ -3,15 +3,16 @@
 //!
 //! Messages contain names of fields, never values of the object.
 
-use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::{collections::HashMap, sync::LazyLock};
 
 use itertools::Itertools as _;
 use switchyard_service::{removed_apis, spelling::nearest};
 
 use super::values;
-use crate::document::{self, At, LazyPath, Limits, Map, Node, Path, Text, Value};
-use crate::problem::{ProblemCode, quoted, shortened};
+use crate::{
+    document::{self, At, LazyPath, Limits, Map, Node, Path, Text, Value},
+    problem::{ProblemCode, quoted, shortened},
+};
 
 /// Version of Kubernetes whose kinds are known.
 const NEWEST: &str = "1.37";

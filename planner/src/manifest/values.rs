@@ -5,8 +5,10 @@
 //! Anything that may be valid is left to the cluster. Messages contain names of fields, never
 //! values.
 
-use crate::design::kinds::pod_spec;
-use crate::document::{At, LazyPath, Map, Node, Path, Value};
+use crate::{
+    design::kinds::pod_spec,
+    document::{At, LazyPath, Map, Node, Path, Value},
+};
 
 /// Maximum number of findings in one object.
 const MOST: usize = 100;

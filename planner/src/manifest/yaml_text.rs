@@ -1,9 +1,11 @@
 //! Turns YAML text into objects in the fields of Istio's kinds where Meshery does. Their schemas
 //! allow any object there, so Meshery's editor offers a text box.
 
-use crate::budget::{Budget, Spent};
-use crate::design::identity::group;
-use crate::document::{At, Limits, Map, Node, Path, Stream, Value};
+use crate::{
+    budget::{Budget, Spent},
+    design::identity::group,
+    document::{At, Limits, Map, Node, Path, Stream, Value},
+};
 
 /// Replaces each such text in a configuration by its object. Returns the paths and positions of the
 /// texts that are not one YAML map.

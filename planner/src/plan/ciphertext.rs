@@ -3,12 +3,16 @@
 
 use switchyard_service::ciphertext::{self, ALLOW_CIPHERTEXT, has_ciphertext};
 
-use super::draft::Draft;
-use super::search::{self, TextPlace};
-use crate::design::Component;
-use crate::document::Path;
-use crate::files::Origins;
-use crate::problem::{ProblemCode, Problems};
+use super::{
+    draft::Draft,
+    search::{self, TextPlace},
+};
+use crate::{
+    design::Component,
+    document::Path,
+    files::Origins,
+    problem::{ProblemCode, Problems},
+};
 
 /// Reports the first ciphertext of each object as a problem.
 pub(super) fn refuse(drafts: &[Draft<'_, '_>], origins: &Origins, problems: &mut Problems) {

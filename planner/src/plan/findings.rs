@@ -4,8 +4,10 @@
 //! needs no such protection, because the run reports its failure.
 
 use super::{PlanOptions, Warning, WarningCode, Warnings};
-use crate::files::Origins;
-use crate::problem::{Problem, ProblemCode, Problems};
+use crate::{
+    files::Origins,
+    problem::{Problem, ProblemCode, Problems},
+};
 
 /// How serious a finding is.
 #[derive(Clone, Copy)]

@@ -4,9 +4,11 @@
 use switchyard_proto::hooks::{self, ARGO_CD, HELM, SYNC_WAVE, WEIGHT};
 
 use super::findings::Severity;
-use crate::design::{Component, manifests::annotation, resembles};
-use crate::document::Path;
-use crate::problem::{Problem, ProblemCode, quoted};
+use crate::{
+    design::{Component, manifests::annotation, resembles},
+    document::Path,
+    problem::{Problem, ProblemCode, quoted},
+};
 
 /// Returns the mistakes in the annotations of a manifest.
 pub(super) fn mistakes(object: &Component<'_>) -> Vec<(Severity, Problem)> {

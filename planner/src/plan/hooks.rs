@@ -5,13 +5,13 @@
 
 use switchyard_proto::hooks::{self, Event, Hook, Phase};
 
-use super::draft::Draft;
-use super::order::Edges;
-use super::{Operation, PlanOptions};
-use crate::budget::{Budget, Spent};
-use crate::design::{Component, manifests};
-use crate::document::{Node, Text, Value};
-use crate::graph::Graph;
+use super::{Operation, PlanOptions, draft::Draft, order::Edges};
+use crate::{
+    budget::{Budget, Spent},
+    design::{Component, manifests},
+    document::{Node, Text, Value},
+    graph::Graph,
+};
 
 /// Memory of a further step of a hook, without its object.
 const STEP: usize = 2_500;

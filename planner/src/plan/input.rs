@@ -6,13 +6,14 @@ use switchyard_proto::{
 };
 use switchyard_service::{message, message::options::NAME};
 
-use super::findings::Rules;
-use super::{PlanOptions, WarningCode, Warnings, hook_annotations};
-use crate::budget::{Budget, Spent};
-use crate::design::{self, Design, foreign, manifests};
-use crate::document::{self, At, Doubt, Format, Limits, Node, Stream, Text};
-use crate::files::{Joined, Origins};
-use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
+use super::{PlanOptions, WarningCode, Warnings, findings::Rules, hook_annotations};
+use crate::{
+    budget::{Budget, Spent},
+    design::{self, Design, foreign, manifests},
+    document::{self, At, Doubt, Format, Limits, Node, Stream, Text},
+    files::{Joined, Origins},
+    problem::{Problem, ProblemCode, Problems, quoted, shortened},
+};
 
 /// The documents of a request as they were read.
 pub(crate) struct ParsedInput<'t> {

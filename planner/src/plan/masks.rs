@@ -4,11 +4,15 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use switchyard_proto::mask::{self, ALLOW_MASK, MASK};
 
-use super::draft::Draft;
-use super::search::{self, TextPlace};
-use crate::design::Component;
-use crate::document::{Map, Path};
-use crate::problem::{ProblemCode, Problems};
+use super::{
+    draft::Draft,
+    search::{self, TextPlace},
+};
+use crate::{
+    design::Component,
+    document::{Map, Path},
+    problem::{ProblemCode, Problems},
+};
 
 /// Reports the first mask of each object.
 pub(super) fn check(drafts: &[Draft<'_, '_>], problems: &mut Problems) {

@@ -6,10 +6,11 @@ use std::collections::HashSet;
 use serde_json::json;
 
 use super::{WarningCode, Warnings};
-use crate::design::Component;
-use crate::problem::quoted;
-use crate::registry::meshery::is_chart;
-use crate::registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning};
+use crate::{
+    design::Component,
+    problem::quoted,
+    registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning, meshery::is_chart},
+};
 
 /// Longest URL that is repeated from a design, in bytes.
 const MAX_URL: usize = 1_024;

@@ -4,13 +4,17 @@ use std::collections::{HashMap, HashSet};
 
 use switchyard_service::text::some_of;
 
-use super::draft::{Draft, Drafts};
-use super::{Warning, WarningCode, Warnings};
-use crate::budget::{Budget, Spent};
-use crate::design::Component;
-use crate::document::At;
-use crate::graph::{self, Candidate, Cycle, Graph, Names, Resolution, Slips};
-use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
+use super::{
+    Warning, WarningCode, Warnings,
+    draft::{Draft, Drafts},
+};
+use crate::{
+    budget::{Budget, Spent},
+    design::Component,
+    document::At,
+    graph::{self, Candidate, Cycle, Graph, Names, Resolution, Slips},
+    problem::{Problem, ProblemCode, Problems, quoted, shortened},
+};
 
 /// The edges between the components of a design.
 pub(super) struct Edges {

@@ -1,17 +1,20 @@
 //! Selects a part of a design, and the clusters of each component.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use itertools::Itertools as _;
 
-use super::draft::{Draft, Drafts};
-use super::order::{Edges, names};
-use super::{Operation, WarningCode, Warnings};
-use crate::budget::{Budget, Spent};
-use crate::document::At;
-use crate::graph::{Names, Resolution, Slips};
-use crate::problem::{Problem, ProblemCode, Problems, quoted, shortened};
+use super::{
+    Operation, WarningCode, Warnings,
+    draft::{Draft, Drafts},
+    order::{Edges, names},
+};
+use crate::{
+    budget::{Budget, Spent},
+    document::At,
+    graph::{Names, Resolution, Slips},
+    problem::{Problem, ProblemCode, Problems, quoted, shortened},
+};
 
 /// The part of a design to plan. Components are given by id or name; an id takes precedence.
 #[derive(Debug, Clone, Default)]

@@ -11,10 +11,11 @@
 use itertools::Itertools as _;
 use switchyard_proto::hooks;
 
-use super::draft::Draft;
-use super::order::Edges;
-use crate::design::manifests::annotation;
-use crate::graph::{self, Graph};
+use super::{draft::Draft, order::Edges};
+use crate::{
+    design::manifests::annotation,
+    graph::{self, Graph},
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ApplyPhase {

@@ -4,15 +4,19 @@ use std::collections::HashSet;
 
 use switchyard_service::removed_apis;
 
-use super::draft::Draft;
-use super::findings::{Rules, Severity};
-use super::{WarningCode, Warnings};
-use crate::budget::{Budget, Spent};
-use crate::design::Component;
-use crate::document::{At, Text, form};
-use crate::manifest::schema::{Place, SchemaFinding, Schemas};
-use crate::problem::{ProblemCode, Problems};
-use crate::route::Route;
+use super::{
+    WarningCode, Warnings,
+    draft::Draft,
+    findings::{Rules, Severity},
+};
+use crate::{
+    budget::{Budget, Spent},
+    design::Component,
+    document::{At, Text, form},
+    manifest::schema::{Place, SchemaFinding, Schemas},
+    problem::{ProblemCode, Problems},
+    route::Route,
+};
 
 /// Checks the objects that the executor applies itself. Components of adapters are not checked,
 /// because only the adapter knows what it makes of them.

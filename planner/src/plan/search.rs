@@ -1,8 +1,10 @@
 //! Finds a text among the values of an object, and tells where it is.
 
-use crate::design::Component;
-use crate::document::{At, LazyPath, Map, Node, Path, Value};
-use crate::problem::{Problem, ProblemCode};
+use crate::{
+    design::Component,
+    document::{At, LazyPath, Map, Node, Path, Value},
+    problem::{Problem, ProblemCode},
+};
 
 /// Where a text is in an object.
 pub(super) struct TextPlace {

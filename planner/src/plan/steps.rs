@@ -2,14 +2,18 @@
 
 use std::borrow::Cow;
 
-use super::draft::{Draft, Drafts};
-use super::order::Edges;
-use super::{ObjectIdentity, Operation, Payload, PlanOptions, Step};
-use crate::budget::{Budget, Spent};
-use crate::design::Component;
-use crate::graph;
-use crate::manifest::{self, Identity, Marks};
-use crate::route::Route;
+use super::{
+    ObjectIdentity, Operation, Payload, PlanOptions, Step,
+    draft::{Draft, Drafts},
+    order::Edges,
+};
+use crate::{
+    budget::{Budget, Spent},
+    design::Component,
+    graph,
+    manifest::{self, Identity, Marks},
+    route::Route,
+};
 
 /// Memory of a text in a list, apart from its bytes.
 const TEXT: usize = size_of::<String>() + 16;

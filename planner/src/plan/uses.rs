@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use switchyard_proto::references::{self, Kind, Subject, Tree};
 
-use super::draft::Draft;
-use super::order::Edges;
-use crate::document::Node;
-use crate::graph::{self, Candidate};
+use super::{draft::Draft, order::Edges};
+use crate::{
+    document::Node,
+    graph::{self, Candidate},
+};
 
 /// Up to this number of components on one of two sides, each pair gets an edge.
 const FEW: usize = 4;

@@ -1,8 +1,7 @@
 //! A list of warnings, which is bounded because all warnings travel in one message, the header.
 
 use super::{Warning, WarningCode};
-use crate::document::Text;
-use crate::files::Origins;
+use crate::{document::Text, files::Origins};
 
 /// The warnings found so far. Beyond [`Self::MOST`] and [`Self::MOST_BYTES`] they are only counted.
 #[derive(Default)]

@@ -70,8 +70,7 @@ impl From<Vec<Problem>> for Problems {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problem::ProblemCode;
-    use crate::text::At;
+    use crate::{problem::ProblemCode, text::At};
 
     #[test]
     fn what_nobody_could_read_is_counted() {

@@ -2,19 +2,24 @@
 //! address. Planners that share the folder take turns, so the latest registration wins whatever
 //! their clocks say.
 
-use std::fs::{self, File};
-use std::io;
-use std::path::Path;
-use std::time::SystemTime;
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    time::SystemTime,
+};
 
 use http::StatusCode;
 use uuid::Uuid;
 
-use super::Declined;
-use super::request::Sent;
-use crate::problem::quoted;
-use crate::registry::EntrySource;
-use crate::registry::export::{self, StoredModel};
+use super::{Declined, request::Sent};
+use crate::{
+    problem::quoted,
+    registry::{
+        EntrySource,
+        export::{self, StoredModel},
+    },
+};
 
 /// Maximum number of files. Istio's adapter has about 150.
 const MAX_VERSIONS: usize = 2_000;

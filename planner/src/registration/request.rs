@@ -7,8 +7,10 @@ use http::StatusCode;
 use switchyard_service::address_pattern::AddressPattern;
 
 use super::Declined;
-use crate::document::{self, Limits, Node, Text};
-use crate::registry::{Address, ModelKind, Registrant, meshery};
+use crate::{
+    document::{self, Limits, Node, Text},
+    registry::{Address, ModelKind, Registrant, meshery},
+};
 
 /// Maximum length of a name or version, in bytes.
 const MAX_TEXT: usize = 253;

@@ -1,7 +1,6 @@
 //! The address of a registrant's adapter, if it has one.
 
-use std::fmt;
-use std::net::Ipv6Addr;
+use std::{fmt, net::Ipv6Addr};
 
 use crate::document::{Node, Value};
 

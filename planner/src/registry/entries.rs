@@ -5,8 +5,10 @@ use std::sync::Arc;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
-use super::version::{Class, Order};
-use super::{Address, Chart, Registrant};
+use super::{
+    Address, Chart, Registrant,
+    version::{Class, Order},
+};
 
 /// One version of a model, with its registrant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -272,8 +274,10 @@ impl ModelEntries {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-    use proptest::test_runner::{Config, RngSeed};
+    use proptest::{
+        prelude::*,
+        test_runner::{Config, RngSeed},
+    };
 
     use super::*;
 

@@ -1,10 +1,12 @@
 //! Writes entries as a list of Meshery's models that has only what routing needs. Registrations and
 //! imports are stored like this.
 
-use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, Write as _},
+    path::Path,
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

@@ -1,14 +1,21 @@
 //! Reads a registry from a file, an archive, or a folder of them.
 
-use std::fs;
-use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
-use super::meshery::{Conflict, Gathering};
-use super::{FileName, Form, Registry, form, values};
-use crate::document::{self, Limits, Map, Node, Text, Value};
-use crate::{archive, encoding};
+use super::{
+    FileName, Form, Registry, form,
+    meshery::{Conflict, Gathering},
+    values,
+};
+use crate::{
+    archive,
+    document::{self, Limits, Map, Node, Text, Value},
+    encoding,
+};
 
 /// Reason why a registry cannot be read. Every message names the file.
 #[derive(Debug, thiserror::Error)]

@@ -4,9 +4,13 @@
 //! name. Unknown keys are refused, so that a typo is not silently ignored.
 
 use super::{Address, Chart, Error, KUBERNETES, Port, Protocol, Registrant};
-use crate::document::form::{self, Setting, SettingMistake};
-use crate::document::{Map, Node, Path, Value};
-use crate::problem::quoted;
+use crate::{
+    document::{
+        Map, Node, Path, Value,
+        form::{self, Setting, SettingMistake},
+    },
+    problem::quoted,
+};
 
 /// The entries of a registry. References between them are not checked yet.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

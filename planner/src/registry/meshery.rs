@@ -8,13 +8,14 @@ mod merge;
 
 use std::collections::HashMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{Address, EntrySource, FileName, ModelKind, Port, Protocol, Registrant};
-use crate::design::is_no_id;
-use crate::document::{self, Limits, Map, Node, Text, Value};
-use crate::problem::quoted;
+use crate::{
+    design::is_no_id,
+    document::{self, Limits, Map, Node, Text, Value},
+    problem::quoted,
+};
 
 /// The key under which a model that Switchyard has written records its [`EntrySource`].
 const SOURCE: &str = "switchyard.dev/source";

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use switchyard_proto::MAX_CHART_VALUES;
 
 use super::{Error, form::Model};
-use crate::budget::Budget;
-use crate::document::{self, Limits, Node, Stream, Text, Value};
+use crate::{
+    budget::Budget,
+    document::{self, Limits, Node, Stream, Text, Value},
+};
 
 /// Adds the values in a registry file to its `models`. `root` is the parsed form of `text`.
 pub(super) fn add_to_charts(

@@ -1,14 +1,14 @@
 //! Reloads the planner's registry when its file changes.
 
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use switchyard_service::status::chain;
 
-use super::Registry;
-use super::file::{self, Error, Paths, Stamp};
+use super::{
+    Registry,
+    file::{self, Error, Paths, Stamp},
+};
 
 /// A registry that can be replaced while it is in use.
 #[derive(Debug, Clone)]

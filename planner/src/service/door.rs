@@ -5,23 +5,28 @@
 //! draws the memory of the decoded message from its [`Budget`]. Many large requests at once, or one
 //! that grows when it is decoded, are refused before they take the memory.
 
-use std::convert::Infallible;
-use std::future::ready;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::{
+    convert::Infallible,
+    future::ready,
+    sync::Arc,
+    task::{Context, Poll},
+};
 
 use bytes::{Buf, Bytes};
 use http::{Request, Response};
 use prost::Message as _;
-use switchyard_proto::v1::planner_service_server::SERVICE_NAME;
-use switchyard_proto::v1::{PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest};
-use switchyard_service::received::Received;
-use switchyard_service::status::request_too_new;
-use tonic::Status;
-use tonic::body::Body;
-use tonic::codec::{BufferSettings, Codec, CompressionEncoding, DecodeBuf, Decoder};
-use tonic::codegen::BoxFuture;
-use tonic::server::{Grpc, NamedService};
+use switchyard_proto::v1::{
+    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
+    planner_service_server::SERVICE_NAME,
+};
+use switchyard_service::{received::Received, status::request_too_new};
+use tonic::{
+    Status,
+    body::Body,
+    codec::{BufferSettings, Codec, CompressionEncoding, DecodeBuf, Decoder},
+    codegen::BoxFuture,
+    server::{Grpc, NamedService},
+};
 use tonic_prost::{ProstCodec, ProstEncoder};
 use tower::{Service, service_fn};
 

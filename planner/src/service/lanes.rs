@@ -4,8 +4,7 @@
 //! other down. Large and small requests wait in separate lanes, so that a small one does not wait
 //! behind large ones.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

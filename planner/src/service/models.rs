@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use switchyard_proto::v1::registry_service_server::{RegistryService, RegistryServiceServer};
-use switchyard_proto::v1::{self, ListModelsRequest, ListModelsResponse, ModelSource};
-use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status};
+use switchyard_proto::v1::{
+    self, ListModelsRequest, ListModelsResponse, ModelSource,
+    registry_service_server::{RegistryService, RegistryServiceServer},
+};
+use tonic::{Request, Response, Status, codegen::BoxStream};
 
-use crate::registry::watch::Shared;
-use crate::registry::{Address, Chart, EntrySource, Model, Registrant, Registry};
+use crate::registry::{Address, Chart, EntrySource, Model, Registrant, Registry, watch::Shared};
 
 pub(crate) struct Models(Shared);
 

@@ -1,8 +1,7 @@
 //! Plans a request once for each group of clusters that get the same files and overrides, and makes
 //! one plan of these.
 
-use std::mem;
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use prost::Message as _;
 use switchyard_proto::{
@@ -14,14 +13,16 @@ use switchyard_service::status::Refusal;
 use tonic::Status;
 
 use super::{refuse, weigh};
-use crate::budget::Budget;
-use crate::convert::{self, FilesByCluster, Intake, Messages, Mistake, Parts, Unfit};
-use crate::document::{At, Limits};
-use crate::files::Origins;
-use crate::fleet::{Common, Fleet, Invalid, Variant};
-use crate::plan;
-use crate::problem::{Problem, ProblemCode};
-use crate::registry::{Layers, Registry};
+use crate::{
+    budget::Budget,
+    convert::{self, FilesByCluster, Intake, Messages, Mistake, Parts, Unfit},
+    document::{At, Limits},
+    files::Origins,
+    fleet::{Common, Fleet, Invalid, Variant},
+    plan,
+    problem::{Problem, ProblemCode},
+    registry::{Layers, Registry},
+};
 
 /// What planning a request needs.
 pub(super) struct Planning<'a> {

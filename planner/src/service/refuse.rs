@@ -1,7 +1,9 @@
 //! Builds the statuses of refused requests, with their details.
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use itertools::Itertools as _;
 use switchyard_service::{
@@ -10,12 +12,14 @@ use switchyard_service::{
     status::{self, ErrorReason, Refusal, refusal as refused},
 };
 
-use crate::budget::{Budget, Spent};
-use crate::convert::{Largest, Mistake, Unfit, sentence};
-use crate::files::Origins;
-use crate::plan::{self, BadAddress};
-use crate::problem::{Problem, quoted, shortened};
-use crate::registry;
+use crate::{
+    budget::{Budget, Spent},
+    convert::{Largest, Mistake, Unfit, sentence},
+    files::Origins,
+    plan::{self, BadAddress},
+    problem::{Problem, quoted, shortened},
+    registry,
+};
 
 /// Refuses a request that cannot be planned.
 pub(super) fn unfit(unfit: Unfit) -> Refusal {

@@ -126,8 +126,7 @@ fn part(shape: Shape, field: u32) -> (usize, Shape) {
 mod tests {
     use super::*;
     use prost::Message;
-    use prost_types::value::Kind;
-    use prost_types::{ListValue, Struct};
+    use prost_types::{ListValue, Struct, value::Kind};
     use switchyard_proto::v1::{Design, PlanRequest, Registry, design::Source};
 
     fn of(request: PlanRequest) -> usize {

@@ -2,8 +2,7 @@
 //! Such a request was not carried out, so this is safe for writes, too.
 
 use http::{HeaderMap, Request, StatusCode, header};
-use kube::Client;
-use kube::client::Body;
+use kube::{Client, client::Body};
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tower::BoxError;
 

@@ -7,9 +7,11 @@ use switchyard_service::budget::Budget;
 use tokio::time::Instant;
 
 use crate::{
-    kubernetes::client::read_error::ReadError,
     kubernetes::{
-        client::discovery::{self, Absence},
+        client::{
+            discovery::{self, Absence},
+            read_error::ReadError,
+        },
         objects::{
             Cluster,
             holdings::{self, KindListing},

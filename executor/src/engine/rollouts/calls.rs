@@ -16,8 +16,7 @@ use super::{
 use crate::{
     engine::{callers, error::Error, history::ProgramKind, permissions::Origin},
     kubernetes::client::access::AccessSource,
-    rollout::OrderError,
-    rollout::{RolloutCommand, state::only},
+    rollout::{OrderError, RolloutCommand, state::only},
     store::{self, rollouts::By},
     telemetry::attributes,
 };

@@ -10,10 +10,9 @@ use super::{checks::Queries, task::RolloutWork};
 use crate::{
     actions::{soak::SoakWatch, status::StatusReader},
     engine::{error::Error, intake::Accepted, preflight},
-    kubernetes::client::read_error::ReadError,
-    kubernetes::locks::RecordError,
     kubernetes::{
-        client::{self, access::AccessSource},
+        client::{self, access::AccessSource, read_error::ReadError},
+        locks::RecordError,
         objects::{Cluster, lease::list::RecordedDeployment},
     },
     mask::OfDesign,

@@ -5,10 +5,12 @@ use std::collections::{HashMap, HashSet};
 use super::{
     DIRECTIVE, MergeSlip, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake,
 };
-use crate::document::{Node, Value};
-use crate::fleet::image::Reference;
-use crate::graph::Slips;
-use crate::problem::quoted;
+use crate::{
+    document::{Node, Value},
+    fleet::image::Reference,
+    graph::Slips,
+    problem::quoted,
+};
 
 /// Number of new containers, and of earlier ones, that are compared with each other.
 const MOST_CONTAINERS: usize = 20;

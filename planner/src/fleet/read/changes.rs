@@ -5,13 +5,19 @@ use std::sync::Arc;
 use switchyard_proto::v1;
 
 use super::{FleetField, FleetReader, MAX_BYTES, MAX_TEXT};
-use crate::budget::Budget;
-use crate::document::{At, Node, Path, Value};
-use crate::fleet::change::{OverrideChange, What};
-use crate::fleet::merge::PatchError;
-use crate::fleet::patch::{Patch, PatchTarget};
-use crate::fleet::{Common, Invalid, image, problem};
-use crate::problem::{quoted, shortened};
+use crate::{
+    budget::Budget,
+    document::{At, Node, Path, Value},
+    fleet::{
+        Common, Invalid,
+        change::{OverrideChange, What},
+        image,
+        merge::PatchError,
+        patch::{Patch, PatchTarget},
+        problem,
+    },
+    problem::{quoted, shortened},
+};
 
 const MAX_FILES: usize = 1_000;
 

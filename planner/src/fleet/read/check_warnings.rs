@@ -110,8 +110,7 @@ fn has_foreign_variable(selector: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::budget::Budget;
-    use crate::fleet::Fleet;
+    use crate::{budget::Budget, fleet::Fleet};
 
     const SERVICE: &str = "{service: 'm/p:9090'}";
     const URL: &str = "{url: 'http://m.test'}";

@@ -5,11 +5,15 @@ use std::time::Duration;
 use switchyard_proto::v1::{OnNoData, PlannedCheck, Prometheus};
 use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, Selectors, check_bounds};
 
-use super::check_warnings::{CheckedStage, WrittenCheck};
-use super::{FleetField, FleetReader, MAX_TEXT};
-use crate::document::form::{Setting, scalar};
-use crate::fleet::stage::StageCheck;
-use crate::problem::quoted;
+use super::{
+    FleetField, FleetReader, MAX_TEXT,
+    check_warnings::{CheckedStage, WrittenCheck},
+};
+use crate::{
+    document::form::{Setting, scalar},
+    fleet::stage::StageCheck,
+    problem::quoted,
+};
 
 const KEYS: [&str; 7] = ["name", "query", "min", "max", "onNoData", "maxFailures", "after"];
 /// Number of failures that a check tolerates by default, so that a single spike takes no rollout

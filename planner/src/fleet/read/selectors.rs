@@ -3,11 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{FleetField, FleetReader, MAX_TEXT};
-use crate::document::At;
-use crate::document::form::{self, NEEDS_QUOTES};
-use crate::fleet::ClusterEntry;
-use crate::fleet::selector::Selector;
-use crate::problem::quoted;
+use crate::{
+    document::{
+        At,
+        form::{self, NEEDS_QUOTES},
+    },
+    fleet::{ClusterEntry, selector::Selector},
+    problem::quoted,
+};
 
 /// The positions of the entries that have a label, by its key and its value.
 pub(super) type Labels = HashMap<String, HashMap<String, Vec<usize>>>;

@@ -1,13 +1,16 @@
 //! Reads the stages of a fleet.
 
-use switchyard_proto::MAX_STAGES;
-use switchyard_proto::v1::{OnStageFailure, PlannedStage};
+use switchyard_proto::{
+    MAX_STAGES,
+    v1::{OnStageFailure, PlannedStage},
+};
 
-use super::check_warnings::CheckedStage;
-use super::{FleetField, FleetReader, Labels, MAX_TEXT};
-use crate::document::form::{Setting, scalar};
-use crate::fleet::stage::{Amount, Stage};
-use crate::problem::quoted;
+use super::{FleetField, FleetReader, Labels, MAX_TEXT, check_warnings::CheckedStage};
+use crate::{
+    document::form::{Setting, scalar},
+    fleet::stage::{Amount, Stage},
+    problem::quoted,
+};
 
 const KEYS: [&str; 9] = [
     "name",

@@ -1,8 +1,7 @@
 //! Joins what many documents say of one version of a model: one entry for each address, in the
 //! order of their precedence.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use itertools::Itertools as _;
 

@@ -10,10 +10,12 @@ use std::borrow::Cow;
 use itertools::Itertools as _;
 use serde_json::{Map, Value, json};
 
-use crate::plan::relations::is_custom;
-use crate::policy::managed_fields::{
-    self, Fields, as_stored, entries, member,
-    set::{ListMembers, below},
+use crate::{
+    plan::relations::is_custom,
+    policy::managed_fields::{
+        self, Fields, as_stored, entries, member,
+        set::{ListMembers, below},
+    },
 };
 
 /// Fields that the API server sets by itself, without a manager, and that no request can set back.
