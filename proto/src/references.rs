@@ -187,6 +187,11 @@ impl Kind {
     }
 }
 
+/// Returns the group of an `apiVersion`, which is empty for the core group.
+pub fn group(api_version: &str) -> &str {
+    api_version.split_once('/').map_or("", |(group, _)| group)
+}
+
 /// Reports whether the kinds of an API group are not those of Kubernetes itself.
 pub fn is_custom(group: &str) -> bool {
     group.contains('.') && !BUILT_IN.contains(&group)

@@ -3,7 +3,10 @@
 use std::io::Read as _;
 
 use prost::Message as _;
-use switchyard_proto::v1::{self, File};
+use switchyard_proto::{
+    references,
+    v1::{self, File},
+};
 
 use crate::{digest::Digest, limits::MAX_BYTES};
 
@@ -78,7 +81,7 @@ pub(super) fn trust(steps: &[v1::PlanStep], namespace: &str) -> Trust {
 
 fn is_ordinary(step: &v1::PlanStep, namespace: &str) -> bool {
     let Some(object) = &step.object else { return false };
-    let own_group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+    let own_group = references::group(&object.api_version);
     let is_of_ordinary_kind = ORDINARY_KINDS
         .iter()
         .any(|(group, kinds)| *group == own_group && kinds.contains(&object.kind.as_str()));

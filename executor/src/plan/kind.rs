@@ -1,5 +1,7 @@
 //! Kinds that need special treatment.
 
+pub(crate) use switchyard_proto::references::group;
+
 pub(crate) const CRD: &str = "CustomResourceDefinition";
 
 /// Reports whether the kind is PersistentVolumeClaim or PersistentVolume.
@@ -56,9 +58,4 @@ pub(crate) fn is_secret(api_version: &str, kind: &str) -> bool {
 /// Returns the name that the CRD of a kind has, if the kind is a custom one.
 pub(crate) fn crd_name(api_version: &str, plural: &str) -> String {
     format!("{plural}.{}", group(api_version))
-}
-
-/// Returns the group of an apiVersion; empty for the core group.
-pub(crate) fn group(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
 }

@@ -62,18 +62,20 @@ impl ApiStatus {
         })
     }
 
+    fn parse(body: &[u8]) -> Option<Self> {
+        serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")
+    }
+
     /// Returns the object that the API server names in a response.
     /// `None` if something else answered, or if no object is named.
     pub(crate) fn subject_of(body: &[u8]) -> Option<Details> {
-        let status: Self =
-            serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
+        let status = Self::parse(body)?;
         status.details.filter(|details| !details.name.is_empty())
     }
 
     /// Returns the object that the API server reports as not found. `None` for any other response.
     pub(crate) fn not_found(body: &[u8]) -> Option<Details> {
-        let status: Self =
-            serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
+        let status = Self::parse(body)?;
         status.details.filter(|_| status.reason.is("NotFound"))
     }
 }

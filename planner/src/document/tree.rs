@@ -66,19 +66,6 @@ impl<'t> Node<'t> {
         Node { at: moved(self.at), value }
     }
 
-    /// Returns the memory of such a copy, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        size_of::<Entry<'_>>()
-            + match &self.value {
-                Value::Null | Value::Bool(_) => 0,
-                Value::Number(text) | Value::String(text) => text.len(),
-                Value::List(list) => list.iter().map(Self::bytes).sum(),
-                Value::Map(map) => {
-                    map.iter().map(|entry| entry.key.len() + entry.node.bytes()).sum()
-                }
-            }
-    }
-
     /// Creates a value with its position.
     pub fn new(at: At, value: Value<'t>) -> Self {
         Self { at, value }
@@ -191,6 +178,19 @@ impl<'t> Node<'t> {
 }
 
 impl Value<'_> {
+    /// Returns the memory of a copy that owns its texts, in bytes.
+    pub fn bytes(&self) -> usize {
+        let content = match self {
+            Self::Null | Self::Bool(_) => 0,
+            Self::Number(text) | Self::String(text) => text.len(),
+            Self::List(items) => items.iter().map(|item| item.value.bytes()).sum(),
+            Self::Map(map) => {
+                map.iter().map(|entry| entry.key.len() + entry.node.value.bytes()).sum()
+            }
+        };
+        size_of::<Entry<'_>>() + content
+    }
+
     /// Returns the name of the type for messages.
     pub fn type_name(&self) -> &'static str {
         match self {

@@ -142,7 +142,8 @@ impl<'b> FleetReader<'b> {
         let mut stream = Stream { format, ..Stream::default() };
         let spent = stream.read_all(text, &Limits::default(), self.budget);
         let spent = spent.and_then(|()| {
-            self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum())
+            self.budget
+                .spend(stream.documents.iter().map(|document| 2 * document.value.bytes()).sum())
         });
         stream.into_owned(spent, moved).unwrap_or_else(|problems| {
             self.problems.extend(problems.into_iter().take(MAX_PROBLEMS));

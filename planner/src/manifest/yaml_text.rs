@@ -62,7 +62,7 @@ fn read_map(text: &str, at: At, budget: &Budget) -> Result<Option<Node<'static>>
         _ if !stream.problems.is_empty() => Ok(None),
         [] => Ok(Some(Node::map(at, Map::default()))),
         [document] if document.as_map().is_some() => {
-            budget.spend(document.bytes())?;
+            budget.spend(document.value.bytes())?;
             Ok(Some(document.owned(&|_| at)))
         }
         _ => Ok(None),

@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, fmt};
 
+use switchyard_proto::references;
+
 /// An object on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ClusterObject {
@@ -38,10 +40,6 @@ pub(crate) struct Declarations {
     pub(crate) unplanned: Vec<Unplanned>,
 }
 
-pub(crate) fn group_of(api_version: &str) -> &str {
-    api_version.split_once('/').map_or("", |(group, _)| group)
-}
-
 impl ClusterObject {
     /// Reports whether this is the Namespace of another object, or may be its CRD.
     pub(crate) fn contains(&self, other: &Self) -> bool {
@@ -50,7 +48,7 @@ impl ClusterObject {
             "CustomResourceDefinition" => self
                 .name
                 .split_once('.')
-                .is_some_and(|(_, group)| group == group_of(&other.api_version)),
+                .is_some_and(|(_, group)| group == references::group(&other.api_version)),
             _ => false,
         };
         has_it && self.cluster == other.cluster
@@ -61,7 +59,8 @@ impl ClusterObject {
     }
 
     fn key(&self) -> [String; 4] {
-        [&self.cluster, group_of(&self.api_version), &self.kind, &self.name].map(str::to_owned)
+        [&self.cluster, references::group(&self.api_version), &self.kind, &self.name]
+            .map(str::to_owned)
     }
 }
 

@@ -19,8 +19,6 @@ const MOST_BYTES_IN_ALL: usize = 1 << 30;
 const DEEPEST: usize = 100;
 /// The value of a variable that has none, in a project that is only looked at.
 const PLACEHOLDER: &str = "unset";
-/// What a value costs beside its text.
-const BYTES_OF_NODE: usize = 64;
 
 /// The variables of a project in one environment.
 #[derive(Clone, Default)]
@@ -299,7 +297,7 @@ impl<'a> Scope<'a> {
 
     /// Counts the size of a value. The error is the limit that it exceeds.
     fn charge(&mut self, value: &Value<'_>) -> Result<(), &'static str> {
-        let size = bytes(value);
+        let size = value.bytes();
         self.bytes += size;
         self.variables.expanded.set(self.variables.expanded.get() + size);
 
@@ -444,18 +442,6 @@ impl<'a> Scope<'a> {
 
 fn string(text: &str) -> Value<'static> {
     Value::String(text.to_owned().into())
-}
-
-fn bytes(value: &Value<'_>) -> usize {
-    BYTES_OF_NODE
-        + match value {
-            Value::Null | Value::Bool(_) => 0,
-            Value::Number(text) | Value::String(text) => text.len(),
-            Value::List(items) => items.iter().map(|item| bytes(&item.value)).sum(),
-            Value::Map(map) => {
-                map.iter().map(|entry| entry.key.len() + bytes(&entry.node.value)).sum()
-            }
-        }
 }
 
 #[cfg(test)]

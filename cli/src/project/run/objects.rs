@@ -11,9 +11,7 @@ use switchyard_proto::{
 };
 
 use crate::{
-    client::plan::Plan,
-    input::chart::output::Api,
-    project::decide::declarations::{ClusterObject, group_of},
+    client::plan::Plan, input::chart::output::Api, project::decide::declarations::ClusterObject,
     view::names::Label,
 };
 
@@ -142,7 +140,7 @@ impl Provided {
         for step in &plan.steps {
             let Some(object) = &step.object else { continue };
             provided.has_workloads |=
-                references::is_workload(group_of(&object.api_version), &object.kind);
+                references::is_workload(references::group(&object.api_version), &object.kind);
 
             let namespace = match object.kind.as_str() {
                 "Namespace" => &object.name,
@@ -246,7 +244,8 @@ impl Crd {
     fn is_used_by(&self, plan: &Plan) -> bool {
         let mut objects = plan.steps.iter().filter_map(|step| step.object.as_ref());
         objects.any(|object| {
-            object.kind == self.spec.names.kind && group_of(&object.api_version) == self.spec.group
+            object.kind == self.spec.names.kind
+                && references::group(&object.api_version) == self.spec.group
         })
     }
 }
@@ -288,7 +287,7 @@ impl ObjectOwners {
     }
 
     fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> ClusterObjectKey {
-        let group = group_of(api_version).to_owned();
+        let group = references::group(api_version).to_owned();
         if self.cluster_scoped.contains(&(group.clone(), label.kind.clone())) {
             label.namespace.clear();
         }

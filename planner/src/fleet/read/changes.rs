@@ -133,7 +133,7 @@ impl FleetReader<'_> {
             self.selector(field)?;
             target.labels = field.0.as_str().map(str::to_owned);
         }
-        let bytes = merge.bytes();
+        let bytes = merge.value.bytes();
         let Value::Map(merge) = merge.value else {
             return self.wrong(&(&merge, path), "a map of the fields to set");
         };
