@@ -21,7 +21,7 @@ const MAX_DEPTH: usize = 4;
 const BLOCK: usize = 512;
 
 /// A file of an archive.
-#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[derive(PartialEq, Eq, derive_more::Debug)]
 // Leaves out the content, which may be secret.
 #[debug("{name:?} ({} bytes)", content.len())]
 pub struct Entry {

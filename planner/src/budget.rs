@@ -43,7 +43,6 @@ pub enum Spent {
 }
 
 /// Memory budget of one request.
-#[derive(Debug)]
 pub struct Budget {
     /// The request's share of what all requests may hold. `None` for documents that do not come
     /// from a request.

@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// A mistake in a request outside its design.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Mistake {
     /// The path of the field in the request.
     pub field: String,
@@ -52,7 +52,7 @@ pub struct Mistake {
 }
 
 /// Reason why a request is refused before planning.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Unfit {
     /// The document is larger than the limit.
     TooLarge {
@@ -399,7 +399,6 @@ impl Parts {
 }
 
 /// A plan in the contract's types.
-#[derive(Debug, Clone, PartialEq)]
 pub struct Parts {
     /// The first part.
     pub header: v1::PlanHeader,
@@ -412,7 +411,6 @@ pub struct Parts {
 }
 
 /// The largest part of a plan. A client that cannot receive it cannot receive the plan.
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Largest {
     /// Its size in bytes.
     pub bytes: usize,

@@ -27,7 +27,7 @@ pub(crate) struct Joined {
 }
 
 /// What the request says about the objects of a file.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Handling {
     /// Whether they are never deleted.
     pub(crate) keeps: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Handling {
 }
 
 /// The files that a text consists of. Empty if the text did not come from files.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Origins(Vec<Origin>, Vec<Arc<FleetFile>>);
 
 /// The file of a fleet, or one with patches.
@@ -66,7 +66,6 @@ impl FleetFile {
 }
 
 /// One file in a text.
-#[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) name: String,
     pub(crate) range: Range<usize>,

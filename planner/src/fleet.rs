@@ -63,7 +63,6 @@ struct Override {
 }
 
 /// Problems of a fleet, with their lines and columns.
-#[derive(Debug)]
 pub struct Invalid {
     pub(crate) problems: Vec<Problem>,
     pub(crate) origins: Origins,

@@ -62,7 +62,7 @@ const METHODS: &[&str] = &[
 ///
 /// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
 /// Connects to no cluster but that of --auth-cluster.
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 pub struct Flags {
     /// Flags that every Switchyard program has.
     #[command(flatten)]

@@ -44,7 +44,7 @@ use switchyard_service::{
 };
 
 /// What a run does with the design.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub enum Operation {
     /// Apply the design.
     #[default]

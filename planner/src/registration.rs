@@ -45,7 +45,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 const MAX_LINES: usize = 50;
 
 /// The flags for registration.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Default, clap::Args)]
 #[command(next_help_heading = "Registration of adapters")]
 pub struct RegisterArgs {
     /// Address on which Meshery's adapters register, in plain HTTP, such as 127.0.0.1:9081. Other

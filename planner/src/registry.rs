@@ -106,7 +106,7 @@ impl Error {
 }
 
 /// Result of looking up a component's model.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Found<'r> {
     /// The model's entry, or `None` if the model is not listed.
     pub model: Option<&'r Model>,

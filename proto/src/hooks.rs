@@ -50,7 +50,7 @@ pub enum Event {
 }
 
 /// The place of a hook in a plan. The events of one phase never come in the same run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// Before the other objects of a deployment.
     Pre,
@@ -67,7 +67,7 @@ pub enum Phase {
 }
 
 /// What an object is to a deployment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Role {
     /// No hook.
     Ordinary,

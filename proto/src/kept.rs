@@ -31,7 +31,7 @@ pub struct KeptWatchRunResponse {
 
 /// `StartRolloutRequest` whose strategy stays encoded. Decoding would drop the settings of a later
 /// version without a trace.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Default)]
 pub struct KeptStartRolloutRequest {
     /// The encoded `Strategy`, if the request has one.
     pub strategy: Option<Bytes>,
@@ -80,7 +80,7 @@ impl Message for KeptStartRolloutRequest {
 
 /// `DeployRequest` whose plan request stays encoded, so that the planner gets the fields of a later
 /// version too.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Default)]
 pub struct KeptDeployRequest {
     /// The encoded `PlanRequest`, if the request has one.
     pub plan: Option<Bytes>,

@@ -40,7 +40,7 @@ pub struct Merge {
 }
 
 /// Why clusters cannot share a plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Conflict {
     /// The plans declare contrary orders. Each of these steps depends on the next, and the last on
     /// the first.

@@ -30,7 +30,7 @@ pub use self::{
 use crate::v1::{Hooks, Prune, RunOptions, StoredPlan};
 
 /// The names by which users know a field of `RunOptions`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Declaration {
     /// The name of the field.
     pub name: &'static str,

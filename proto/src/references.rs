@@ -38,7 +38,7 @@ pub enum Kind {
 }
 
 /// An object that another one uses. If its kind is namespaced, it is in the namespace of its user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference<'a> {
     /// Its kind.
     pub kind: Kind,
@@ -49,7 +49,7 @@ pub struct Reference<'a> {
 }
 
 /// All that an object uses.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Uses<'a> {
     /// Sorted, with one entry for each object.
     pub references: Vec<Reference<'a>>,

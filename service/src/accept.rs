@@ -27,10 +27,8 @@ const IN_MEMORY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0
 pub(crate) type Stream = Either<TcpStream, DuplexStream>;
 
 /// The source of a gRPC server's connections.
-#[derive(Debug)]
 pub struct Listener(ConnectionSource);
 
-#[derive(Debug)]
 enum ConnectionSource {
     Port(Acceptor),
     Memory(mpsc::UnboundedReceiver<DuplexStream>),
@@ -80,7 +78,6 @@ impl From<TcpListener> for Listener {
 }
 
 /// A TCP listener that retries after errors.
-#[derive(Debug)]
 pub(crate) struct Acceptor {
     listener: TcpListener,
     reported: Option<Instant>,

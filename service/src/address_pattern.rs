@@ -7,7 +7,7 @@ use wildmatch::WildMatch;
 
 /// Pattern for addresses of adapters, such as `mesh-adapter.meshery.svc:10000`. `*` in the host
 /// stands for any characters, and `*` as the port for any port.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct AddressPattern {
     host: WildMatch,
     /// None: any.

@@ -20,7 +20,7 @@ use tower::{BoxError, Service, ServiceExt};
 use self::proxy::{Connector, Proxy};
 
 /// Version of HTTP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Version {
     /// HTTP/1.1.
     Http1,

@@ -13,7 +13,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError};
 pub const MAX_HELD_BYTES: ByteSize = ByteSize(1 << 30);
 
 /// Name, version and defaults that differ between the programs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct Program {
     /// The name of the binary, which is also its `service.name`.
     pub name: &'static str,

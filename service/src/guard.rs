@@ -33,7 +33,6 @@ use crate::{
 };
 
 /// State of the guard, shared by all calls.
-#[derive(Debug)]
 pub(crate) struct GuardState {
     /// Names of the program's own services, without health and reflection.
     pub(crate) services: Vec<&'static str>,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// TLS settings for one server. The files are in PEM format.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct TlsOptions {
     /// The trusted authorities. `None` uses those of the system.
     pub ca_file: Option<PathBuf>,

@@ -27,7 +27,7 @@ pub enum Kind {
 }
 
 /// The description of a metric.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Metric {
     /// Its name for OpenTelemetry.
     pub name: &'static str,

@@ -33,10 +33,9 @@ const WHOLE_REQUEST: Duration = Duration::from_secs(150);
 const ALWAYS: usize = 4 * 1024;
 
 /// Counter of the received bytes of a request. Stored in the extensions of the request.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Received(Arc<ReceivedState>);
 
-#[derive(Debug)]
 struct ReceivedState {
     share: Mutex<Share>,
     /// Whether the request was received completely.

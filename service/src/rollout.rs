@@ -9,7 +9,7 @@ pub const ROLLOUT_LABEL: &str = "switchyard.dev/rollout";
 pub const PURPOSE_LABEL: &str = "switchyard.dev/purpose";
 
 /// Why a rollout is paused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Pause {
     /// Clusters could not be judged, and none has failed.
     Unknown,

@@ -87,7 +87,6 @@ pub enum Error {
 }
 
 /// Builder for a server: add services, then call [`serve`](Self::serve).
-#[derive(Debug)]
 pub struct Server {
     args: ServeArgs,
     watch: GuardState,

@@ -71,7 +71,6 @@ fn exports() -> bool {
 }
 
 /// Owner of the tracer provider. Call [`shutdown`](Self::shutdown) last, however the program ends.
-#[derive(Debug)]
 #[must_use = "spans are lost unless it is shut down"]
 pub struct Guard {
     provider: SdkTracerProvider,

@@ -88,7 +88,7 @@ where
 ///
 /// The handler sets the parent with [`telemetry::set_parent_from_plan`], if there is one, before it
 /// enters the span.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Unparented(pub Span);
 
 fn span_for(request: &Request<Body>) -> Span {

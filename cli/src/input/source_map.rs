@@ -19,9 +19,7 @@ const TYPE_OF_VARIABLE: &str = "A value that is just one variable has the type o
                                 value is in quotes.";
 
 /// The files that were parsed, and those that were generated from them. Clones share them.
-#[derive(Clone, Default, derive_more::Debug)]
-// The files may hold secrets.
-#[debug("SourceMap")]
+#[derive(Clone, Default)]
 pub(crate) struct SourceMap(Arc<Mutex<SourceFiles>>);
 
 #[derive(Default)]

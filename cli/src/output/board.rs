@@ -10,7 +10,7 @@ const WIDEST: usize = 24;
 const LISTED: usize = 10;
 
 /// What the lines of one deployment begin with.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Tag {
     name: String,
     width: usize,
@@ -18,7 +18,7 @@ pub(crate) struct Tag {
 }
 
 /// What each deployment in progress does.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Board(BTreeMap<Tag, String>);
 
 impl Tag {

@@ -30,7 +30,6 @@ const WORD_WIDTH: usize = 11;
 
 /// Shows one line for each result and, on a terminal, what is awaited and why. For a dry run or a
 /// comparison, only the progress is shown.
-#[derive(Debug)]
 pub struct Live<'a> {
     screen: &'a Screen,
     labels: Labels,

@@ -45,7 +45,6 @@ pub(crate) enum Attendance {
 
 /// Shows the events of a rollout as they happen: a table on a terminal, and otherwise a line for
 /// each.
-#[derive(Debug)]
 pub struct LiveRollout<'a> {
     screen: &'a Screen,
     format: Format,

@@ -11,8 +11,7 @@ use super::json;
 /// `name` or `1`, is also part of the command's own sentences and of its JSON.
 const EVERYWHERE: usize = 8;
 
-#[derive(Default, derive_more::Debug)]
-#[debug("{} values", values.len())]
+#[derive(Default)]
 pub(super) struct Hidden {
     values: BTreeSet<String>,
     /// Input that was not encrypted. A value in it, such as a user name that is also the name of a

@@ -24,7 +24,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(50);
 const TICK: Duration = Duration::from_millis(200);
 
 /// The output of the process. Styles reach only a terminal, and not with `NO_COLOR`.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Screen {
     state: Arc<Mutex<ScreenState>>,
     source_map: SourceMap,
@@ -40,20 +40,19 @@ pub(crate) struct Turn<'a> {
     _held: tokio::sync::MutexGuard<'a, ()>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 enum Stream {
     Output,
     Error,
 }
 
 /// What the other deployments have written while one asks a question.
-#[derive(Debug)]
 struct HeldBack {
     asking: Option<Tag>,
     texts: Vec<(Stream, String)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct ScreenState {
     progress: Option<ProgressBar>,
     /// The first failed write of a result. A run goes on without its output.

@@ -33,7 +33,7 @@ pub(crate) struct Label {
 }
 
 /// The name of each step in text output, by the step's id.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Labels {
     names: HashMap<String, String>,
     has_plan: bool,

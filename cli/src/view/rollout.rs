@@ -17,7 +17,7 @@ use crate::error::Exit;
 
 const INCOMPLETE: &str = "not fully rolled back";
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct View {
     pub(crate) info: v1::RolloutInfo,
     pub(crate) stages: Vec<RolloutStage>,

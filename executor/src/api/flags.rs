@@ -14,7 +14,7 @@ use super::config::{self, RunLock};
 use crate::{clients::adapter::allow::AddressPattern, kubernetes::objects::contents::Place};
 
 /// Executes deployment plans on Kubernetes clusters and streams the results.
-#[derive(Clone, Debug, clap::Parser)]
+#[derive(Clone, clap::Parser)]
 pub struct Flags {
     /// Flags that both programs have.
     #[command(flatten)]

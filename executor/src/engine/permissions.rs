@@ -16,7 +16,7 @@ use crate::kubernetes::client::access::AccessSource;
 pub(super) const UNNAMED: &str = "";
 
 /// Who started a run, and where.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Origin {
     /// Empty if the run's executor did not authenticate callers.
     pub(crate) caller: String,

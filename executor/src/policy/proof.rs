@@ -42,7 +42,6 @@ pub(crate) const TRACKING: &str = "switchyard.dev/tracking-id";
 pub const DESIGN_VERSION: &str = "design.meshery.io/version";
 
 /// Expected state of an object.
-#[derive(Debug)]
 pub struct Wanted<'a> {
     /// Field manager that applies the object.
     pub manager: &'a str,

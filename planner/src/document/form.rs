@@ -33,7 +33,6 @@ pub enum SettingMistake {
 }
 
 /// A value, with the key or the path by which messages call it.
-#[derive(Debug)]
 pub struct Setting<'n, Name> {
     name: Name,
     node: &'n Node<'n>,

@@ -2,7 +2,7 @@
 
 /// Limits for documents. A document that exceeds one of them is refused with a message that names
 /// the limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Size of the text in bytes.
     pub bytes: usize,

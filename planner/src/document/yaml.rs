@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// What a file is, as far as that changes how its YAML is read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Format {
     /// Manifests, which are read as kubectl reads them.
     #[default]

@@ -28,7 +28,7 @@ pub enum Address {
 }
 
 /// A port as written in a registry.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Port {
     /// Missing or `null`.
     Absent,

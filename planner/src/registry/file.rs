@@ -89,7 +89,7 @@ pub struct Read {
 }
 
 /// Metadata that distinguishes versions of a file or folder. Cheap enough to be read every second.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Stamp(Vec<(PathBuf, u64, u64, i64, i64)>);
 
 /// A registry file is larger than this only by mistake.
@@ -101,7 +101,6 @@ pub fn read(path: &Path) -> Result<Read, Error> {
 }
 
 /// Where a planner's entries are.
-#[derive(Debug)]
 pub(crate) struct Paths {
     /// `None` stands for the built-in entries.
     pub(crate) registry: Option<PathBuf>,

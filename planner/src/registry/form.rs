@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The entries of a registry. References between them are not checked yet.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Default)]
 pub struct Form {
     /// The registrants.
     pub registrants: Vec<Registrant>,
@@ -24,7 +24,7 @@ pub struct Form {
 }
 
 /// A model in the JSON form.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct Model {
     /// The name.
     pub name: String,

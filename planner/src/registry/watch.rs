@@ -11,7 +11,7 @@ use super::{
 };
 
 /// A registry that can be replaced while it is in use.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Shared(Arc<RwLock<Arc<Registry>>>);
 
 impl Shared {
@@ -38,7 +38,6 @@ const EVERY: Duration = Duration::from_secs(1);
 const WHILE_BUSY: u32 = 15;
 
 /// A registry and the file it comes from.
-#[derive(Debug)]
 pub struct Watch {
     paths: Paths,
     default_registrant: Option<String>,

@@ -12,7 +12,6 @@ const MAX_MANAGERS: usize = 32;
 const MAX_MANAGER_BYTES: usize = 128;
 
 /// An option whose value is not allowed.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExceededLimit {
     /// The name of the field in `RunOptions`.
     pub option: &'static str,

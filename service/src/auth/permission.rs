@@ -8,7 +8,7 @@ use k8s_openapi::api::authorization::v1::ResourceAttributes;
 pub(super) const GROUP: &str = "switchyard.dev";
 
 /// An action on a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Verb {
     /// Deploy a design.
     Deploy,

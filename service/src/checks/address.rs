@@ -8,7 +8,7 @@ use crate::http_url;
 const MAX_ADDRESS: usize = 1024;
 
 /// The place of a Prometheus, to which the path of its API is added.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Address {
     /// The path of a Service's proxy on the API server of each cluster.
     Proxy(String),

@@ -7,7 +7,6 @@ const OPEN: &str = "${{";
 const CLOSE: &str = "}}";
 
 /// A query that can be sent for any cluster.
-#[derive(Debug)]
 pub struct Query<'a> {
     text: &'a str,
     variables: Vec<Variable<'a>>,
@@ -16,7 +15,6 @@ pub struct Query<'a> {
 }
 
 /// The name or a label of the cluster, in a string of the query.
-#[derive(Debug)]
 struct Variable<'a> {
     /// Its place in the query, in bytes.
     start: usize,

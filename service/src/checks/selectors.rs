@@ -16,10 +16,9 @@ const GROUPINGS: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "
 const OTHER_KEYWORDS: [&str; 7] = ["and", "or", "unless", "bool", "atan2", "inf", "nan"];
 
 /// The selectors of a query. Any text can be read, since its syntax is left to the server.
-#[derive(Debug)]
 pub struct Selectors<'a>(Vec<Selector<'a>>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Selector<'a> {
     /// The name of the metric and the matchers.
     text: &'a str,

@@ -17,7 +17,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time limit of one or more requests. The pauses that a server asks for may postpone it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Deadline {
     at: Instant,
     /// No pause postpones the deadline beyond this.

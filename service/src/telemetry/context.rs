@@ -70,7 +70,6 @@ pub(super) fn spelled(context: &SpanContext) -> String {
 }
 
 /// Position of a span in its trace. Other spans can link to it, even after it has ended.
-#[derive(Debug, Clone)]
 pub struct Place(SpanContext);
 
 /// Returns the position of `span`, or `None` if it is not traced.

@@ -38,7 +38,7 @@ struct PastExport {
 }
 
 /// Where a span is in its trace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     /// Id of the trace.
     pub trace: TraceId,
@@ -49,7 +49,6 @@ pub struct Position {
 }
 
 /// A span that has ended.
-#[derive(Debug)]
 pub struct PastSpan {
     /// Its position.
     pub position: Position,

@@ -12,7 +12,7 @@ pub(crate) enum Major {
 }
 
 /// Kind of command whose flags depend on the version.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) enum Action {
     /// An install or upgrade. Helm 3 has no server-side apply.
     Put {

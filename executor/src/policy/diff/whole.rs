@@ -10,8 +10,6 @@ use crate::mask::{OfDesign, Secrets, is_core_secret, is_private_in_secret};
 const DATA: [&str; 3] = ["data", "stringData", "binaryData"];
 
 /// Masks the secret values of one deployment in what belongs to it.
-#[derive(derive_more::Debug)]
-#[debug("Masker")]
 pub struct Masker {
     design: Secrets,
 }

@@ -31,7 +31,6 @@ pub struct Stamp {
 }
 
 /// A manifest as it is sent.
-#[derive(Clone, Debug)]
 pub struct Stamped {
     /// The object as JSON, with the annotation.
     pub manifest: Bytes,

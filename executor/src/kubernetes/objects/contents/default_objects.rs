@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, str::FromStr};
 
 /// An object by resource, group and name, in any namespace: `configmaps/kube-root-ca.crt`,
 /// `widgets.example.com/default`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     resource: String,
     group: String,
